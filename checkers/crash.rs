@@ -29,7 +29,7 @@ impl Checker for Crash {
          during the fault or within a second of its end. A service that exits again when it is \
          restarted has crashed. A fault that degrades processes explains one exit in the same \
          way, if it lists `exits`. After a fault damaged a node's data, no exit on that node is a \
-         crash; nor is the `stop` of a removed member. \
+         crash; nor is the `stop` of a removed member, or an exit that the service lists in `restart`. \
          In a cell without `asserts`, the exit of a client process is a \
          harness failure, not a violation. An exit on a full disk, or by `signal 9` when the host \
          ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
@@ -126,6 +126,7 @@ fn is_client(exit: EventRef<'_>) -> bool {
     exit.node().zip(clients).is_some_and(|(node, clients)| {
         clients.values().any(|client| client == node)
             && header.nodes.iter().all(|server| server != node)
+            && !crate::role_nodes(exit.history()).any(|other| other == node)
     })
 }
 

@@ -80,7 +80,7 @@ pub use autodetect::suited;
 pub use coverage::handovers;
 pub use crash::client_crashes;
 pub use hints::mapping_hint;
-pub use membership::{Membership, servers};
+pub use membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use readings::run;
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{

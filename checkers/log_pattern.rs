@@ -178,6 +178,7 @@ impl Findings {
             .collect();
         for spare in crate::servers(history)
             .into_iter()
+            .chain(crate::role_nodes(history))
             .filter(|node| !servers.contains(node))
         {
             rules.push((spare, &must_not, &[]));

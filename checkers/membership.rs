@@ -7,6 +7,19 @@ use history::{History, ValueRef};
 
 use crate::faults::join;
 
+/// The header parameter that lists the system's nodes beside its servers.
+pub const ROLE_NODES: &str = "role_nodes";
+
+/// The system's nodes beside its servers.
+pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
+    let nodes = history
+        .header
+        .params
+        .get(ROLE_NODES)
+        .and_then(|nodes| nodes.as_array());
+    nodes.into_iter().flatten().filter_map(|node| node.as_str())
+}
+
 /// Every node that was a member at some time: the header's nodes, then the spares that joined.
 pub fn servers(history: &History) -> Vec<&str> {
     Membership::of(history).servers

@@ -157,6 +157,14 @@ impl Node {
         Ok(())
     }
 
+    /// The node's time of day, in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// [`Error::Closed`] when the node is gone.
+    pub async fn wall_clock_ns(&self) -> Result<i64, Error> {
+        self.ask(Request::WallClock).await
+    }
+
     /// Finds out how far the node's clock is ahead, if it is not ours.
     pub(crate) async fn compare_clocks(&self) -> Result<(), Error> {
         if self.inner.clock.is_some() {

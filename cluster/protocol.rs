@@ -179,6 +179,8 @@ pub(crate) enum Request {
     },
     /// The controller is there. What the node's monotonic clock reads, a `u64`.
     Beat,
+    /// The time of day in nanoseconds since 1970, an `i64`.
+    WallClock,
     /// How many have arrived, a `u64`.
     ProbeCount {
         nonce: u64,

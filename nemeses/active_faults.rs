@@ -65,6 +65,10 @@ pub(crate) struct ActiveFaults {
     pub(crate) stop_agents: BTreeSet<u64>,
     /// Planned faults that may need the agent of any node.
     pub(crate) need_agents: BTreeSet<u64>,
+    /// The nodes of each other role, and how many of them the system needs.
+    pub(crate) roles: Vec<(Vec<String>, usize)>,
+    /// Faults whose victims are never restarted.
+    permanent: Vec<Hit>,
     clients: Vec<String>,
     max_harmed: Option<usize>,
     limits: Limits,
@@ -85,6 +89,8 @@ impl ActiveFaults {
             shared: BTreeSet::new(),
             stop_agents: BTreeSet::new(),
             need_agents: BTreeSet::new(),
+            roles: Vec::new(),
+            permanent: Vec::new(),
             clients: roster.clients.clone(),
             max_harmed,
             limits,
@@ -114,6 +120,9 @@ impl ActiveFaults {
         {
             return Err(Wait::Budget { harmed, max });
         }
+        if hit.effect.stays() {
+            self.permanent.push(hit.clone());
+        }
         let majority_all_along = self
             .faults
             .get(&id)
@@ -137,6 +146,16 @@ impl ActiveFaults {
         self.faults
             .iter()
             .any(|(&id, active)| id != except && active.hit.includes(process))
+    }
+
+    /// Whether a fault that ends processes decides when this one runs again.
+    pub(crate) fn keeps_down(&self, process: &(String, String)) -> bool {
+        self.hits().chain(&self.permanent).any(|hit| {
+            matches!(
+                hit.effect,
+                Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
+            ) && hit.includes(process)
+        })
     }
 
     /// Frees the processes of an active fault for other faults.
@@ -177,6 +196,25 @@ impl ActiveFaults {
             let link = |from, to| links.get(&(from, to)).copied().unwrap_or_default();
             (link(a, b), link(b, a))
         };
+        let is_up = |node: &String| {
+            !self.hits_program(node, Effect::impairs_programs) && !self.damaged.contains(node)
+        };
+        let reaches = |from: &String, to: &String| {
+            let (there, back) = between(from, to);
+            is_up(to) && !there.drop && !back.drop && self.limits.can_elect(&there, &back)
+        };
+        // A server needs a quorum of each other role, whose nodes reach a quorum themselves.
+        let has_roles = |server: &String| {
+            self.roles.iter().all(|(nodes, quorum)| {
+                let is_quorate =
+                    |node| nodes.iter().filter(|peer| reaches(node, peer)).count() >= *quorum;
+                nodes
+                    .iter()
+                    .filter(|&node| reaches(server, node) && is_quorate(node))
+                    .count()
+                    >= *quorum
+            })
+        };
         let mut picture = Connectivity::whole(self.servers.len());
         for (at, server) in self.servers.iter().enumerate() {
             let is_asked = |client: &String| {
@@ -184,10 +222,7 @@ impl ActiveFaults {
                 !self.hits_program(client, Effect::stops) && self.limits.can_ask(&there, &back)
             };
             let is_asked = self.clients.is_empty() || self.clients.iter().any(is_asked);
-            if self.hits_program(server, Effect::impairs_programs)
-                || self.damaged.contains(server)
-                || !is_asked
-            {
+            if !is_up(server) || !is_asked || !has_roles(server) {
                 picture.set_down(at);
             }
             for (other, peer) in self.servers[..at].iter().enumerate() {

@@ -19,6 +19,11 @@ pub trait Deployment: Send + Sync {
     /// Starts or ends a period in which a fault explains fatal errors in a node's logs.
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String>;
 
+    /// The nodes of each role beside the servers, and how many of them the system needs.
+    fn roles(&self) -> Vec<(Vec<String>, usize)> {
+        Vec::new()
+    }
+
     /// The nodes that may be added to the cluster.
     fn spares(&self) -> Vec<String>;
 

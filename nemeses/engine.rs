@@ -98,9 +98,19 @@ impl Nemesis {
         deployment: Arc<dyn Deployment>,
         occurrences: Occurrences,
     ) -> Nemesis {
+        self.run.active().roles = deployment.roles();
         self.deployment = Some(deployment);
         self.occurrences = occurrences;
         self
+    }
+
+    /// A function that tells whether a fault decides when a service of a node runs again.
+    pub fn keeps_down(&self) -> impl Fn(&str, &str) -> bool + Send + Sync + use<> {
+        let run = Arc::clone(&self.run);
+        move |node, service| {
+            run.active()
+                .keeps_down(&(node.to_owned(), service.to_owned()))
+        }
     }
 
     /// Whether a fault is being injected or healed.

@@ -166,6 +166,15 @@ impl PlannedFault {
         }
     }
 
+    /// Whether it names this node of a role, or the role.
+    pub fn may_target(&self, node: &str, roster: &Roster) -> bool {
+        match &self.target {
+            Target::Nodes(NodeTarget::Named(names)) => names.iter().any(|name| name == node),
+            Target::Nodes(NodeTarget::OfRole(_, role)) => roster.of_role(role).is_server(node),
+            _ => false,
+        }
+    }
+
     /// Whether somebody must know who leads before it can strike.
     pub fn needs_leader(&self, roster: &Roster) -> bool {
         questions(&self.target, &self.params, roster).leader

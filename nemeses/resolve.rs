@@ -108,7 +108,8 @@ struct Resolver<'a> {
 
 impl Resolver<'_> {
     fn leader(&self) -> Result<String, ResolveError> {
-        let known = |leader: &&String| self.roster.is_server(leader);
+        let known =
+            |leader: &&String| self.roster.is_server(leader) || self.roster.others.contains(leader);
         let leader = self.now.leader.as_ref().filter(known);
         leader
             .cloned()
@@ -149,6 +150,15 @@ impl Resolver<'_> {
             }
             NodeTarget::Trigger => (self.now.trigger.clone(), usize::MAX),
             NodeTarget::Clients => return Ok(self.roster.clients.clone()),
+            NodeTarget::OfRole(part, role) => {
+                let roster = &self.roster.of_role(role);
+                return Resolver {
+                    roster,
+                    now: self.now,
+                    dice: self.dice,
+                }
+                .nodes(part, taken);
+            }
             NodeTarget::Named(names) => return Ok(names.clone()),
         };
         let mut chosen = self.dice.shuffled(&from);
@@ -219,6 +229,14 @@ impl Resolver<'_> {
         let rest: Vec<String> = rest.cloned().collect();
         let mut links = BTreeSet::new();
         both_ways(&mut links, &group, &rest);
+        let others = self.roster.role_nodes().map(|(node, _)| node.clone());
+        both_ways(
+            &mut links,
+            &group,
+            &others
+                .filter(|node| !group.contains(node))
+                .collect::<Vec<_>>(),
+        );
         // The protected resource talks to clients, not to servers.
         let (mut resources, mut clients) = (group.clone(), self.roster.clients.clone());
         resources.retain(|name| self.roster.others.contains(name));

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! nodes   leader | follower | one | minority | majority | all | holder | clients | n1 | n1,n3
+//!         ROLE | one of ROLE | minority of ROLE | majority of ROLE
 //! links   a>b (one way) | a-b (both ways), a and b being nodes as above: n1>n2, leader-n1
 //!         halves | isolate | majority-ring | bridge | partial | one-way | leader-minority
 //!         nodes as above: they are cut from the rest
@@ -28,6 +29,8 @@ pub(crate) enum NodeTarget {
     /// The nodes on which the trigger event occurred.
     Trigger,
     Named(Vec<String>),
+    /// `one`, `minority`, `majority` or `all` of the nodes of a role.
+    OfRole(Box<NodeTarget>, String),
 }
 
 /// Which links.
@@ -86,7 +89,7 @@ pub struct Roster {
     pub servers: Vec<String>,
     /// The client nodes.
     pub clients: Vec<String>,
-    /// Nodes that are neither, such as that of the protected resource.
+    /// The protected resource (`vault`), and the nodes of other roles: `db`, or `db1`, `db2`, ...
     pub others: Vec<String>,
 }
 
@@ -95,6 +98,21 @@ impl Roster {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let all = self.servers.iter().chain(&self.clients).chain(&self.others);
         all.map(String::as_str)
+    }
+
+    /// The system's nodes beside its servers, each with its role.
+    pub(crate) fn role_nodes(&self) -> impl Iterator<Item = (&String, &str)> {
+        let nodes = self.others.iter().filter(|node| *node != "vault");
+        nodes.map(|node| (node, node.trim_end_matches(|c: char| c.is_ascii_digit())))
+    }
+
+    /// A roster that has the nodes of a role as its servers.
+    pub(crate) fn of_role(&self, role: &str) -> Roster {
+        let nodes = self.role_nodes().filter(|(_, other)| *other == role);
+        Roster {
+            servers: nodes.map(|(node, _)| node.clone()).collect(),
+            ..Roster::default()
+        }
     }
 
     pub(crate) fn knows(&self, name: &str) -> bool {
@@ -160,7 +178,7 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
 ];
 
 /// Each word for nodes and what it means, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 11] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 12] = [
     (
         "leader",
         "the leader according to most servers at injection time",
@@ -172,7 +190,7 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 11] = [
     ("all", "all servers"),
     (
         "holder",
-        "a client node that holds a lock, preferably one that another client is waiting for; the fault begins as it starts a write",
+        "a client node that holds a lock, preferably one that another client is waiting for; the fault begins as it starts a write. In an observed application, the node that most recently took the lock",
     ),
     (
         "vault",
@@ -182,6 +200,10 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 11] = [
     (
         "trigger",
         "with `on`: the new leader, the client that got the lock, the server that wrote the log line, or the nodes of the other fault",
+    ),
+    (
+        "`db`, `one of db`, `minority of db`, `majority of db`",
+        "all or some nodes of the system's role `db`",
     ),
     ("`n1`, `n1,n3`", "nodes by name"),
 ];
@@ -242,6 +264,9 @@ impl Target {
                 ..
             } => {
                 nodes.needs(roster)?;
+                if roster.role_nodes().next().is_some() {
+                    return Ok(());
+                }
                 if *nodes == NodeTarget::All {
                     return Err("there is no other server to partition these nodes from".to_owned());
                 }
@@ -258,6 +283,7 @@ impl Target {
                 between.to.needs(roster)?;
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower => Ok(()),
+                    NodeTarget::OfRole(..) if between.from.is_single() => Ok(()),
                     _ if between.from != between.to => Ok(()),
                     _ => Err("both ends are the same".to_owned()),
                 }
@@ -283,6 +309,7 @@ impl NodeTarget {
             | NodeTarget::Holder
             | NodeTarget::Trigger => true,
             NodeTarget::Named(names) => names.len() == 1,
+            NodeTarget::OfRole(part, _) => part.is_single(),
             NodeTarget::Minority | NodeTarget::Majority | NodeTarget::All | NodeTarget::Clients => {
                 false
             }
@@ -292,7 +319,7 @@ impl NodeTarget {
     /// Whether it means servers only.
     pub(crate) fn are_servers(&self, roster: &Roster) -> bool {
         match self {
-            NodeTarget::Holder | NodeTarget::Clients => false,
+            NodeTarget::Holder | NodeTarget::Clients | NodeTarget::OfRole(..) => false,
             NodeTarget::Named(names) => names.iter().all(|name| roster.is_server(name)),
             _ => true,
         }
@@ -305,7 +332,8 @@ impl NodeTarget {
             }
             NodeTarget::Follower => enough_servers(roster, 2),
             NodeTarget::Minority => enough_servers(roster, 3),
-            NodeTarget::Holder | NodeTarget::Clients if roster.clients.is_empty() => {
+            NodeTarget::OfRole(part, role) => part.needs(&roster.of_role(role)),
+            NodeTarget::Clients if roster.clients.is_empty() => {
                 Err("there are no client nodes".to_owned())
             }
             NodeTarget::Holder
@@ -398,7 +426,19 @@ impl Parser<'_> {
         let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
         let distinct = (1..names.len()).all(|at| !names[..at].contains(&names[at]));
         let known = names.iter().all(|name| self.roster.knows(name));
-        (known && distinct).then_some(NodeTarget::Named(names))
+        (known && distinct)
+            .then_some(NodeTarget::Named(names))
+            .or_else(|| self.of_role(text))
+    }
+
+    fn of_role(&self, text: &str) -> Option<NodeTarget> {
+        use NodeTarget::{All, Majority, Minority, One};
+        let (word, role) = text.split_once(" of ").unwrap_or(("all", text));
+        let part = [One, Minority, Majority, All]
+            .into_iter()
+            .find(|part| part.to_string() == word)?;
+        let exists = self.roster.role_nodes().any(|(_, other)| other == role);
+        exists.then(|| NodeTarget::OfRole(Box::new(part), role.to_owned()))
     }
 
     fn links(&self, text: &str) -> Option<LinkTarget> {
@@ -435,8 +475,15 @@ impl Parser<'_> {
             .chain(shapes)
             .chain([FLAPPING])
             .chain(self.roster.names());
-        let all: Vec<&str> = all.collect();
-        let known = |piece: &str| all.contains(&piece);
+        let mut all: Vec<&str> = all.collect();
+        all.extend(
+            self.roster
+                .role_nodes()
+                .filter(|(node, role)| node != role)
+                .map(|(_, role)| role),
+        );
+        all.dedup();
+        let known = |piece: &str| piece == "of" || all.contains(&piece);
         let suggest = |piece: &str| params::closest(piece, all.iter().copied());
         // In a link or a list the part that nobody knows is the one to report. Names may hold a
         // `-`, so that the text is divided there last.
@@ -461,6 +508,9 @@ impl fmt::Display for NodeTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let NodeTarget::Named(names) = self {
             return f.write_str(&names.join(","));
+        }
+        if let NodeTarget::OfRole(part, role) = self {
+            return write!(f, "{part} of {role}");
         }
         let word = ROLES.iter().find(|(_, role)| role == self);
         f.write_str(word.map_or("", |(word, _)| word))

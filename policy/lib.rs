@@ -12,6 +12,7 @@ mod faults;
 mod fingerprint;
 mod judge;
 mod obligations;
+mod observed;
 mod outcome;
 mod property;
 mod recovery;

@@ -54,6 +54,9 @@ fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
 
 fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
     let since_ns = last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS));
+    if crate::observed::applies(evidence.history) {
+        return crate::observed::worked_since(evidence.history, since_ns);
+    }
     let has_locks = evidence.history.meanings().contains(&Meaning::Acquire);
     // In a lock workload, reads and writes go to the protected resource.
     let asks_system = |op: Op<'_>| {

@@ -8,6 +8,9 @@ use crate::Scenario;
 use crate::evidence::{Evidence, Injection};
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+    if crate::observed::applies(evidence.history) {
+        return crate::observed::unmet(evidence);
+    }
     let mut unmet = Vec::new();
     if evidence.obligations.handover && checkers::handovers(evidence.history) == 0 {
         unmet.push(
@@ -38,7 +41,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
 }
 
 /// Whether verified faults aimed for a scenario, and none of them created it.
-fn is_missed(
+pub(crate) fn is_missed(
     evidence: &Evidence<'_>,
     scenario: Scenario,
     created: fn(&Evidence<'_>, &Injection<'_>) -> bool,

@@ -223,6 +223,7 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
         return match event.f() {
             "leader" => "leader query".to_owned(),
             "exit" => format!("{} exits", part("service")),
+            "expected-exit" => format!("{} exits as expected: {}", part("service"), part("how")),
             "stop" => format!("{} stops after its removal", part("service")),
             "log-match" => format!("{} matches a trigger", part("file")),
             "log" => format!("{} is scanned", part("file")),
@@ -334,7 +335,7 @@ fn observed(event: EventRef<'_>) -> String {
     match event.f() {
         "leader" => {}
         "log-match" => return part("text").map(value).unwrap_or_default(),
-        "exit" | "stop" => {
+        "exit" | "expected-exit" | "stop" => {
             let how = part("how").and_then(ValueRef::as_str);
             return how.map_or_else(String::new, str::to_owned);
         }

@@ -38,6 +38,11 @@ pub static PAGES: &[Page] = &[
         text: Text::Generated(suite::docs::markdown),
     },
     Page {
+        topic: "applications",
+        about: "test an unmodified application that elects a leader",
+        text: Text::Written(include_str!("../docs/applications.md")),
+    },
+    Page {
         topic: "backends",
         about: "namespaces, containers, VMs and SSH hosts",
         text: Text::Written(include_str!("../docs/backends.md")),

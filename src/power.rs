@@ -63,7 +63,7 @@ pub fn with_mistakes(suite: &Suite) -> Suite {
 
 /// A cell with each mistake that it could show.
 fn mistaken(cell: &Cell) -> Vec<Cell> {
-    let Some(system) = systems::find("conclave") else {
+    let Some(system) = systems::find("conclave").filter(|_| !cell.is_observed()) else {
         return Vec::new();
     };
     let given: Vec<(String, Value)> = if cell.system.name() == system.name() {

@@ -282,7 +282,8 @@ fn lacks(cell: &Cell, seen: &SystemInfo) -> Vec<String> {
     }
     let roster = cell.roster();
     let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
-    if !seen.can(STATUS) && (needs_leader || !cell.random_faults.is_empty()) {
+    if !seen.can(STATUS) && !cell.is_observed() && (needs_leader || !cell.random_faults.is_empty())
+    {
         lacks.push(format!(
             "a fault may target the leader, but the client of {} has no `{STATUS}` function to identify it",
             cell.system.name()

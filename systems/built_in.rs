@@ -26,6 +26,8 @@ static FOLDERS: &[BuiltIn] = &[
     folder!("zookeeper": "system.toml", "claims.toml", "client.py"),
     folder!("nats": "system.toml", "claims.toml", "client.py"),
     folder!("postgres-lease": "system.toml", "claims.toml", "client.py"),
+    folder!("kubernetes-lease": "system.toml", "api.py", "events.py"),
+    folder!("locked-job": "system.toml", "job.sh", "report.sh"),
     folder!("patroni": "system.toml", "claims.toml", "client.py"),
     folder!("consul": "system.toml", "client.py"),
     folder!("kafka": "system.toml", "client.py"),
@@ -50,6 +52,7 @@ pub static PROGRAMS: &[&Program] = &[
     &crate::conclave::PROGRAM,
     &crate::etcd::PROGRAM,
     &crate::vault::PROGRAM,
+    &crate::client::NONE,
 ];
 
 /// The system with this name.

@@ -34,6 +34,22 @@ pub struct Program {
     pub client: fn(&Rc<Setup>, u64) -> Box<dyn Client>,
 }
 
+/// `schism client none`, for a system that has no client.
+pub(crate) static NONE: Program = Program {
+    name: "none",
+    can: &[],
+    client: |_, _| Box::new(NoFunctions),
+};
+
+struct NoFunctions;
+
+#[async_trait(?Send)]
+impl Client for NoFunctions {
+    async fn invoke(&mut self, op: &Op, _: &mut OpTimeout) -> Result<Value, Failure> {
+        Err(Failure::unknown_function(op))
+    }
+}
+
 /// The operations of one worker.
 #[async_trait(?Send)]
 pub trait Client {

@@ -41,7 +41,7 @@ use serde_json::Value;
 
 pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find};
 pub use crate::folder::{Folder, FolderError};
-pub use crate::system::{System, hooks};
+pub use crate::system::{System, hooks, roles, services};
 pub use crate::template::quote;
 
 /// A node that runs a system.

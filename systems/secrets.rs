@@ -17,7 +17,7 @@ use memchr::memmem;
 use tokio::process::Command;
 
 /// Shorter ones would be found, and overwritten, where nobody meant them.
-const LEAST_BYTES: usize = 8;
+pub(crate) const LEAST_BYTES: usize = 8;
 const READ_BYTES: usize = 1 << 20;
 
 /// Why there is no secret.
@@ -53,6 +53,7 @@ pub enum SecretError {
 }
 
 /// The secrets of a system. How they look is no part of `Debug`.
+#[derive(Clone)]
 pub struct Secrets {
     variables: Vec<(String, String)>,
 }
@@ -114,6 +115,15 @@ impl Secrets {
         Ok(Secrets { variables })
     }
 
+    /// The same, with these variables added or replaced.
+    pub(crate) fn with(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Secrets {
+        for variable in variables {
+            self.variables.retain(|(name, _)| *name != variable.0);
+            self.variables.push(variable);
+        }
+        self
+    }
+
     /// Names of variables and their values, for programs that need them.
     pub fn env(&self) -> &[(String, String)] {
         &self.variables
@@ -166,7 +176,11 @@ impl Secrets {
     /// within Base64, as in a header of HTTP.
     fn forms(&self) -> Vec<Vec<u8>> {
         let mut forms = Vec::new();
-        for (_, secret) in &self.variables {
+        for (_, secret) in self
+            .variables
+            .iter()
+            .filter(|(_, secret)| !secret.is_empty())
+        {
             let json = serde_json::to_string(secret).unwrap_or_default();
             let escaped = json.trim_matches('"').as_bytes().to_vec();
             forms.push(secret.clone().into_bytes());
@@ -207,8 +221,13 @@ impl Secrets {
     }
 }
 
+/// Whether every program already gets a variable of this name.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    ["PATH", "HOME", "LANG", "TZ"].contains(&variable(name).as_str())
+}
+
 /// `api-key` is in `API_KEY`.
-fn variable(name: &str) -> String {
+pub(crate) fn variable(name: &str) -> String {
     name.to_ascii_uppercase().replace('-', "_")
 }
 

@@ -1,14 +1,17 @@
-//! A system definition: a directory with `system.toml`, which has two required keys, and a client
+//! A system definition: a directory with `system.toml`, and usually a client
 //! in any language. `guide.md` documents the keys.
 
 pub mod hooks;
+mod instance;
 mod parameters;
+pub mod roles;
+pub mod services;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use params::{Params, SpecError};
 use serde::Deserialize;
@@ -19,9 +22,10 @@ use crate::folder::{DESCRIPTION, Folder, FolderError};
 use crate::secrets::{SecretError, Secrets};
 use crate::template::{self, Place};
 use crate::{Server, Service};
+use services::{ServiceDefinition, Shorthand};
 
-/// The harness runs programs under these names on server nodes, and ignores their exits and logs.
-const RESERVED_SERVICES: &[&str] = &["observer", "version"];
+/// Stands in for the client of a system that has none. It supports no function.
+const NO_CLIENT: &str = "{{schism}} client none";
 
 /// Last words of the runtimes that most servers are written for.
 const LAST_WORDS: &[&str] = &[
@@ -45,10 +49,15 @@ static NO_SECRETS: Secrets = Secrets::none();
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Raw {
-    client: Spanned<String>,
+    client: Option<Spanned<String>>,
     start: Option<Spanned<String>>,
+    restart: Option<Spanned<Vec<String>>>,
+    after_start: Option<hooks::Hook>,
+    setup: Option<Spanned<Shorthand<String, hooks::Setup>>>,
+    events: Option<Spanned<hooks::EventSource>>,
+    roles: Option<roles::RawRoles>,
     #[serde(default)]
-    services: BTreeMap<String, Spanned<String>>,
+    services: BTreeMap<String, Spanned<Shorthand<String, ServiceDefinition>>>,
     #[serde(default)]
     port: u16,
     #[serde(default)]
@@ -89,7 +98,7 @@ impl From<Spanned<String>> for Text {
 }
 
 /// A system that can be tested.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct System {
     name: String,
     is_built_in: bool,
@@ -98,7 +107,13 @@ pub struct System {
     path: String,
     source: String,
     client: Text,
-    services: Vec<(String, Text)>,
+    services: Vec<(String, ServiceDefinition)>,
+    roles: Vec<roles::Role>,
+    setup: Option<hooks::Setup>,
+    events: Option<Spanned<hooks::EventSource>>,
+    site: OnceLock<instance::Site>,
+    /// All secrets, once `setup` has generated its own.
+    generated: OnceLock<Secrets>,
     files: Vec<(String, Text)>,
     port: u16,
     extra_ports: Vec<NonZeroU16>,
@@ -108,7 +123,7 @@ pub struct System {
     version: Option<Text>,
     bad_log: Vec<String>,
     secret_lines: BTreeMap<String, String>,
-    secrets: OnceCell<Secrets>,
+    secrets: Arc<OnceCell<Secrets>>,
     data: Option<Spanned<String>>,
     faults: BTreeMap<Spanned<String>, hooks::CustomFault>,
     membership: Option<hooks::Membership>,
@@ -142,38 +157,23 @@ impl System {
             let error = SpecError::at(path, "", 0..0, message);
             return Err(error.help("`schism init NAME` creates a working system definition"));
         };
-        let raw: Raw = toml::from_str(&source)
+        let mut raw: Raw = toml::from_str(&source)
             .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
         let at = |span, message: String| SpecError::at(path, &source, span, message);
-        let mut services: Vec<(String, Text)> = raw
-            .services
-            .into_iter()
-            .map(|(service, text)| (service, text.into()))
-            .collect();
-        match raw.start {
-            Some(start) if services.is_empty() => services.push((name.to_owned(), start.into())),
-            Some(start) => {
-                let message = "cannot set both `start` and `services`: `start` is for a system with \
-                 one service";
-                return Err(at(start.span(), message.to_owned()));
-            }
-            None if services.is_empty() => {
-                let error = at(0..0, "missing `start` or `services`".to_owned());
-                return Err(error.help("add `start`, a shell script that ends with `exec ...`"));
-            }
-            None => {}
-        }
-        for (service, script) in &services {
-            if service.contains('/') || RESERVED_SERVICES.contains(&service.as_str()) {
-                let error = at(
-                    script.span.clone(),
-                    format!("`{service}` cannot be a service name"),
+        let services = services::read(name, &mut raw, &at)?;
+        let client = match raw.client {
+            Some(client) => client,
+            None if raw.events.is_some() => Spanned::new(0..0, NO_CLIENT.to_owned()),
+            None => {
+                let error = at(0..0, "missing field `client`".to_owned());
+                return Err(
+                    error.help("add a client program, or `[events]` to observe an application")
                 );
-                return Err(error.help("give it another name, without `/`, under `[services]`"));
             }
-        }
+        };
         let defaults =
             parameters::defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
+        let roles = roles::read(raw.roles, &services, &defaults, &at)?;
         let mut bad_log: Vec<String> = LAST_WORDS.iter().map(|&one| one.to_owned()).collect();
         for pattern in raw.bad_log {
             regex::Regex::new(pattern.get_ref())
@@ -181,7 +181,7 @@ impl System {
             bad_log.push(pattern.into_inner());
         }
         for (secret, line) in &raw.secrets {
-            if ["path", "home", "lang", "tz"].contains(&secret.to_lowercase().as_str()) {
+            if crate::secrets::is_reserved(secret) {
                 let message =
                     format!("`{secret}` is a reserved environment variable: rename the secret");
                 return Err(at(line.span(), message));
@@ -193,8 +193,15 @@ impl System {
             is_built_in,
             folder,
             path: path.to_owned(),
-            client: raw.client.into(),
+            client: client.into(),
             services,
+            roles,
+            setup: raw
+                .setup
+                .map(|setup| Shorthand::expand(setup, hooks::Setup::of)),
+            events: raw.events,
+            site: OnceLock::new(),
+            generated: OnceLock::new(),
             files: raw
                 .files
                 .into_iter()
@@ -210,12 +217,13 @@ impl System {
             secret_lines: secrets
                 .map(|(name, line)| (name, line.into_inner()))
                 .collect(),
-            secrets: OnceCell::new(),
+            secrets: Arc::default(),
             data: raw.data,
             faults: raw.faults,
             membership: raw.membership,
             source,
         };
+        system.validate_placement()?;
         system.validate(3, &system.defaults)?;
         system.validate_hooks()?;
         Ok(system)
@@ -323,17 +331,21 @@ impl System {
             for (file, content) in self.folder.files() {
                 secrets.refuse_in(&file.display().to_string(), content)?;
             }
-            Ok(secrets)
+            // A client may read a generated secret as it loads, also when it is only probed.
+            Ok(secrets.with(self.generated_variables().map(|name| (name, String::new()))))
         };
         self.secrets.get_or_try_init(ask).await
     }
 
     /// Its secrets, as far as they were asked for.
     pub fn secrets(&self) -> &Secrets {
-        self.secrets.get().unwrap_or(&NO_SECRETS)
+        self.generated
+            .get()
+            .or(self.secrets.get())
+            .unwrap_or(&NO_SECRETS)
     }
 
-    /// What runs on one server node. `schism` is the executable as the node sees it.
+    /// What runs on one node, by its role. `schism` is the executable as the node sees it.
     ///
     /// # Errors
     /// What is wrong with a template, and where.
@@ -355,10 +367,10 @@ impl System {
         for (path, text) in &self.files {
             files.push((path.clone(), self.fill(text, place, params)?.into_bytes()));
         }
-        let services = self.services.iter().map(|(name, script)| {
+        let services = self.services_on(&server.name).map(|(name, service)| {
             Ok(Service {
-                name: name.clone(),
-                script: self.fill(script, place, params)?,
+                name: name.to_owned(),
+                script: self.fill(&service.start.clone().into(), place, params)?,
                 // All of them are there before the first is started.
                 files: std::mem::take(&mut files),
             })
@@ -395,7 +407,7 @@ impl System {
         self.fill(line, place, params)
     }
 
-    /// The services of so many sample nodes, and the lines `version` and `client`.
+    /// The services of so many sample nodes, and all other commands that a run starts.
     fn render_all(
         &self,
         nodes: usize,
@@ -403,19 +415,30 @@ impl System {
     ) -> Result<(Vec<Service>, Vec<String>), SpecError> {
         let cluster: Vec<Server> = (1..=nodes).map(Server::sample).collect();
         let mut services = Vec::new();
-        for server in &cluster {
-            services.extend(self.services(server, &cluster, params, "schism")?);
-        }
         let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
+        for server in cluster.iter().chain(&self.sample_site().nodes) {
+            services.extend(self.services(server, &cluster, params, "schism")?);
+            let context = hooks::HookContext {
+                server,
+                members: &cluster,
+                member: None,
+                schism: "schism",
+            };
+            for hook in self.hooks_on(&server.name) {
+                lines.push(self.render(hook, context, params)?);
+            }
+        }
         lines.push(self.client_line(params, "schism")?);
         Ok((services, lines))
     }
 
     fn fill(&self, text: &Text, place: Place<'_>, params: &Params) -> Result<String, SpecError> {
-        template::render(&text.text, place, params).map_err(|wrong| {
-            let span = line_of(&self.source, &text.span, wrong.line);
-            SpecError::at(&self.path, &self.source, span, wrong.message)
-        })
+        template::render(&text.text, place, params, self.site_variables(place.server)).map_err(
+            |wrong| {
+                let span = line_of(&self.source, &text.span, wrong.line);
+                SpecError::at(&self.path, &self.source, span, wrong.message)
+            },
+        )
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct TemplateError {
     pub(crate) line: Option<usize>,
 }
 
-/// Fills a template.
+/// Fills a template. `names` are further variables, which a parameter of the same name hides.
 ///
 /// # Errors
 /// [`TemplateError`], if it cannot be read, names what does not exist, or refuses its parameters.
@@ -44,6 +44,7 @@ pub(crate) fn render(
     text: &str,
     place: Place<'_>,
     params: &Params,
+    mut names: BTreeMap<String, Value>,
 ) -> Result<String, TemplateError> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
@@ -62,7 +63,7 @@ pub(crate) fn render(
             .collect::<Vec<_>>()
             .join(" ")
     });
-    let names = context(place, params);
+    names.extend(context(place, params));
     environment.set_formatter(|out, state, value| match value.kind() {
         // As configuration files and shells write it; Jinja writes `True`.
         ValueKind::Bool => write!(out, "{}", value.is_true()).map_err(minijinja::Error::from),
@@ -166,12 +167,13 @@ fn context(place: Place<'_>, params: &Params) -> BTreeMap<String, Value> {
     names
 }
 
-fn of_node(at: usize, server: &Server, port: u16) -> BTreeMap<String, Value> {
+pub(crate) fn of_node(at: usize, server: &Server, port: u16) -> BTreeMap<String, Value> {
     // A node keeps its number when the membership changes.
     let number = server
         .name
-        .strip_prefix('n')
-        .and_then(|number| number.parse().ok());
+        .trim_start_matches(char::is_alphabetic)
+        .parse()
+        .ok();
     let facts: [(&str, Value); 5] = [
         ("name", server.name.as_str().into()),
         ("ip", server.addr.to_string().into()),
@@ -250,7 +252,7 @@ mod tests {
             port: 7,
             schism: "/bin/schism",
         };
-        render(text, place, &params)
+        render(text, place, &params, BTreeMap::new())
     }
 
     #[test]

@@ -11,7 +11,7 @@ use conclave::faults::SWITCHES;
 use params::Params;
 use random::{Dice, Seed};
 use serde_json::{Value, json};
-use workloads::{WORKLOADS, Workload};
+use workloads::Workload;
 
 use crate::case::{Case, entries, list};
 use values::{Draw, duration};
@@ -72,7 +72,7 @@ fn has_holders(workload: &dyn Workload) -> bool {
 fn workload(dice: &mut Dice) -> Value {
     // Only lock workloads have a record of accepted writes, so they get half of the suites.
     let locks = dice.percent(50);
-    let mut candidates = WORKLOADS.to_vec();
+    let mut candidates = workloads::driven().collect::<Vec<_>>();
     candidates.retain(|workload| has_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
     let given = dice.until_valid(|dice| {

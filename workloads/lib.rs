@@ -16,6 +16,7 @@ mod holder;
 mod ids;
 mod leader;
 mod lock;
+mod observed;
 mod readers;
 mod register;
 mod set;
@@ -37,7 +38,19 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &set::Set,
     &ids::Ids,
     &counter::Counter,
+    &observed::Observed,
 ];
+
+/// The workload that has no clients, for systems that report their own operations.
+pub const OBSERVED: &str = "observed";
+
+/// The workloads that send requests through a client.
+pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {
+    WORKLOADS
+        .iter()
+        .copied()
+        .filter(|workload| workload.name() != OBSERVED)
+}
 
 /// The workload with this name.
 pub fn find(name: &str) -> Option<&'static dyn Workload> {
@@ -183,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_defaults_are_valid_and_every_operation_is_declared() {
-        for workload in WORKLOADS {
+        for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             for param in workload.params() {
                 param.check(&param.default()).unwrap();
@@ -221,7 +234,7 @@ mod tests {
     /// What a seed means must not change, or old plans could not be run again.
     #[test]
     fn the_traces_are_pinned() {
-        for workload in WORKLOADS {
+        for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             let setup = Setup {
                 servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
@@ -243,7 +256,7 @@ mod tests {
 
     #[test]
     fn the_same_seed_is_the_same_run_and_another_is_another() {
-        for workload in WORKLOADS {
+        for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             let run = |seed| {
                 let setup = Setup {

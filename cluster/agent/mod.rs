@@ -301,6 +301,7 @@ impl Agent {
             Request::Vitals { after_ns } => raw(&self.pulse.vitals(after_ns).await?),
             // That it came was noted already.
             Request::Beat => raw(&monotonic_ns()),
+            Request::WallClock => raw(&crate::clock::read_ns(nix::time::ClockId::CLOCK_REALTIME)),
             Request::ProbeCount { nonce } => raw(&self.probes.count(nonce)),
             Request::ProbeArrivals { nonce } => raw(&self.probes.arrivals(nonce)),
             Request::Links(wanted) => {

@@ -152,6 +152,7 @@ struct TestCluster<'a> {
     layout: Layout,
     cluster: Cluster,
     observers: Observers,
+    supervisor: crate::run::supervisor::Supervisor,
     client: String,
     dir: TempDir,
 }
@@ -203,6 +204,7 @@ impl TestCluster<'_> {
             error,
         };
         let cluster = cluster::create(&spec).await.map_err(unmade)?;
+        deploy::locate(cell, dir.path(), &cluster);
         let client = deploy::client(
             &cell.system,
             &cell.system_params,
@@ -219,6 +221,7 @@ impl TestCluster<'_> {
             layout,
             cluster,
             observers,
+            supervisor: exits.supervisor().clone(),
             client,
             dir,
         })
@@ -226,7 +229,7 @@ impl TestCluster<'_> {
 
     async fn all(&mut self, wanted: &[String]) -> Result<Vec<Check>, StageError> {
         let mut checks = Vec::new();
-        for workload in workloads::WORKLOADS {
+        for workload in workloads::driven() {
             let name = workload.name();
             if !wanted.is_empty() && !wanted.iter().any(|wanted| wanted == name) {
                 continue;
@@ -316,29 +319,30 @@ impl TestCluster<'_> {
 
     /// The server dies while it is asked.
     async fn death(&self, session: &mut Session<'_>) -> Result<(), StageError> {
-        let servers = self.layout.server_view(&self.cluster);
         let node = self.cluster.node("n1");
         let node = node.ok_or_else(|| StageError::NoNode("n1".to_owned()))?;
-        let services = deploy::services(self.cell, &self.cluster, &servers[0], &servers)?;
+        let services = deploy::service_names(self.cell, "n1");
         for service in &services {
-            let failed = StageError::service(node, &service.name);
-            node.freeze(&service.name).await.map_err(failed)?;
+            let failed = StageError::service(node, service);
+            node.freeze(service).await.map_err(failed)?;
         }
         let killed = async {
             tokio::time::sleep(SHORT / 2).await;
             for service in &services {
-                let failed = StageError::service(node, &service.name);
+                let failed = StageError::service(node, service);
                 let signal = nix::libc::SIGKILL;
-                node.kill(&service.name, signal).await.map_err(failed)?;
+                node.kill(service, signal).await.map_err(failed)?;
             }
             Ok::<_, StageError>(())
         };
         let (said, killed) = tokio::join!(session.change(98, 2 * SHORT, 2 * SHORT + SLACK), killed);
         killed?;
         for service in &services {
-            let spec = deploy::shell(&service.name, &service.script, self.cell.system.secrets());
-            let failed = StageError::service(node, &service.name);
-            node.start(&spec).await.map_err(failed)?;
+            let failed = StageError::service(node, service);
+            self.supervisor
+                .restart("n1", service)
+                .await
+                .map_err(failed)?;
         }
         let ready = async {
             while self.observers[0]

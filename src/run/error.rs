@@ -58,6 +58,9 @@ pub enum StageError {
         /// Which, and why.
         why: String,
     },
+    /// The source of observed events failed.
+    #[error("{0}")]
+    Events(String),
     /// A log could not be read in time.
     #[error("{node}: reading {file} timed out after {within:?}")]
     LogTimeout {

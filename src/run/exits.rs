@@ -10,10 +10,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::deploy::{HELPERS, Programs};
 use super::error::StageError;
+use super::supervisor::Supervisor;
 
 /// Services and client processes that ended, by themselves or by the nemesis.
-#[derive(Debug, Clone, Default)]
-pub struct Exits(Arc<Mutex<ExitsState>>);
+#[derive(Clone, Default)]
+pub struct Exits(Arc<Mutex<ExitsState>>, Supervisor);
+
+/// The observer event for an exit that the service's `restart` lists.
+pub const EXPECTED_EXIT: &str = "expected-exit";
 
 #[derive(Debug, Default)]
 struct ExitsState {
@@ -39,19 +43,11 @@ impl ExitsState {
         here.is_some_and(|names| names.contains(&ended.service))
     }
 
-    fn record(&self, ended: &ExitRecord) {
+    fn record(&self, f: &str, ended: &ExitRecord) {
         if let Some((_, sink)) = self.recorded.as_ref().filter(|_| self.is_watched(ended)) {
             let value = json!({ "service": ended.service, "how": ended.how });
             // The recorder is gone when the run is being torn down.
-            let _ = sink.send(observed(
-                if self.removed.contains(&ended.node) {
-                    "stop"
-                } else {
-                    "exit"
-                },
-                &ended.node,
-                value,
-            ));
+            let _ = sink.send(observed(f, &ended.node, value));
         }
     }
 }
@@ -66,10 +62,24 @@ impl Exits {
         };
     }
 
-    fn note(&self, ended: ExitRecord) {
+    /// What starts the services, and restarts them after an expected exit.
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.1
+    }
+
+    fn note(&self, ended: ExitRecord, pid: i32) {
         let Ok(mut state) = self.0.lock() else { return };
-        state.record(&ended);
-        state.seen.push(ended);
+        if state.removed.contains(&ended.node) {
+            state.record("stop", &ended);
+        } else if self
+            .supervisor()
+            .exited(&ended.node, &ended.service, pid, &ended.how)
+        {
+            state.record(EXPECTED_EXIT, &ended);
+        } else {
+            state.record("exit", &ended);
+            state.seen.push(ended);
+        }
     }
 
     /// From now on, the exits of these programs are recorded in the history; first that they are
@@ -83,7 +93,7 @@ impl Exits {
         }
         state.recorded = Some((programs, sink));
         for ended in &state.seen {
-            state.record(ended);
+            state.record("exit", ended);
         }
     }
 
@@ -118,6 +128,16 @@ impl Exits {
         }
     }
 
+    /// How a program exited, if it has.
+    pub fn of(&self, node: &str, service: &str) -> Option<String> {
+        let state = self.0.lock().ok()?;
+        let ended = state
+            .seen
+            .iter()
+            .find(|ended| ended.node == node && ended.service == service)?;
+        Some(ended.how.clone())
+    }
+
     pub(super) fn first(&self) -> Option<ExitRecord> {
         let state = self.0.lock().ok()?;
         state.seen.iter().find(|ended| !is_helper(ended)).cloned()
@@ -141,12 +161,18 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
     let mut events = cluster.events();
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
-            if let NodeEventKind::ServiceExit { service, exit, .. } = event.kind {
-                own.note(ExitRecord {
-                    node: event.node,
-                    service,
-                    how: describe_exit(&exit),
-                });
+            if let NodeEventKind::ServiceExit {
+                service, exit, pid, ..
+            } = event.kind
+            {
+                own.note(
+                    ExitRecord {
+                        node: event.node,
+                        service,
+                        how: describe_exit(&exit),
+                    },
+                    pid,
+                );
             }
         }
     });

@@ -44,6 +44,9 @@ impl Run {
             );
             map.insert(RESOURCE_MUST_NOT.to_owned(), json!(cell.resource.bad_log()));
         }
+        if !self.layout.roles.is_empty() {
+            map.insert(checkers::ROLE_NODES.to_owned(), json!(self.layout.roles));
+        }
         if let Some(renews) = self.renews {
             map.insert("renews".to_owned(), json!(renews));
         }

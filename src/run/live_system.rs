@@ -9,24 +9,25 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::actions::{Action, script::Script};
-use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
+use cluster::{Cluster, Node, ShellCommand};
 use history::Event;
 use history::clock::Clock;
 use nemeses::{Deployment, PlannedFault, Restart};
 use params::Params;
-use systems::hooks::{Hook, HookContext};
+use systems::hooks::Hook;
 use systems::{Server, Service, System};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::clients::Launchers;
-use super::deploy::{self, Layout, Observers};
+use super::deploy::{self, Layout, NodeDefinition, Observers};
 use super::error::StageError;
 use super::exits::Exits;
 use super::logs::expected::ExpectedErrors;
 use super::observe::{self, Observer};
-use crate::suite::{Cell, VAULT};
+use super::supervisor::Supervisor;
+use crate::suite::Cell;
 
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
@@ -52,8 +53,6 @@ pub struct LiveSystem {
 #[derive(Default)]
 struct State {
     members: Vec<Server>,
-    /// How each node's services are started.
-    services: BTreeMap<String, Vec<ServiceSpec>>,
     /// The parameters of each server and spare.
     params: BTreeMap<String, Params>,
     observers: BTreeMap<String, SharedObserver>,
@@ -75,12 +74,11 @@ impl LiveSystem {
         clock: Clock,
         sink: mpsc::UnboundedSender<Event>,
     ) -> Result<LiveSystem, StageError> {
-        let members = Layout::new(cell).server_view(cluster);
-        let params = cell
-            .roster_with_spares()
-            .servers
-            .into_iter()
-            .map(|node| (node, cell.system_params.clone()));
+        let layout = Layout::new(cell);
+        let members = layout.server_view(cluster);
+        let params = layout
+            .system_nodes()
+            .map(|node| (node.clone(), cell.system_params.clone()));
         let system = LiveSystem {
             expected_errors: ExpectedErrors::default(),
             plan: OnceLock::new(),
@@ -101,12 +99,7 @@ impl LiveSystem {
                 ..State::default()
             }),
         };
-        system.set_services(VAULT, &deploy::resource_services(cell, cluster)?);
         for (server, observer) in members.iter().zip(observers) {
-            system.set_services(
-                &server.name,
-                &deploy::services(cell, cluster, server, &members)?,
-            );
             system.watch(&server.name, observer.clone()).await;
         }
         system.follow_logs()?;
@@ -127,11 +120,11 @@ impl LiveSystem {
     pub async fn exited_service(&self, node: &str) -> Option<String> {
         for service in self.services(node) {
             if self.nodes[node]
-                .processes(&service.name)
+                .processes(&service)
                 .await
                 .is_ok_and(|living| living.is_empty())
             {
-                return Some(service.name);
+                return Some(service);
             }
         }
         None
@@ -166,11 +159,8 @@ impl LiveSystem {
                 patterns.push(pattern.parse()?);
             }
         }
-        for node in self
-            .cell
-            .roster_with_spares()
-            .servers
-            .iter()
+        for node in Layout::new(&self.cell)
+            .system_nodes()
             .filter(|_| !patterns.is_empty())
         {
             let follow = super::logs::follow::follow(
@@ -189,31 +179,28 @@ impl LiveSystem {
         fault.ok_or_else(|| format!("the plan has no fault {id}"))
     }
 
-    fn services(&self, node: &str) -> Vec<ServiceSpec> {
-        self.state().services.get(node).cloned().unwrap_or_default()
+    fn services(&self, node: &str) -> Vec<String> {
+        deploy::service_names(&self.cell, node)
     }
 
-    fn set_services(&self, node: &str, services: &[Service]) {
-        let secrets = self.definition(node).secrets();
-        let specs = services
-            .iter()
-            .map(|service| deploy::shell(&service.name, &service.script, secrets));
-        self.state()
-            .services
-            .insert(node.to_owned(), specs.collect());
+    /// What starts its services.
+    pub fn supervisor(&self) -> &Supervisor {
+        self.exits.supervisor()
     }
 
     fn params(&self, node: &str) -> Params {
         self.state().params.get(node).cloned().unwrap_or_default()
     }
 
-    /// A server's files and start scripts, for the current members.
-    fn render_services(&self, node: &str, params: &Params) -> Result<Vec<Service>, String> {
-        let server = deploy::server(&self.nodes[node]);
-        self.cell
-            .system
-            .services(&server, &self.state().members, params, &self.executable)
-            .map_err(text)
+    /// The system on a node, with these parameters and the current members.
+    fn on_node(&self, node: &str, params: Params) -> NodeDefinition {
+        NodeDefinition {
+            node: self.nodes[node].clone(),
+            system: self.cell.system.clone(),
+            params,
+            members: self.state().members.clone(),
+            executable: self.executable.clone(),
+        }
     }
 
     /// Sets a server's parameters and start scripts, and writes the files that differ from those of
@@ -224,7 +211,8 @@ impl LiveSystem {
         params: Params,
         previous: &[Service],
     ) -> Result<(), String> {
-        let services = self.render_services(node, &params)?;
+        let definition = self.on_node(node, params.clone());
+        let services = definition.services().map_err(text)?;
         for file @ (path, content) in services.iter().flat_map(|service| &service.files) {
             if !previous.iter().any(|service| service.files.contains(file)) {
                 self.nodes[node]
@@ -233,7 +221,8 @@ impl LiveSystem {
                     .map_err(text)?;
             }
         }
-        self.set_services(node, &services);
+        self.supervisor()
+            .configure(definition.policies().map_err(text)?);
         self.state().params.insert(node.to_owned(), params);
         Ok(())
     }
@@ -245,16 +234,8 @@ impl LiveSystem {
         member: Option<&Server>,
         params: &Params,
     ) -> Result<String, String> {
-        let members = self.state().members.clone();
-        let context = HookContext {
-            server: &deploy::server(&self.nodes[node]),
-            members: &members,
-            member,
-            schism: &self.executable,
-        };
-        self.cell
-            .system
-            .render(hook, context, &params.merged(&self.params(node)))
+        self.on_node(node, params.merged(&self.params(node)))
+            .hook(hook, member)
             .map_err(text)
     }
 
@@ -307,17 +288,7 @@ impl Restart for LiveSystem {
                 },
             });
         }
-        match self
-            .services(node.name())
-            .iter()
-            .find(|service| service.name == process)
-        {
-            Some(service) => node.start(service).await.map(drop),
-            None => Err(cluster::Error::Spec(format!(
-                "{} has no service `{process}`",
-                node.name()
-            ))),
-        }
+        self.supervisor().restart(node.name(), process).await
     }
 }
 
@@ -349,6 +320,15 @@ impl Deployment for LiveSystem {
             .set(&self.nodes[node], Some(fault), expected)
             .await
             .map_err(text)
+    }
+
+    fn roles(&self) -> Vec<(Vec<String>, usize)> {
+        self.cell
+            .system
+            .roles()
+            .iter()
+            .map(|role| (role.nodes.clone(), role.quorum))
+            .collect()
     }
 
     fn spares(&self) -> Vec<String> {
@@ -386,7 +366,7 @@ impl Deployment for LiveSystem {
                 *params = params.merged(changes);
             }
         }
-        let previous = self.render_services(node, &before)?;
+        let previous = self.on_node(node, before).services().map_err(text)?;
         self.configure(node, after, &previous).await
     }
 

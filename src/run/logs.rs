@@ -75,11 +75,7 @@ pub async fn look(
     let ours = deploy::HELPERS.map(deploy::log_of);
     let of_servers = Patterns::of(header, &[MUST_NOT, MUST])?;
     let of_resource = Patterns::of(header, &[RESOURCE_MUST_NOT])?;
-    let servers = layout
-        .servers
-        .iter()
-        .chain(&layout.spares)
-        .filter_map(|name| cluster.node(name));
+    let servers = layout.system_nodes().filter_map(|name| cluster.node(name));
     let resource = cluster.node(VAULT).map(|node| (node, &of_resource));
     for (node, patterns) in servers.map(|node| (node, &of_servers)).chain(resource) {
         let files = node.find(".log").await.map_err(StageError::node(node))?;

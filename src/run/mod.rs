@@ -29,10 +29,12 @@ mod locks;
 mod logs;
 mod nemesis;
 pub mod observe;
+mod observed;
 mod ports;
 pub mod recorder;
 mod settle;
 mod state;
+pub mod supervisor;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -152,10 +154,11 @@ fn stage(name: &'static str) -> impl Fn(StageError) -> FailedStageError {
 
 impl Run {
     fn new(spec: RunSpec<'_>) -> Run {
+        let cell = spec.cell.instance();
         Run {
             layout: Layout::new(spec.cell),
-            written: spec.cell.clone(),
-            cell: spec.cell.clone(),
+            written: cell.clone(),
+            cell,
             dir: spec.dir,
             seed: spec.seed,
             keep_data: spec.keep_data,
@@ -217,8 +220,11 @@ impl Run {
             Err(_) => return self.failed("cluster", format!("startup timed out after {within:?}")),
         };
         self.done("cluster");
-        self.nodes = self.layout.describe(&cluster);
-        let up = self.with_cluster(&cluster).await;
+        self.nodes = self.layout.describe(&self.cell, &cluster);
+        deploy::locate(&self.cell, &self.dir, &cluster);
+        let exits = exits::watch_exits(&cluster);
+        let up = self.with_cluster(&cluster, exits.clone()).await;
+        exits.supervisor().shut_down();
         if let Err((stage, why)) = up {
             self.failed(stage, why);
         }
@@ -293,7 +299,11 @@ impl Run {
     }
 
     /// Everything between the cluster's coming up and its going down.
-    async fn with_cluster(&mut self, cluster: &Cluster) -> Result<(), FailedStageError> {
+    async fn with_cluster(
+        &mut self,
+        cluster: &Cluster,
+        exits: exits::Exits,
+    ) -> Result<(), FailedStageError> {
         self.events.emit(CellEvent::Stage("system"));
         let free = ports::ensure_free(&self.cell, &self.layout, cluster).await;
         free.map_err(|error| ("system", error))?;
@@ -302,7 +312,6 @@ impl Run {
         let dir = self.dir.join(self.cell.system_dir());
         let client = deploy::client(system, params, &dir, cluster).map_err(stage("system"))?;
         let client = client.as_str();
-        let exits = exits::watch_exits(cluster);
         let lost = exits::watch_losses(cluster);
         let hello = self.hello(cluster);
         let within = Duration::from_nanos(self.cell.start_within);
@@ -348,12 +357,7 @@ impl Run {
             .faults
             .iter()
             .any(|fault| fault.target().contains(VAULT));
-        let servers = self
-            .layout
-            .servers
-            .iter()
-            .chain(&self.layout.spares)
-            .map(String::as_str);
+        let servers = self.layout.system_nodes().map(String::as_str);
         for node in servers
             .chain(targets_resource.then_some(VAULT))
             .filter_map(|name| cluster.node(name))

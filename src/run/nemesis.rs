@@ -22,6 +22,7 @@ use super::fault_events::FaultEvents;
 use super::holders::HolderBoard;
 use super::live_system::LiveSystem;
 use super::observe::LeaderBoard;
+use super::observed::ObservedLog;
 use super::state::RunState;
 use crate::events::{CellEvent, CellEvents};
 use crate::suite::{Cell, VAULT};
@@ -46,6 +47,8 @@ pub struct Setup<'a> {
     pub ledger: &'a Path,
     /// What targets and triggers read.
     pub state: RunState,
+    /// The operations of an observed application.
+    pub application: Option<ObservedLog>,
     /// Where events of the history go.
     pub sink: mpsc::UnboundedSender<Event>,
     /// Where it is shown how the run goes.
@@ -93,10 +96,8 @@ impl NemesisTask {
         setup.system.plan.get_or_init(|| plan.faults().to_vec());
         let run_clock = setup.clock;
         let access = OnCluster::new(setup.cluster, setup.system.clone(), &clock);
-        let resource = deploy::resource_services(cell, setup.cluster)?.into_iter();
-        let resource: Vec<String> = resource.map(|service| service.name).collect();
         let mut processes = setup.programs;
-        processes.insert(VAULT.to_owned(), resource);
+        processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
         let fault_events = Arc::new(Mutex::new(FaultEvents::default()));
         let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
         let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
@@ -105,6 +106,7 @@ impl NemesisTask {
             fault_events: fault_events.clone(),
             leaders: setup.state.leaders,
             holder: setup.state.holders,
+            application: setup.application,
         };
         let (sink, events) = (setup.sink, setup.events);
         let nemesis = Nemesis::new(
@@ -138,6 +140,7 @@ impl NemesisTask {
                 }
             }),
         );
+        setup.system.supervisor().defer_to(nemesis.keeps_down());
         let nemesis = Arc::new(nemesis.with_system(setup.system, setup.state.occurrences));
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
@@ -242,20 +245,29 @@ struct LiveTargets {
     processes: deploy::Programs,
     leaders: LeaderBoard,
     holder: HolderBoard,
+    application: Option<ObservedLog>,
 }
 
 #[async_trait]
 impl Targets for LiveTargets {
     async fn leader(&self) -> Option<String> {
-        self.leaders.leader()
+        match &self.application {
+            Some(application) if !self.leaders.was_ever() => application.holder(),
+            _ => self.leaders.leader(),
+        }
     }
 
     async fn holder(&self) -> Option<String> {
-        self.holder.holder()
+        self.application
+            .as_ref()
+            .map_or_else(|| self.holder.holder(), ObservedLog::holder)
     }
 
     async fn holder_at_write(&self, effect: Effect) -> Option<String> {
-        self.holder.at_next_write(effect).await
+        match &self.application {
+            Some(application) => application.next_active_holder().await,
+            None => self.holder.at_next_write(effect).await,
+        }
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {

@@ -8,7 +8,7 @@ use cluster::{Backend, Cluster, Node, RefusalKind};
 use futures_util::future::join_all;
 
 use super::deploy::Layout;
-use crate::suite::{Cell, VAULT};
+use crate::suite::Cell;
 
 /// A host connects to itself, so that only a firewall or a full backlog takes this long.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -25,21 +25,14 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
     };
     let mut wanted: Vec<(&Node, SocketAddr)> = Vec::new();
     for node in cluster.nodes() {
-        let system = match node.name() {
-            VAULT => &cell.resource,
-            name if layout
-                .servers
-                .iter()
-                .chain(&layout.spares)
-                .any(|server| server == name) =>
-            {
-                &cell.system
-            }
-            _ => continue,
+        let ports: Vec<u16> = match cell.system.role_of(node.name()) {
+            Some(role) => role.ports.clone(),
+            None if layout.clients.iter().any(|client| client == node.name()) => continue,
+            None => cell.definition(node.name()).ports().collect(),
         };
         wanted.extend(
-            system
-                .ports()
+            ports
+                .into_iter()
                 .map(|port| (node, SocketAddr::new(node.addr(), port))),
         );
     }

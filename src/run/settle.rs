@@ -10,7 +10,9 @@ use workloads::generator::Generator;
 
 use super::deploy::{self, Observers};
 use super::drive::Driver;
+use super::exits::Exits;
 use super::observe::LeaderBoard;
+use super::observed::Application;
 use super::{Run, cancelled};
 use crate::check;
 use crate::events::CellEvent;
@@ -20,18 +22,21 @@ const CATCH_UP: Duration = Duration::from_millis(200);
 /// In nanoseconds.
 const FINAL_WITHIN: u64 = 60_000_000_000;
 
+/// What shows whether a cluster has recovered.
+pub(super) struct Recovering<'a> {
+    pub observers: &'a Observers,
+    pub exits: &'a Exits,
+    pub leaders: &'a LeaderBoard,
+    pub application: Option<&'a Application>,
+    /// The nodes that were killed for good.
+    pub down: &'a [String],
+}
+
 impl Run {
-    /// Waits for the cluster to recover, records whether it did, and runs the final reads. The
-    /// nodes in `down` were killed for good.
-    pub(super) async fn settle_and_read(
-        &mut self,
-        observers: &Observers,
-        driver: &mut Driver,
-        leaders: &LeaderBoard,
-        down: &[String],
-    ) {
+    /// Waits for the cluster to recover, records whether it did, and runs the final reads.
+    pub(super) async fn settle_and_read(&mut self, cluster: &Recovering<'_>, driver: &mut Driver) {
         self.events.emit(CellEvent::Stage("settle"));
-        let recovery = driver.idle(self.recover(observers, leaders, down)).await;
+        let recovery = driver.idle(self.recover(cluster)).await;
         self.interrupted |= *self.cancel.borrow();
         driver.record_outside(recovery.to_event());
         let is_ready = recovery == Recovery::Ready;
@@ -51,24 +56,43 @@ impl Run {
         self.interrupted |= driver.driven().cancelled;
     }
 
-    async fn recover(
-        &self,
-        observers: &Observers,
-        leaders: &LeaderBoard,
-        down: &[String],
-    ) -> Recovery {
+    async fn recover(&self, cluster: &Recovering<'_>) -> Recovery {
+        let lacks = |nodes: &[String], quorum| {
+            nodes
+                .iter()
+                .filter(|node| !cluster.down.contains(node))
+                .count()
+                < quorum
+        };
         let servers = &self.layout.servers;
-        if 2 * servers
-            .iter()
-            .filter(|server| down.contains(server))
-            .count()
-            >= servers.len()
+        if lacks(servers, servers.len() / 2 + 1)
+            || self
+                .cell
+                .system
+                .roles()
+                .iter()
+                .any(|role| lacks(&role.nodes, role.quorum))
         {
             return Recovery::NoQuorum;
         }
+        let settled = async {
+            deploy::settle(
+                &self.cell,
+                cluster.observers,
+                cluster.leaders,
+                cluster.exits,
+                cluster.down,
+            )
+            .await?;
+            let healed_ms = self.faults.iter().filter_map(|fault| fault.end_ms).max();
+            match cluster.application {
+                Some(application) => application.settle(&self.cell, healed_ms).await,
+                None => Ok(()),
+            }
+        };
         let mut cancel = self.cancel.clone();
         tokio::select! {
-            settled = deploy::settle(&self.cell, observers, leaders, down) => {
+            settled = settled => {
                 settled.map_or_else(|why| Recovery::Failed(why.to_string()), |()| Recovery::Ready)
             }
             () = cancelled(&mut cancel) => Recovery::Failed("the run was interrupted".to_owned()),

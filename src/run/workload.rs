@@ -22,7 +22,9 @@ use super::fault_events::FaultEvents;
 use super::host::Watch;
 use super::live_system::LiveSystem;
 use super::locks::LockInterceptor;
+use super::observed::{Application, ObservedLog};
 use super::recorder::Recorder;
+use super::settle::Recovering;
 use super::state::RunState;
 use super::{FailedStageError, Run, clients, logs, nemesis, stage};
 use crate::events::CellEvent;
@@ -36,6 +38,7 @@ struct Shared<'a> {
     programs: deploy::Programs,
     clock: Clock,
     state: RunState,
+    application: Option<ObservedLog>,
     system: Arc<LiveSystem>,
     sink: mpsc::UnboundedSender<Event>,
 }
@@ -49,6 +52,14 @@ impl Run {
         lost: oneshot::Receiver<String>,
         observers: &Observers,
     ) -> Result<(), FailedStageError> {
+        let mut cancel = self.cancel.clone();
+        let mut application = tokio::select! {
+            started = Application::start(&self.cell, cluster, exits) => started.map_err(stage("events"))?,
+            () = super::cancelled(&mut cancel) => {
+                self.interrupted = true;
+                return Ok(());
+            }
+        };
         let clock = Clock::start();
         self.clock_zero = Some(results::wall_clock());
         let placement = self.cell.workload.placement(&self.cell.workload_params);
@@ -71,17 +82,23 @@ impl Run {
         .await;
         let shared = Shared {
             cluster,
-            programs: deploy::running(&self.cell, &self.layout, cluster).map_err(stage("drive"))?,
+            programs: deploy::running(&self.cell, &self.layout),
+            application: application
+                .as_ref()
+                .map(|application| application.log.clone()),
             clock,
             state: recorder.state.clone(),
             system: Arc::new(system.map_err(stage("drive"))?),
             sink,
         };
         let ok = Arc::new(AtomicU64::new(0));
+        if let Some(log) = &shared.application {
+            log.begin(clock, shared.state.clone(), ok.clone());
+        }
         exits.report_to(shared.sink.clone(), shared.programs.clone());
         let watch = Watch::start(
             cluster,
-            &self.layout.servers,
+            &[&self.layout.servers[..], &self.layout.roles].concat(),
             &self.dir,
             clock,
             shared.sink.clone(),
@@ -121,8 +138,20 @@ impl Run {
         }
         // A cluster that has lost a machine cannot recover.
         if !self.interrupted && ran.is_ok() {
-            self.settle_and_read(observers, &mut driver, &shared.state.leaders, &faults.down)
+            let cluster = Recovering {
+                observers,
+                exits,
+                leaders: &shared.state.leaders,
+                application: application.as_ref(),
+                down: &faults.down,
+            };
+            self.settle_and_read(&cluster, &mut driver).await;
+        }
+        if let Some(application) = &mut application {
+            let stopped = driver
+                .idle(application.stop(&self.cell, self.interrupted))
                 .await;
+            self.finish_stage("events", &stopped);
         }
         shared.system.stop_watching();
         self.events.emit(CellEvent::Stage("logs"));
@@ -146,7 +175,11 @@ impl Run {
         let resource = exits
             .check_resource(faults.killed_resources)
             .map_err(stage("drive"));
-        self.close(recorder, driven, was_full).and(resource)
+        let closed = self.close(recorder, driven, was_full);
+        let merged = shared
+            .application
+            .map_or(Ok(()), |log| self.merge_observed(&log));
+        closed.and(merged.map_err(stage("record"))).and(resource)
     }
 
     /// What the generators of the workload may know.
@@ -180,6 +213,7 @@ impl Run {
             tokio::select! {
                 injected = self.inject_faults(shared, &mut nemesis) => ran = injected,
                 property = lookout.sees() => self.ended_by = Some(property),
+                Some(()) = async { shared.application.as_ref()?.failed().await; Some(()) } => {}
                 Ok(node) = lost => ran = Err(self.lost(&node)),
             }
         };
@@ -212,6 +246,7 @@ impl Run {
             seed: self.stream("plan"),
             ledger: &self.dir.join("faults.jsonl"),
             state: shared.state.clone(),
+            application: shared.application.clone(),
             sink: shared.sink.clone(),
             events: self.events.clone(),
         })?);
@@ -231,15 +266,17 @@ impl Run {
                 + FIRST_GRANT_WITHIN
                     * u64::from(fault.needs_holder(&roster) || fault.trigger.is_some())
         });
-        let Some(due) = due.min().filter(|_| self.cell.has_vault()) else {
+        let Some(due) = due.min().filter(|_| self.cell.has_holders()) else {
             return;
         };
         let until = shared.clock.instant(due.min(self.cell.time_limit));
-        let Ok(ttl_ns) =
-            tokio::time::timeout_at(until.into(), shared.state.holders.granted_ttl_ns()).await
-        else {
-            return;
+        let granted = match &shared.application {
+            Some(application) => application.ttl_ns(),
+            None => tokio::time::timeout_at(until.into(), shared.state.holders.granted_ttl_ns())
+                .await
+                .ok(),
         };
+        let Some(ttl_ns) = granted else { return };
         match self.written.with_granted_ttl(ttl_ns).drawn(self.seed) {
             Ok(fitted) => {
                 self.cell.faults = fitted.faults;

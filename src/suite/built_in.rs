@@ -10,6 +10,11 @@ pub static SUITES: &[(&str, &str)] = &[
     ("night", include_str!("../../suites/night.toml")),
     ("durability", include_str!("../../suites/durability.toml")),
     ("etcd", include_str!("../../suites/etcd.toml")),
+    (
+        "kubernetes-lease",
+        include_str!("../../suites/kubernetes-lease.toml"),
+    ),
+    ("locked-job", include_str!("../../suites/locked-job.toml")),
     ("fenced", include_str!("../../suites/fenced.toml")),
     ("canary", include_str!("../../suites/canary.toml")),
     ("systems", include_str!("../../suites/systems.toml")),

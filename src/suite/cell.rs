@@ -95,9 +95,10 @@ impl Cell {
                 .collect(),
             clients: (1..=clients).map(|number| format!("c{number}")).collect(),
             others: self
-                .has_vault()
-                .then(|| VAULT.to_owned())
-                .into_iter()
+                .system
+                .role_nodes()
+                .cloned()
+                .chain(self.has_vault().then(|| VAULT.to_owned()))
                 .collect(),
         }
     }
@@ -149,6 +150,40 @@ impl Cell {
         self.workload.vault(&self.workload_params).is_some()
     }
 
+    /// Whether its operations come from the system's `[events]` instead of clients.
+    pub fn is_observed(&self) -> bool {
+        self.workload.name() == workloads::OBSERVED
+    }
+
+    /// Whether faults can target a lock holder.
+    pub fn has_holders(&self) -> bool {
+        self.has_vault() || self.is_observed()
+    }
+
+    /// The servers and role nodes that an `on` key of the system selects.
+    pub fn nodes_on(&self, on: &systems::roles::Placement) -> Vec<String> {
+        let nodes = self
+            .roster()
+            .servers
+            .into_iter()
+            .chain(self.system.role_nodes().cloned());
+        nodes.filter(|node| self.system.is_on(on, node)).collect()
+    }
+
+    /// The same cell with instances of its definitions, for one cluster.
+    pub fn instance(&self) -> Cell {
+        let is_default = Arc::ptr_eq(&self.resource, &systems::VAULT);
+        Cell {
+            system: self.system.instance(),
+            resource: if is_default {
+                self.resource.clone()
+            } else {
+                self.resource.instance()
+            },
+            ..self.clone()
+        }
+    }
+
     /// The system's parameters at the start, and after each rolling restart that changes them.
     pub fn all_system_params(&self) -> Vec<Params> {
         let mut all = vec![self.system_params.clone()];
@@ -179,7 +214,11 @@ impl Cell {
             ttl_ns: header
                 .get("ttl_ms")
                 .and_then(Value::as_u64)
-                .map(|ms| ms * 1_000_000),
+                .map(|ms| ms * 1_000_000)
+                .or(self
+                    .system
+                    .lease_ns(&self.system_params)
+                    .filter(|_| self.is_observed())),
             election_timeout_ns: system.election_timeout,
             election_timeout_ns_min: system.election_timeout_min,
             op_timeout_ns: Some(self.op_timeout),

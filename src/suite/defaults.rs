@@ -9,7 +9,7 @@ use super::raw::RawCell;
 use super::{Cell, Expect, VAULT};
 
 /// Properties that cannot be violated unless clients compete for a lock.
-const NEED_CONTENTION: &[&str] = &["stale-writes", "mutual-exclusion"];
+const NEED_CONTENTION: &[&str] = &["stale-writes", "mutual-exclusion", "job-once"];
 /// More client nodes than this must be asked for.
 const CLIENTS_MAX: u64 = 24;
 /// A low rate does not raise the time limit above this.
@@ -40,7 +40,14 @@ impl Cell {
         if raw.settle.is_none() {
             self.settle = self
                 .settle
-                .max(4 * self.timing().election_timeout_ns.unwrap_or(0));
+                .max(4 * self.timing().election_timeout_ns.unwrap_or(0))
+                .max(
+                    2 * self
+                        .timing()
+                        .ttl_ns
+                        .filter(|_| self.is_observed())
+                        .unwrap_or(0),
+                );
         }
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {
@@ -74,7 +81,7 @@ impl Cell {
             Some(Expect::Invalid(names)) => names,
             Some(Expect::Valid) | None => &self.asserts,
         };
-        self.has_vault()
+        self.has_holders()
             && subject
                 .iter()
                 .any(|name| NEED_CONTENTION.contains(&name.as_str()))

@@ -9,6 +9,50 @@ use systems::hooks::DeclaredEffect;
 use super::Cell;
 
 impl Cell {
+    /// Refuses faults that cannot act on a role, or that would falsify observed events.
+    pub(super) fn check_role_faults(&self) -> Result<(), (String, &'static str)> {
+        use nemeses::Effect::{ClockMoved, MachineClockMoved};
+        let roster = self.roster();
+        let sources = self
+            .system
+            .events()
+            .map(|source| self.nodes_on(&source.on))
+            .unwrap_or_default();
+        let on_servers = sources.iter().any(|node| roster.servers.contains(node));
+        for (fault, params) in self.possible_faults() {
+            let name = fault.name();
+            let targets = |node: &String| {
+                self.faults.iter().any(|planned| {
+                    planned.fault.name() == name && planned.may_target(node, &roster)
+                })
+            };
+            let changes_members = fault.requirements().contains(&Requirement::Membership);
+            if (changes_members || name == "rolling-restart")
+                && self.system.role_nodes().any(targets)
+            {
+                return Err((
+                    format!("`{name}` cannot target a role"),
+                    "target servers, such as `one` or `n1`",
+                ));
+            }
+            let moves_clock = matches!(
+                fault.effect(&params),
+                ClockMoved { .. } | MachineClockMoved { .. }
+            );
+            if (moves_clock && (on_servers || sources.len() > 1 || sources.iter().any(targets)))
+                || (changes_members && on_servers)
+            {
+                return Err((
+                    format!(
+                        "`{name}` may affect a node that reports `[events]`, which would falsify the history"
+                    ),
+                    "observe the application at its resource, on a role that this fault does not target",
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The fault with this name. The system's own come first, so that a new built-in fault does not
     /// change an existing suite.
     pub fn find_fault(&self, name: &str) -> Option<&'static dyn Fault> {

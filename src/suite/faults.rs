@@ -62,7 +62,7 @@ impl Context<'_> {
         Plan::new(roster.clone(), 0, cell.faults.clone(), cell.max_harmed)
             .map_err(|error| self.nemesis(&error, all))?;
         for (entry, planned) in origins.into_iter().zip(&cell.faults) {
-            self.can_strike(entry, planned, &roster, cell.time_limit, cell.has_vault())?;
+            self.can_strike(entry, planned, &roster, cell.time_limit, cell.has_holders())?;
         }
         if let Some(random) = &raw.random_faults {
             self.random(random, cell)?;
@@ -138,7 +138,7 @@ impl Context<'_> {
         let needs = |requirement| fault.requirements().contains(&requirement);
         let (on_clients, on_resource) = (
             planned.is_aimed_at_clients(&cell.roster()),
-            target.contains(VAULT),
+            planned.may_target(VAULT, &cell.roster()),
         );
         if (needs(Requirement::Servers) && (on_clients || on_resource))
             || (needs(Requirement::DataDir) && on_clients)

@@ -22,9 +22,31 @@ impl Context<'_> {
     fn workload(
         &self,
         raw: &RawCell,
+        system: &System,
         span: &Range<usize>,
     ) -> Result<&'static dyn Workload, SpecError> {
-        let name = self.required("workload", raw.workload.as_ref(), span)?;
+        let implied = system
+            .events()
+            .map(|_| Spanned::new(0..0, workloads::OBSERVED.to_owned()));
+        let name = self.required("workload", raw.workload.as_ref().or(implied.as_ref()), span)?;
+        match (implied.is_some(), name.get_ref() == workloads::OBSERVED) {
+            (true, false) => {
+                let message = format!(
+                    "{} has `[events]`, which only the workload `observed` records",
+                    system.name()
+                );
+                return Err(self
+                    .at(name.span(), message)
+                    .help("remove `workload`, and generate load with a service"));
+            }
+            (false, true) => {
+                let message = format!("{} has no `[events]` to observe", system.name());
+                return Err(self
+                    .at(name.span(), message)
+                    .help("see `schism docs applications`"));
+            }
+            _ => {}
+        }
         self.lookup(
             "workload",
             name,
@@ -68,6 +90,14 @@ impl Context<'_> {
             Some(name) => self.system(name)?,
             None => systems::VAULT.clone(),
         };
+        if let Some(name) = &raw.resource
+            && (resource.events().is_some() || !resource.roles().is_empty())
+        {
+            return Err(self.at(
+                name.span(),
+                "a protected resource has one node and a client: remove its roles and `[events]`",
+            ));
+        }
         let is_default = Arc::ptr_eq(&resource, &systems::VAULT);
         given.retain(|name, _| {
             let mut declared = resource.defaults().iter();
@@ -104,8 +134,8 @@ impl Context<'_> {
         let others = suite.cells.iter().map(|cell| cell.id.as_str());
         names::check_cell(id.get_ref(), others)
             .map_err(|why| self.at(id.span(), why.to_string()))?;
-        let workload = self.workload(raw, &span)?;
         let system = self.system(self.required("system", raw.system.as_ref(), &span)?)?;
+        let workload = self.workload(raw, &system, &span)?;
         let workload_params = self.params(workload.params(), &raw.workload_params)?;
         let nodes = self.count(raw.nodes.as_ref(), &fields::NODES)?;
         let system_params = self.system_params(&system, &raw.system_params)?;
@@ -150,7 +180,13 @@ impl Context<'_> {
             known: Vec::new(),
             asserts: Vec::new(),
             asserts_all: raw.asserts.is_none(),
-            min_ok: coverage.min_ok.unwrap_or(20),
+            min_ok: coverage
+                .min_ok
+                .unwrap_or(if workload.name() == workloads::OBSERVED {
+                    2
+                } else {
+                    20
+                }),
             required: coverage.required.map(|names| {
                 names
                     .iter()
@@ -164,8 +200,10 @@ impl Context<'_> {
         cell.derive_defaults(raw);
         workload
             .validate(&cell.workload_params)
-            .map_err(|error| self.at(span, error.to_string()))?;
+            .map_err(|error| self.at(span.clone(), error.to_string()))?;
         self.faults(raw, &mut cell, usage)?;
+        cell.check_role_faults()
+            .map_err(|(message, remedy)| self.at(span, message).help(remedy))?;
         Ok(cell)
     }
 

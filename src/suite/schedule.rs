@@ -14,6 +14,8 @@ use super::Cell;
 const SECOND: u64 = 1_000_000_000;
 /// How long the workload runs before a fault that has no `at`.
 const WARM_UP_NS: u64 = 2 * SECOND;
+/// How long a standby of an observed application may take to notice a free lock and start working.
+const APPLICATION_TAKEOVER_NS: u64 = 5 * SECOND;
 
 /// The seeds that schism chooses. Each version of the plan generator has its own range, so that any
 /// recorded seed replays its plan; all other seeds select version 1. They fit in the 53 bits of a
@@ -170,6 +172,9 @@ impl Cell {
             self.lease_ns()
                 .zip(self.effective_timing().ttl_ns)
                 .map(|(lease_ns, expiry_ns)| {
+                    if self.is_observed() {
+                        return expiry_ns + lease_ns.max(APPLICATION_TAKEOVER_NS);
+                    }
                     let ns = |name| self.workload_params.duration_ns(name);
                     expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
                 });
@@ -208,7 +213,7 @@ impl Cell {
             .collect();
         let choices = |until_ns: u64| Choices {
             faults: faults.clone(),
-            holders: self.has_vault(),
+            holders: self.has_holders(),
             from_ns: WARM_UP_NS.min(until_ns / 10),
             until_ns,
             quiet_ns: None,

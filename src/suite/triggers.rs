@@ -38,7 +38,7 @@ impl Context<'_> {
             TriggerEvent::Log(pattern) => {
                 drop(regex::bytes::Regex::new(pattern).map_err(|why| error(why.to_string()))?)
             }
-            TriggerEvent::Grant if !cell.has_vault() => {
+            TriggerEvent::Grant if !cell.has_holders() => {
                 return Err(error("this workload has no grants".to_owned())
                     .help("use the workload `lock` or `leader`"));
             }

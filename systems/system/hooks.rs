@@ -1,4 +1,4 @@
-//! The parts of `system.toml` that faults use: `data`, `[faults.NAME]` and `[membership]`.
+//! The hooks of `system.toml`: `setup`, `[events]`, `[faults.NAME]` and `[membership]`.
 
 use std::path::{Component, Path};
 use std::time::Duration;
@@ -7,12 +7,52 @@ use params::{Params, SpecError};
 use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
 
+use super::roles::Placement;
 use super::{System, Text};
 use crate::Server;
 use crate::template::{BUILT_IN, Place, variable};
 
+/// The hook that runs once, when the services of a new cluster have been started.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Setup {
+    /// It is retried until it succeeds.
+    pub run: Hook,
+    /// It runs on the first of these nodes.
+    #[serde(default)]
+    pub on: Placement,
+    /// The secrets that it generates.
+    #[serde(default)]
+    pub(super) secrets: Vec<Spanned<String>>,
+}
+
+impl Setup {
+    pub(super) fn of(script: Spanned<String>) -> Setup {
+        Setup {
+            run: Hook(script),
+            on: Placement::default(),
+            secrets: Vec::new(),
+        }
+    }
+}
+
+/// Where the operations of an unmodified application are observed, as JSON lines.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EventSource {
+    /// A growing file in the node's directory: the input of `run`, or else the events themselves.
+    pub follow: Option<String>,
+    /// A command that prints the events.
+    pub run: Option<Hook>,
+    /// Each of these nodes has a source.
+    #[serde(default)]
+    pub on: Placement,
+}
+
 /// A user-defined fault.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CustomFault {
@@ -49,7 +89,7 @@ pub enum DeclaredEffect {
 }
 
 /// The commands that change and list the members of a cluster.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Membership {
@@ -65,9 +105,9 @@ pub struct Membership {
 }
 
 /// The template of a shell script.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(transparent)]
-pub struct Hook(Spanned<String>);
+pub struct Hook(pub(super) Spanned<String>);
 
 /// Where a hook runs.
 #[derive(Debug, Clone, Copy)]
@@ -111,6 +151,36 @@ impl System {
     /// The user-defined fault with this name.
     pub fn fault(&self, name: &str) -> Option<&CustomFault> {
         self.faults.get(name)
+    }
+
+    /// Its `setup` hook.
+    pub fn setup(&self) -> Option<&Setup> {
+        self.setup.as_ref()
+    }
+
+    /// The source of its observed operations.
+    pub fn events(&self) -> Option<&EventSource> {
+        self.events.as_ref().map(Spanned::get_ref)
+    }
+
+    /// The hooks that run in every test, each with its nodes.
+    pub(super) fn lifecycle_hooks(&self) -> impl Iterator<Item = (&Hook, &Placement)> {
+        let after_start = self
+            .services
+            .iter()
+            .filter_map(|(_, service)| Some((service.after_start.as_ref()?, &service.on)));
+        after_start
+            .chain(self.setup().map(|setup| (&setup.run, &setup.on)))
+            .chain(
+                self.events()
+                    .and_then(|source| Some((source.run.as_ref()?, &source.on))),
+            )
+    }
+
+    pub(super) fn hooks_on(&self, node: &str) -> impl Iterator<Item = &Hook> {
+        self.lifecycle_hooks()
+            .filter(move |(_, on)| self.is_on(on, node))
+            .map(|(hook, _)| hook)
     }
 
     /// Its membership hooks.
@@ -169,21 +239,50 @@ impl System {
         let faults = self.faults.values().flat_map(CustomFault::hooks);
         faults
             .chain(membership)
+            .chain(self.lifecycle_hooks().map(|(hook, _)| hook))
             .map(|hook| hook.0.get_ref().as_str())
+    }
+
+    fn validate_lifecycle_hooks(&self) -> Result<(), (std::ops::Range<usize>, &'static str)> {
+        for secret in self.setup.iter().flat_map(|setup| &setup.secrets) {
+            let name = secret.get_ref();
+            let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+            if !is_word || crate::secrets::is_reserved(name) || self.secret_lines.contains_key(name)
+            {
+                return Err((
+                    secret.span(),
+                    "a secret needs an unused name of letters, digits, `-` and `_`",
+                ));
+            }
+        }
+        let Some(source) = &self.events else {
+            return Ok(());
+        };
+        match &source.get_ref().follow {
+            None if source.get_ref().run.is_none() => {
+                Err((source.span(), "`[events]` needs `follow`, `run` or both"))
+            }
+            Some(file) if !is_inside(file) => Err((
+                source.span(),
+                "`follow` must be a plain path below the node's directory, such as \"app.log\"",
+            )),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn validate_hooks(&self) -> Result<(), SpecError> {
         let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
-        if let Some((written, dir)) = self.data.as_ref().zip(self.data_dir()) {
-            let is_inside = Path::new(dir)
-                .components()
-                .all(|part| matches!(part, Component::Normal(_)));
-            if dir.is_empty() || dir.contains("{{") || !is_inside {
-                let message =
-                    "`data` must be a subdirectory of the node's directory, such as \"data\"";
-                return Err(at(written.span(), message.to_owned()));
-            }
+        if let Some((written, dir)) = self.data.as_ref().zip(self.data_dir())
+            && !is_inside(dir)
+        {
+            let message = "`data` must be a subdirectory of the node's directory, such as \"data\"";
+            return Err(at(written.span(), message.to_owned()));
         }
+        self.validate_lifecycle_hooks()
+            .map_err(|(span, message)| at(span, message.to_owned()))?;
         for (name, fault) in &self.faults {
             for (param, default) in fault.params.iter() {
                 let others = self.defaults.iter().map(|(other, _)| other);
@@ -233,6 +332,13 @@ impl System {
             .chain([&hooks.remove])
             .try_for_each(|hook| self.render(hook, context, &self.defaults).map(drop))
     }
+}
+
+fn is_inside(path: &str) -> bool {
+    let mut parts = Path::new(path).components();
+    !path.is_empty()
+        && !path.contains("{{")
+        && parts.all(|part| matches!(part, Component::Normal(_)))
 }
 
 /// The nemesis reads these parameters of any fault.

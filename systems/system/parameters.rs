@@ -14,6 +14,7 @@ use crate::{LeaseSlack, Timing};
 
 // Spelled as in templates; `system.toml` may use hyphens or underscores.
 const ELECTION_TIMEOUT: &str = "election_timeout";
+const LEASE: &str = "lease";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
@@ -83,6 +84,11 @@ impl System {
         }
     }
 
+    /// The lease of an observed application, from the parameter `lease`, in nanoseconds.
+    pub fn lease_ns(&self, params: &Params) -> Option<u64> {
+        find(params, LEASE).and_then(duration_ns)
+    }
+
     /// How long an abandoned lock may outlast its TTL, from the parameters `lease-expiry-factor`
     /// and `lock-delay`.
     pub fn lease_slack(&self, params: &Params) -> LeaseSlack {
@@ -102,6 +108,12 @@ impl System {
     pub fn validate(&self, nodes: usize, params: &Params) -> Result<(), SpecError> {
         self.render_all(nodes, params)?;
         let error = |message: String| SpecError::at(&self.path, &self.source, 0..0, message);
+        if self.events.is_some() && find(params, LEASE).is_some() && self.lease_ns(params).is_none()
+        {
+            return Err(error(
+                "`lease` must be a duration, such as \"15s\"".to_owned(),
+            ));
+        }
         params
             .iter()
             .try_for_each(|(name, value)| check_value(name, value).map_err(error))
@@ -171,11 +183,15 @@ impl System {
 
     /// Whether the harness or any branch of a template reads a parameter.
     fn reads(&self, variable: &str) -> bool {
-        let per_node = self.services.iter().chain(&self.files);
-        let texts = per_node.map(|(_, text)| text).chain(&self.version);
+        let texts = self.files.iter().map(|(_, text)| text).chain(&self.version);
         let texts = texts.chain([&self.client]).map(|text| text.text.as_str());
-        let mut texts = texts.chain(self.hook_templates());
+        let scripts = self
+            .services
+            .iter()
+            .map(|(_, service)| service.start.get_ref().as_str());
+        let mut texts = texts.chain(scripts).chain(self.hook_templates());
         [ELECTION_TIMEOUT, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
+            || (variable == LEASE && self.events.is_some())
             || texts.any(|text| template::reads_parameter(text, variable))
     }
 }

@@ -58,7 +58,7 @@ impl ClientCommand {
         if !(has_command_options || is_executable || std::env::args_os().any(|arg| arg == "--")) {
             return Ok(None);
         }
-        let known = || workloads::WORKLOADS.iter().map(|workload| workload.name());
+        let known = || workloads::driven().map(|workload| workload.name());
         let mut workloads = Vec::new();
         for name in &args.workload {
             let found = known().find(|known| known == name);

@@ -3,7 +3,7 @@
 use cluster::{Cluster, Node};
 
 use super::layout::Layout;
-use super::programs::{log_of, services};
+use super::programs::{log_of, service_names};
 use crate::run::clients::ClientError;
 use crate::run::error::StageError;
 use crate::run::exits::{ExitRecord, Exits};
@@ -12,7 +12,7 @@ use crate::suite::Cell;
 const LOG_LINES: usize = 12;
 
 /// Refuses to wait any longer for a system of which a service, on whatever node, has ended.
-pub(super) async fn none_ended(cluster: &Cluster, exits: &Exits) -> Result<(), StageError> {
+pub async fn none_ended(cluster: &Cluster, exits: &Exits) -> Result<(), StageError> {
     let Some(ExitRecord { node, service, how }) = exits.first() else {
         return Ok(());
     };
@@ -37,7 +37,8 @@ pub async fn client_failed(node: &Node, service: &str, error: ClientError) -> St
     }
 }
 
-async fn log_tail(node: &Node, service: &str) -> String {
+/// The last lines of a service's log with a heading; empty if there are none.
+pub async fn log_tail(node: &Node, service: &str) -> String {
     match node.tail(&log_of(service), LOG_LINES).await {
         Ok(tail) if !tail.trim().is_empty() => {
             format!("\nthe end of its log:\n{}", tail.trim_end())
@@ -47,16 +48,15 @@ async fn log_tail(node: &Node, service: &str) -> String {
 }
 
 /// The ends of the logs of all servers, for a start that took too long.
-pub(super) async fn last_words(cell: &Cell, layout: &Layout, cluster: &Cluster) -> String {
+pub async fn last_words(cell: &Cell, layout: &Layout, cluster: &Cluster) -> String {
     let mut words = Vec::new();
-    let servers = layout.server_view(cluster);
-    for server in &servers {
-        let services = services(cell, cluster, server, &servers).unwrap_or_default();
-        for service in services {
-            if let Some(node) = cluster.node(&server.name) {
-                let tail = log_tail(node, &service.name).await;
-                words.push(format!("{}: {}{tail}", server.name, service.name));
-            }
+    for node in layout.service_nodes(cluster) {
+        for service in service_names(cell, node.name()) {
+            words.push(format!(
+                "{}: {service}{}",
+                node.name(),
+                log_tail(node, &service).await
+            ));
         }
     }
     words.join("\n")

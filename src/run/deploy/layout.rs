@@ -19,6 +19,8 @@ pub struct Layout {
     pub spares: Vec<String>,
     /// `c1`, `c2`, ...: they run client programs.
     pub clients: Vec<String>,
+    /// The nodes of the system's other roles.
+    pub roles: Vec<String>,
     /// Whether there is a node for the vault.
     pub vault: bool,
 }
@@ -31,7 +33,8 @@ impl Layout {
             servers: roster.servers,
             spares: cell.roster_with_spares().servers.split_off(cell.nodes),
             clients: roster.clients,
-            vault: !roster.others.is_empty(),
+            roles: cell.system.role_nodes().cloned().collect(),
+            vault: cell.has_vault(),
         }
     }
 
@@ -42,18 +45,36 @@ impl Layout {
             .iter()
             .chain(&self.spares)
             .chain(&self.clients)
+            .chain(&self.roles)
             .cloned()
             .chain(vault)
             .collect()
     }
 
+    /// The nodes that may run services of the system.
+    pub fn system_nodes(&self) -> impl Iterator<Item = &String> {
+        self.servers.iter().chain(&self.spares).chain(&self.roles)
+    }
+
+    /// The nodes that run services from the start, in the order in which they start.
+    pub fn service_nodes<'a>(&self, cluster: &'a Cluster) -> Vec<&'a Node> {
+        let names = self.roles.iter().chain(&self.servers).map(String::as_str);
+        names
+            .chain(self.vault.then_some(VAULT))
+            .filter_map(|name| cluster.node(name))
+            .collect()
+    }
+
     /// The nodes as the result shows them.
-    pub fn describe(&self, cluster: &Cluster) -> Vec<NodeInfo> {
+    pub fn describe(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeInfo> {
         let role = |name: &str| match name {
             VAULT => "vault",
             name if self.clients.iter().any(|client| client == name) => "client",
             name if self.spares.iter().any(|spare| spare == name) => "spare",
-            _ => "server",
+            name => cell
+                .system
+                .role_of(name)
+                .map_or("server", |role| &role.name),
         };
         cluster
             .nodes()

@@ -4,46 +4,43 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cluster::{Cluster, ServiceSpec};
+use systems::System;
 use systems::secrets::Secrets;
-use systems::{Server, Service, System};
 
-use super::layout::{Layout, server};
+use super::layout::Layout;
 use crate::run::clients::CLIENT_SERVICE;
 use crate::run::error::StageError;
 use crate::run::observe::OBSERVER;
-use crate::suite::{Cell, VAULT};
+use crate::suite::Cell;
 
 /// The program that says which version runs.
 pub const VERSION: &str = "version";
+/// The command of `[events]`.
+pub const EVENTS: &str = "schism-events";
 /// What runs on a server and is no part of the system.
-pub const HELPERS: [&str; 2] = [OBSERVER, VERSION];
+pub const HELPERS: [&str; 3] = [OBSERVER, VERSION, EVENTS];
 
 /// The names of what runs on each node: the system's services, and the client programs.
 pub type Programs = BTreeMap<String, Vec<String>>;
 
 /// What runs on each node of a cell.
-///
-/// # Errors
-/// The node, and why the system cannot run on it.
-pub fn running(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Result<Programs, StageError> {
-    let mut all = Programs::new();
-    let servers = layout.server_view(cluster);
-    for server in &servers {
-        let services = services(cell, cluster, server, &servers)?;
-        let names = services.into_iter().map(|service| service.name).collect();
-        all.insert(server.name.clone(), names);
-    }
-    let names = all.values().next().cloned().unwrap_or_default();
-    all.extend(
-        layout
-            .spares
-            .iter()
-            .map(|spare| (spare.clone(), Vec::clone(&names))),
-    );
+pub fn running(cell: &Cell, layout: &Layout) -> Programs {
+    let mut all: Programs = layout
+        .system_nodes()
+        .map(|node| (node.clone(), service_names(cell, node)))
+        .collect();
     for client in &layout.clients {
         all.insert(client.clone(), vec![CLIENT_SERVICE.to_owned()]);
     }
-    Ok(all)
+    all
+}
+
+/// The services of the system or resource on a node.
+pub fn service_names(cell: &Cell, node: &str) -> Vec<String> {
+    cell.definition(node)
+        .services_on(node)
+        .map(|(name, _)| name.to_owned())
+        .collect()
 }
 
 /// The path of the running program, which is also client, agent, and the system that we ship.
@@ -104,35 +101,6 @@ pub fn shell(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec {
         env: secrets.env().to_vec(),
         log: log_of(name),
     }
-}
-
-/// The services of a server.
-///
-/// # Errors
-/// If the system cannot run on it.
-pub fn services(
-    cell: &Cell,
-    cluster: &Cluster,
-    server: &Server,
-    all: &[Server],
-) -> Result<Vec<Service>, StageError> {
-    let exe = executable_on(cluster)?;
-    let services = cell.system.services(server, all, &cell.system_params, &exe);
-    Ok(services?)
-}
-
-/// The services of the protected resource; none in a workload without locks.
-///
-/// # Errors
-/// If the resource cannot run on its node.
-pub fn resource_services(cell: &Cell, cluster: &Cluster) -> Result<Vec<Service>, StageError> {
-    let Some(node) = cluster.node(VAULT) else {
-        return Ok(Vec::new());
-    };
-    let (alone, exe) = ([server(node)], executable_on(cluster)?);
-    Ok(cell
-        .resource
-        .services(&alone[0], &alone, &cell.resource_params, &exe)?)
 }
 
 /// The log of a service, in its node's folder.

@@ -83,10 +83,16 @@ pub async fn settle(
     cell: &Cell,
     observers: &Observers,
     leaders: &LeaderBoard,
+    exits: &Exits,
     down: &[String],
 ) -> Result<(), StageError> {
     let mut why = "no leader is known".to_owned();
     let whole = async {
+        let absent = [down, &super::Layout::new(cell).spares].concat();
+        while let Some(pending) = exits.supervisor().pending(&absent) {
+            why = pending;
+            tokio::time::sleep(POLL).await;
+        }
         for observer in observers {
             loop {
                 let mut observer = observer.lock().await;

@@ -3,19 +3,19 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cluster::{Cluster, Node};
+use cluster::{Cluster, Node, ShellCommand};
 use futures_util::future::try_join_all;
-use systems::Service;
 use systems::protocol::Hello;
-use systems::secrets::Secrets;
 
+use super::definition::NodeDefinition;
 use super::diagnostics::{client_failed, last_words, none_ended};
 use super::layout::{Layout, server};
-use super::programs::{resource_services, services, shell};
+use super::programs::shell;
 use super::readiness::{Observers, POLL, has_leader, wait_for_port, wait_ready};
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::{OBSERVER, Observer};
+use crate::run::supervisor::RETRY_AFTER;
 use crate::suite::{Cell, VAULT};
 
 /// Some client programs load a virtual machine first.
@@ -63,21 +63,16 @@ async fn bring_up(
         }
     };
     let servers = layout.server_view(cluster);
-    for server in &servers {
-        let node = node_of(cluster, &server.name)?;
-        for service in services(cell, cluster, server, &servers)? {
-            start_service(node, &service, cell.system.secrets()).await?;
-        }
-    }
-    if layout.vault {
-        let node = node_of(cluster, VAULT)?;
-        let server = server(node);
-        let resource = &cell.resource;
-        for service in resource_services(cell, cluster)? {
-            start_service(node, &service, resource.secrets()).await?;
-        }
+    start_services(cell, layout, cluster, exits, &wait_for).await?;
+    if let Some(node) = cluster.node(VAULT) {
         wait_for(format!("{VAULT} accepts no connections"));
-        wait_for_port(cluster, node, server.port(resource.port()), exits).await?;
+        wait_for_port(
+            cluster,
+            node,
+            server(node).port(cell.resource.port()),
+            exits,
+        )
+        .await?;
     }
     let observers = servers.iter().map(async |server| {
         let node = node_of(cluster, &server.name)?;
@@ -107,18 +102,98 @@ fn node_of<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError>
     node.ok_or_else(|| StageError::NoNode(name.to_owned()))
 }
 
-async fn start_service(
-    node: &Node,
-    service: &Service,
-    secrets: &Secrets,
+/// Starts all services, and runs the `setup` and `after-start` hooks.
+async fn start_services(
+    cell: &Cell,
+    layout: &Layout,
+    cluster: &Cluster,
+    exits: &Exits,
+    wait_for: &impl Fn(String),
 ) -> Result<(), StageError> {
-    let said = StageError::service(node, &service.name);
-    for (path, content) in &service.files {
-        node.put_file(path, content.clone(), 0o644)
-            .await
-            .map_err(&said)?;
+    let (supervisor, mut definitions) = (exits.supervisor(), Vec::new());
+    for node in layout.service_nodes(cluster) {
+        let definition = NodeDefinition::initial(cell, cluster, node)?;
+        for (path, content) in definition
+            .services()?
+            .into_iter()
+            .flat_map(|service| service.files)
+        {
+            node.put_file(&path, content, 0o644)
+                .await
+                .map_err(StageError::node(node))?;
+        }
+        supervisor.configure(definition.policies()?);
+        definitions.push(definition);
     }
-    let spec = shell(&service.name, &service.script, secrets);
-    node.start(&spec).await.map_err(said)?;
+    start_stage(&definitions, exits, false).await?;
+    let setup_node = cell
+        .system
+        .setup()
+        .and_then(|setup| cell.nodes_on(&setup.on).into_iter().next());
+    for definition in &definitions {
+        if [setup_node.as_deref(), Some(VAULT)].contains(&Some(definition.node.name())) {
+            set_up(definition, cluster, exits, wait_for).await?;
+        }
+    }
+    supervisor.set_up();
+    start_stage(&definitions, exits, true).await?;
+    while let Some(why) = supervisor.pending(&[]) {
+        wait_for(why);
+        none_ended(cluster, exits).await?;
+        tokio::time::sleep(POLL).await;
+    }
     Ok(())
+}
+
+/// Starts the services that wait for `setup`, or those that do not.
+async fn start_stage(
+    definitions: &[NodeDefinition],
+    exits: &Exits,
+    after_setup: bool,
+) -> Result<(), StageError> {
+    for NodeDefinition { node, system, .. } in definitions {
+        let services: Vec<_> = system.services_on(node.name()).collect();
+        for (name, service) in services {
+            if service.after_setup == after_setup {
+                exits
+                    .supervisor()
+                    .start(node.name(), name)
+                    .await
+                    .map_err(StageError::service(node, name))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Retries `setup` until it succeeds, and takes the secrets that it generated.
+async fn set_up(
+    definition: &NodeDefinition,
+    cluster: &Cluster,
+    exits: &Exits,
+    wait_for: &impl Fn(String),
+) -> Result<(), StageError> {
+    let NodeDefinition { node, system, .. } = definition;
+    let Some(setup) = system.setup() else {
+        return Ok(());
+    };
+    let script = system.printing_secrets(&definition.hook(&setup.run, None)?);
+    let mut secrets = system.secrets().clone();
+    wait_for(format!("`setup` on {} has not finished", node.name()));
+    loop {
+        // An attempt gets the secrets of the previous one. `start-within` limits them all.
+        let command = ShellCommand {
+            script: script.clone(),
+            env: secrets.env().to_vec(),
+            timeout: Duration::from_secs(24 * 3600),
+        };
+        let mut output = node.run(command).await.map_err(StageError::node(node))?;
+        secrets = system.split_secrets(&mut output.stdout);
+        if output.succeeded() {
+            return Ok(system.set_secrets(secrets)?);
+        }
+        wait_for(secrets.hide(format!("`setup` on {} {output}", node.name())));
+        none_ended(cluster, exits).await?;
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
 }

@@ -50,7 +50,10 @@ impl LiveSystem {
             .await?;
         self.set_removed(name, false).await?;
         for service in self.services(name) {
-            node.start(&service).await.map_err(text)?;
+            self.supervisor()
+                .restart(name, &service)
+                .await
+                .map_err(text)?;
         }
         let observers = self.state().observers.clone();
         if let Some(first) = observers
@@ -79,7 +82,7 @@ impl LiveSystem {
         }
         self.state().members.retain(|member| member.name != name);
         for service in self.services(name) {
-            self.nodes[name].stop(&service.name).await.map_err(text)?;
+            self.nodes[name].stop(&service).await.map_err(text)?;
         }
         Ok(())
     }

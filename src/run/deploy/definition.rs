@@ -1,0 +1,108 @@
+//! Renders a system's services and hooks for one node.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster::{Cluster, Node};
+use params::{Params, SpecError};
+use systems::hooks::{Hook, HookContext};
+use systems::{Server, Service, System};
+
+use super::layout::{Layout, server};
+use super::programs::executable_on;
+use crate::run::error::StageError;
+use crate::run::supervisor::ServicePolicy;
+use crate::suite::{Cell, VAULT};
+
+/// Tells the definitions of a [`Cell::instance`] about their cluster. `dir` holds their copies.
+pub fn locate(cell: &Cell, dir: &Path, cluster: &Cluster) {
+    let seen = |copy: String| cluster.seen(&dir.join(copy).canonicalize().unwrap_or_default());
+    let nodes = cell
+        .system
+        .role_nodes()
+        .filter_map(|name| cluster.node(name));
+    cell.system
+        .locate(seen(cell.system_dir()), nodes.map(server).collect());
+    if cell.has_vault() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {
+        cell.resource.locate(seen(cell.resource_dir()), Vec::new());
+    }
+}
+
+/// A system or resource, with everything that its templates need on one node.
+pub struct NodeDefinition {
+    pub node: Node,
+    pub system: Arc<System>,
+    pub params: Params,
+    pub members: Vec<Server>,
+    pub executable: String,
+}
+
+impl NodeDefinition {
+    /// The definition of a node at the start of a run.
+    pub fn initial(
+        cell: &Cell,
+        cluster: &Cluster,
+        node: &Node,
+    ) -> Result<NodeDefinition, StageError> {
+        let (system, params, members) = match node.name() {
+            VAULT => (&cell.resource, &cell.resource_params, vec![server(node)]),
+            _ => (
+                &cell.system,
+                &cell.system_params,
+                Layout::new(cell).server_view(cluster),
+            ),
+        };
+        Ok(NodeDefinition {
+            node: node.clone(),
+            system: system.clone(),
+            params: params.clone(),
+            members,
+            executable: executable_on(cluster)?,
+        })
+    }
+
+    /// The node's start scripts and files.
+    pub fn services(&self) -> Result<Vec<Service>, SpecError> {
+        self.system.services(
+            &server(&self.node),
+            &self.members,
+            &self.params,
+            &self.executable,
+        )
+    }
+
+    /// Renders a hook. `member` is the node that it adds or removes.
+    pub fn hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
+        let context = HookContext {
+            server: &server(&self.node),
+            members: &self.members,
+            member,
+            schism: &self.executable,
+        };
+        self.system.render(hook, context, &self.params)
+    }
+
+    /// How each of the node's services is started and restarted.
+    pub fn policies(&self) -> Result<Vec<ServicePolicy>, SpecError> {
+        let services = self
+            .services()?
+            .into_iter()
+            .zip(self.system.services_on(self.node.name()));
+        services
+            .map(|(service, (_, definition))| {
+                Ok(ServicePolicy {
+                    node: self.node.clone(),
+                    system: self.system.clone(),
+                    name: service.name,
+                    script: service.script,
+                    expected_exits: definition.expected_exits().to_vec(),
+                    after_start: definition
+                        .after_start
+                        .as_ref()
+                        .map(|hook| self.hook(hook, None))
+                        .transpose()?,
+                })
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,125 @@
+//! Observes an unmodified application through the `[events]` of its system.
+//!
+//! Events arrive late and carry their own times, so they bypass the recorder. They are kept in
+//! memory, where the nemesis finds the holder, and merged into the history when the run ends.
+
+mod line;
+mod log;
+mod merge;
+mod source;
+
+use std::time::Duration;
+
+use cluster::Cluster;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::deploy::{self, Layout, NodeDefinition};
+use super::error::StageError;
+use super::exits::Exits;
+use crate::suite::Cell;
+pub use log::ObservedLog;
+use source::Source;
+
+const POLL: Duration = Duration::from_millis(20);
+const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
+
+/// The running event sources of a cluster.
+pub struct Application {
+    /// What they have reported.
+    pub log: ObservedLog,
+    stop: watch::Sender<bool>,
+    sources: JoinSet<()>,
+}
+
+impl Application {
+    /// Starts the sources, and waits until the application works. `None` without `[events]`.
+    pub async fn start(
+        cell: &Cell,
+        cluster: &Cluster,
+        exits: &Exits,
+    ) -> Result<Option<Application>, StageError> {
+        let Some(events) = cell.system.events() else {
+            return Ok(None);
+        };
+        let (layout, names) = (Layout::new(cell), cell.nodes_on(&events.on));
+        let log = ObservedLog::new(layout.system_nodes().cloned().collect(), names.len());
+        let (stop, mut sources) = (watch::Sender::new(false), JoinSet::new());
+        for name in names {
+            let node = cluster.node(&name).ok_or(StageError::NoNode(name))?;
+            let definition = NodeDefinition::initial(cell, cluster, node)?;
+            let source = Source::new(cell, &definition, events, &log, exits).await?;
+            sources.spawn(source.run(stop.subscribe()));
+        }
+        let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
+        let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
+        while log.last_work_ns().is_none() && (needs_work || log.holder().is_none()) {
+            log.check()?;
+            deploy::none_ended(cluster, exits).await?;
+            if Instant::now() >= deadline {
+                let logs = deploy::last_words(cell, &layout, cluster).await;
+                let hint = match log.holder() {
+                    Some(_) => "to check the lock alone, set `asserts = [\"mutual-exclusion\"]`",
+                    None => SILENCE_HINT,
+                };
+                return Err(StageError::NotReady {
+                    within: params::format_ns(cell.start_within),
+                    why: format!(
+                        "no successful `put`, `act` or `run` was reported: {hint}\n{logs}"
+                    ),
+                });
+            }
+            sleep(POLL).await;
+        }
+        Ok(Some(Application { log, stop, sources }))
+    }
+
+    /// Gives a deposed holder time to act after the last fault, and waits for new work.
+    pub async fn settle(&self, cell: &Cell, healed_ms: Option<u64>) -> Result<(), StageError> {
+        self.log.check()?;
+        if let Some(healed_ms) = healed_ms {
+            self.log
+                .sleep_until(healed_ms * 1_000_000 + cell.recovery_ns())
+                .await;
+        }
+        let since_ns = self.log.now_ns();
+        let works = async {
+            while self.log.last_work_ns().is_some_and(|ns| ns < since_ns) {
+                sleep(POLL).await;
+            }
+        };
+        timeout(Duration::from_nanos(cell.settle), works)
+            .await
+            .map_err(|_| StageError::NotReady {
+                within: params::format_ns(cell.settle),
+                why: format!("no more work was reported; {SILENCE_HINT}"),
+            })
+    }
+
+    /// Stops the sources, once each has shown that it has reported everything so far.
+    pub async fn stop(&mut self, cell: &Cell, is_interrupted: bool) -> Result<(), StageError> {
+        self.stop.send_replace(true);
+        if !is_interrupted && self.log.check().is_ok() {
+            let all = async { while self.sources.join_next().await.is_some() {} };
+            if timeout(Duration::from_nanos(cell.settle), all)
+                .await
+                .is_err()
+            {
+                let remedy = match cell
+                    .system
+                    .events()
+                    .and_then(|events| events.follow.as_ref())
+                {
+                    Some(_) => "`run` must exit at the end of its input",
+                    None => "without `follow`, an idle source must print `{}` every second",
+                };
+                self.log.fail(format!(
+                    "a source went silent, so events may be missing: {remedy}"
+                ));
+            }
+        }
+        self.sources.abort_all();
+        self.log.check()
+    }
+}

@@ -1,0 +1,203 @@
+//! The operations observed so far, and who holds the lock according to them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use history::Kind;
+use history::clock::Clock;
+use nemeses::TriggerEvent;
+use tokio::time::{Instant, sleep};
+
+use super::POLL;
+use super::line::{Function, Operation};
+use crate::run::error::StageError;
+use crate::run::state::RunState;
+
+/// How long a fault waits for the holder to show that it is working.
+const ACTIVE_WITHIN: Duration = Duration::from_secs(3);
+
+/// Shared by the sources, the nemesis and the run.
+#[derive(Clone)]
+pub struct ObservedLog {
+    clock: Clock,
+    pub(super) sources: usize,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The nodes that an event may name.
+    pub nodes: Vec<String>,
+    /// In order of arrival.
+    pub operations: Vec<Operation>,
+    /// When the history began, by the log's clock.
+    pub zero_ns: i64,
+    /// How far the clocks of two sources may differ after conversion.
+    pub clock_error_ns: u64,
+    pub error: Option<String>,
+    /// Whether grants have tokens; `None` before the first.
+    has_tokens: Option<bool>,
+    /// The index of the operation that identifies the latest holder.
+    claim: Option<usize>,
+    is_released: bool,
+    holder_work: u64,
+    last_work_ns: Option<i64>,
+    run: Option<(RunState, Arc<AtomicU64>)>,
+}
+
+impl ObservedLog {
+    pub(super) fn new(nodes: Vec<String>, sources: usize) -> ObservedLog {
+        ObservedLog {
+            clock: Clock::start(),
+            sources,
+            state: Arc::new(Mutex::new(State {
+                nodes,
+                ..State::default()
+            })),
+        }
+    }
+
+    /// Marks the start of the history. From now on grants trigger faults, and successes count in `ok`.
+    pub fn begin(&self, clock: Clock, run: RunState, ok: Arc<AtomicU64>) {
+        let mut state = self.state();
+        state.zero_ns = (clock.instant(0) - self.clock.instant(0)).as_nanos() as i64;
+        state.run = Some((run, ok));
+    }
+
+    /// The node with the latest grant. Without grants, the one with the highest token or the latest work.
+    pub fn holder(&self) -> Option<String> {
+        let state = self.state();
+        state
+            .claim()
+            .filter(|_| !state.is_released)
+            .map(|claim| claim.by.clone())
+    }
+
+    /// Waits briefly for the holder to work, so that a fault does not hit one that is already gone.
+    pub async fn next_active_holder(&self) -> Option<String> {
+        self.last_work_ns()?;
+        let (before, deadline) = (self.state().holder_work, Instant::now() + ACTIVE_WITHIN);
+        while self.state().holder_work == before && Instant::now() < deadline {
+            sleep(POLL / 4).await;
+        }
+        self.holder()
+    }
+
+    /// The first lease that was reported.
+    pub fn ttl_ns(&self) -> Option<u64> {
+        self.state()
+            .operations
+            .iter()
+            .find_map(|op| op.ttl_ms)
+            .map(|ms| ms.saturating_mul(1_000_000))
+    }
+
+    /// Returns when a source has failed.
+    pub async fn failed(&self) {
+        while self.check().is_ok() {
+            sleep(5 * POLL).await;
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), StageError> {
+        self.state()
+            .error
+            .clone()
+            .map_or(Ok(()), |error| Err(StageError::Events(error)))
+    }
+
+    pub(super) fn fail(&self, error: String) {
+        self.state().error.get_or_insert(error);
+    }
+
+    pub(super) fn last_work_ns(&self) -> Option<i64> {
+        self.state().last_work_ns
+    }
+
+    pub(super) fn now_ns(&self) -> i64 {
+        self.clock.now().cast_signed()
+    }
+
+    /// Sleeps until a time of the history.
+    pub(super) async fn sleep_until(&self, ns: u64) {
+        let at = self
+            .clock
+            .instant(ns.saturating_add_signed(self.state().zero_ns));
+        tokio::time::sleep_until(at.into()).await;
+    }
+
+    pub(super) fn add(&self, op: Operation) -> Result<(), String> {
+        let mut state = self.state();
+        state.validate(&op)?;
+        if op.kind == Kind::Ok {
+            state.follow(&op, self.now_ns());
+        }
+        state.operations.push(op);
+        Ok(())
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn claim(&self) -> Option<&Operation> {
+        self.operations.get(self.claim?)
+    }
+
+    fn validate(&self, op: &Operation) -> Result<(), String> {
+        let is_grant = op.f == Function::Acquire && op.kind == Kind::Ok;
+        if !self.nodes.contains(&op.by) {
+            Err(format!("`by` must be one of {}", self.nodes.join(", ")))
+        } else if self
+            .operations
+            .first()
+            .is_some_and(|first| first.is_timed != op.is_timed)
+        {
+            Err("either all events have times, or none".to_owned())
+        } else if is_grant && self.has_tokens == Some(op.token.is_none()) {
+            Err("either all grants have a `token`, or none".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Takes a successful operation, before it is appended.
+    fn follow(&mut self, op: &Operation, now_ns: i64) {
+        let is_holder = self.claim().is_some_and(|claim| claim.by == op.by);
+        let is_newest = self.claim().is_none_or(|claim| match op.f {
+            Function::Acquire => claim.f != Function::Acquire || claim.end_ns <= op.end_ns,
+            _ => (claim.token, claim.end_ns) <= (op.token, op.end_ns),
+        });
+        if op.f == Function::Acquire {
+            self.has_tokens = Some(op.token.is_some());
+        }
+        let claims = is_newest
+            && (op.f == Function::Acquire || (op.f.is_work() && self.has_tokens.is_none()));
+        if claims {
+            (self.claim, self.is_released) = (Some(self.operations.len()), false);
+        }
+        self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
+        if op.f.is_work() {
+            self.holder_work += u64::from(is_holder || claims);
+            self.last_work_ns = self.last_work_ns.max(Some(op.end_ns));
+        }
+        let Some((run, ok)) = &self.run else { return };
+        ok.fetch_add(1, Ordering::Relaxed);
+        let trigger = |event| {
+            run.occurrences.record(
+                event,
+                (now_ns - self.zero_ns).unsigned_abs(),
+                vec![op.by.clone()],
+            )
+        };
+        if claims && (op.f == Function::Acquire || !is_holder) {
+            trigger(TriggerEvent::Grant);
+        }
+        if claims && !is_holder && !run.leaders.was_ever() {
+            trigger(TriggerEvent::LeaderChange);
+        }
+    }
+}

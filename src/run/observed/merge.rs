@@ -1,0 +1,290 @@
+//! Converts observed operations to history events, and merges them into the recorded history.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+
+use history::{Event, EventRef, Header, HistoryWriter, Kind, Process};
+use serde_json::{Map, Value, json};
+
+use super::ObservedLog;
+use super::line::{Function, Operation};
+use crate::run::Run;
+use crate::run::error::StageError;
+use crate::suite::Expect;
+
+impl Run {
+    /// Replaces the history with one that includes the observed operations.
+    pub(in crate::run) fn merge_observed(&mut self, log: &ObservedLog) -> Result<(), StageError> {
+        let path = self.history_path();
+        let failed = |error| StageError::File {
+            path: path.display().to_string(),
+            error,
+        };
+        let recorded = history::read_path(&path)
+            .map_err(|error| failed(io::Error::other(error)))?
+            .history;
+        let mut state = log.state();
+        let mut operations = std::mem::take(&mut state.operations);
+        let inherited = inherit_from_grants(&mut operations);
+        let mut actors = state.nodes.clone();
+        actors.retain(|node| operations.iter().any(|op| op.by == *node));
+        let mut header = recorded.header.clone();
+        let clients: Map<String, Value> = (0..)
+            .zip(&actors)
+            .map(|(thread, node): (u32, _)| (thread.to_string(), json!(node)))
+            .collect();
+        header
+            .params
+            .insert("threads".to_owned(), actors.len().into());
+        header.params.insert("clients".to_owned(), clients.into());
+        if log.sources > 1 {
+            // Logs commonly have millisecond timestamps.
+            header
+                .params
+                .entry("clock_error_ms")
+                .or_insert((1 + state.clock_error_ns.div_ceil(1_000_000)).into());
+        }
+        self.select_checkers(&operations, &mut header);
+        let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
+        let mut events: Vec<Event> = recorded
+            .events()
+            .filter(|event| !is_end(event))
+            .map(EventRef::to_event)
+            .collect();
+        events.extend(to_events(&operations, &actors, state.zero_ns));
+        events.sort_by_key(|event| event.time);
+        // Without its end marker, a history that may lack events cannot pass.
+        if state.error.is_none() && inherited.is_ok() && !self.torn {
+            events.push(Event::end(events.last().map_or(0, |event| event.time)));
+        }
+        let write = || {
+            let partial = path.with_extension("partial");
+            let mut writer = HistoryWriter::new(File::create(&partial)?, &header)?;
+            events
+                .iter()
+                .try_for_each(|event| writer.append(event).map(drop))?;
+            writer.sync()?;
+            std::fs::rename(partial, &path)
+        };
+        write().map_err(failed)?;
+        inherited.map_err(StageError::Events)
+    }
+
+    /// Drops the default checkers for operations that the application does not report.
+    fn select_checkers(&mut self, operations: &[Operation], header: &mut Header) {
+        let has = |f| operations.iter().any(|op| op.f == f);
+        // Without `ttl_ms`, an expired lease would count as still held.
+        let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
+        let applicable = [
+            ("stale-writes", has(Function::Put) || has(Function::Act)),
+            ("mutual-exclusion", has_leases),
+            ("job-once", has(Function::Run)),
+        ];
+        let cell = &mut self.cell;
+        for (checker, _) in applicable.into_iter().filter(|(_, applies)| !applies) {
+            let is_expected = cell
+                .expect
+                .iter()
+                .flat_map(Expect::violations)
+                .any(|name| name == checker);
+            if !is_expected && (cell.asserts_all || !cell.is_asserted(checker)) {
+                cell.asserts.retain(|name| name != checker);
+                header.checkers.retain(|name| name != checker);
+            } else if checker == "stale-writes"
+                && let Some(Value::Array(required)) = header.params.get_mut("required")
+            {
+                // Grants alone would satisfy the checker.
+                required.push("put".into());
+            }
+        }
+        header.asserts = Some(cell.asserts.clone());
+    }
+}
+
+/// Numbers grants without tokens, and gives other operations the token and TTL of their node's
+/// latest grant: of the same key, or else of its only lock.
+fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
+    let is_grant = |op: &Operation| op.f == Function::Acquire && op.kind == Kind::Ok;
+    // Numbers of ours cannot be compared with the application's.
+    let has_tokens = operations.iter().any(|op| op.token.is_some());
+    let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
+    order.sort_by_key(|op| op.end_ns);
+    for (grant, number) in order
+        .iter_mut()
+        .filter(|op| is_grant(op) && !has_tokens)
+        .zip(1..)
+    {
+        (grant.token, grant.value) = (Some(number), json!({ history::NUMBERED: true }));
+    }
+    order.sort_by_key(|op| op.begin_ns);
+    let mut grants: BTreeMap<String, BTreeMap<String, Operation>> = BTreeMap::new();
+    let mut result = Ok(());
+    for op in order {
+        let held = grants.entry(op.by.clone()).or_default();
+        if is_grant(op) {
+            held.insert(op.key.to_string(), op.clone());
+        } else if op.f != Function::Acquire
+            && let Some(grant) = held
+                .get(&op.key.to_string())
+                .or(held.values().next().filter(|_| held.len() == 1))
+        {
+            op.token = op.token.or(grant.token);
+            op.ttl_ms = op
+                .ttl_ms
+                .or(grant.ttl_ms.filter(|_| op.f == Function::Renew));
+        }
+        if matches!(op.f, Function::Put | Function::Act)
+            && op.token.is_none()
+            && op.kind != Kind::Fail
+        {
+            result = Err(format!(
+                "`[events]` reported a write by {} without a token: add `token`, or report the `acquire` of the key {} before it",
+                op.by, op.key
+            ));
+        }
+    }
+    result
+}
+
+/// The events in time order. Those before `zero_ns` keep their order, at time 0.
+fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<Event> {
+    let mut order: Vec<&Operation> = operations.iter().collect();
+    order.sort_by_key(|op| op.begin_ns);
+    // For each actor, when each of its processes is free again.
+    let mut busy: Vec<Vec<i64>> = vec![Vec::new(); actors.len()];
+    let mut events = Vec::new();
+    for op in order {
+        let thread = actors
+            .iter()
+            .position(|actor| *actor == op.by)
+            .unwrap_or_default();
+        let slots = &mut busy[thread];
+        let slot = slots
+            .iter()
+            .position(|&free_ns| free_ns <= op.begin_ns)
+            .unwrap_or(slots.len());
+        slots.resize(slots.len().max(slot + 1), 0);
+        slots[slot] = if op.kind == Kind::Info {
+            i64::MAX
+        } else {
+            op.end_ns
+        };
+        let process = Process::Number((thread + slot * actors.len()) as u64);
+        let event = |ns: i64, kind, value| {
+            let time = (ns - zero_ns).max(0).unsigned_abs();
+            let mut event = Event::new(time, process.clone(), kind, &op.f.name(), value)
+                .with_key(op.key.clone());
+            event.error = op.error.clone().filter(|_| kind != Kind::Invoke);
+            (ns, event)
+        };
+        let (input, output) = values(op, zero_ns);
+        match op.f {
+            Function::Lost => events.push(event(op.begin_ns, Kind::Info, input)),
+            _ => events.extend([
+                event(op.begin_ns, Kind::Invoke, input),
+                event(op.end_ns, op.kind, output),
+            ]),
+        }
+    }
+    events.sort_by_key(|(ns, _)| *ns);
+    events.into_iter().map(|(_, event)| event).collect()
+}
+
+/// The values of an operation's invocation and completion.
+fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
+    // A lease that began before the history must still end when it really did.
+    let elapsed_ms = (zero_ns - op.begin_ns)
+        .max(0)
+        .unsigned_abs()
+        .div_ceil(1_000_000);
+    let ttl_ms = op.ttl_ms.map(|ms| ms.saturating_sub(elapsed_ms));
+    let (mut input, mut output) = match op.f {
+        Function::Run if op.value.is_null() => return ("once".into(), "once".into()),
+        Function::Run => return (op.value.clone(), op.value.clone()),
+        Function::Acquire => (
+            json!({ "ttl_ms": ttl_ms }),
+            json!({ "token": op.token, "ttl_ms": ttl_ms, history::NUMBERED: op.value[history::NUMBERED] }),
+        ),
+        Function::Renew => (
+            json!({ "token": op.token, "ttl_ms": ttl_ms }),
+            json!({ "ttl_ms": ttl_ms }),
+        ),
+        Function::Release | Function::Lost => (json!({ "token": op.token }), Value::Null),
+        Function::Put | Function::Act => (
+            json!({ "v": op.value, "token": op.token }),
+            json!({ "v": op.value, "token": op.token, "seq": op.seq }),
+        ),
+    };
+    for fields in [&mut input, &mut output]
+        .into_iter()
+        .filter_map(Value::as_object_mut)
+    {
+        fields.retain(|_, value| !value.is_null());
+    }
+    (
+        input,
+        if op.kind == Kind::Ok {
+            output
+        } else {
+            Value::Null
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::line::tests::parsed;
+    use super::*;
+
+    fn convert(lines: &str) -> Result<Vec<String>, String> {
+        let mut operations: Vec<_> = lines
+            .lines()
+            .filter_map(|line| parsed(line, false).unwrap())
+            .collect();
+        inherit_from_grants(&mut operations)?;
+        let events = to_events(&operations, &["n1".to_owned(), "n2".to_owned()], 0);
+        let ok = events.iter().filter(|event| event.kind == Kind::Ok);
+        Ok(ok
+            .map(|event| {
+                format!(
+                    "{} {} {} {}",
+                    event.time / 1_000_000_000,
+                    event.process,
+                    event.f,
+                    event.value
+                )
+            })
+            .collect())
+    }
+
+    #[test]
+    fn a_late_write_keeps_the_token_under_which_it_began() {
+        let lines = r#"{"f":"acquire","token":7,"ttl_ms":3000,"time":99}
+            {"f":"acquire","by":"n2","token":8,"time":103}
+            {"f":"acquire","token":9,"time":105}
+            {"f":"put","key":"table","begin":101,"end":106}"#;
+        assert_eq!(
+            convert(lines).unwrap(),
+            [
+                r#"0 0 acquire {"token":7,"ttl_ms":2000}"#,
+                r#"3 1 acquire {"token":8}"#,
+                r#"5 2 acquire {"token":9}"#,
+                r#"6 0 put {"token":7}"#
+            ]
+        );
+    }
+
+    #[test]
+    fn a_write_needs_a_token_or_a_grant() {
+        assert!(
+            convert(r#"{"f":"put"}"#)
+                .unwrap_err()
+                .contains("without a token")
+        );
+        assert_eq!(
+            convert("{\"f\":\"acquire\"}\n{\"f\":\"put\"}").unwrap()[1],
+            r#"50 0 put {"token":1}"#
+        );
+    }
+}

@@ -1,0 +1,213 @@
+//! Starts services, runs their `after-start` hooks, and restarts them after an expected exit.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cluster::{Node, ShellCommand};
+use systems::System;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::deploy;
+
+/// The pause between two attempts of a hook.
+pub const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// A service that exits at once is restarted at this interval.
+const RESTART_EVERY: Duration = Duration::from_millis(500);
+/// The time limit of one attempt of `after-start`.
+const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
+/// How long a restart waits for `after-start`, which may need another fault to be healed first.
+const HOOK_WITHIN: Duration = Duration::from_secs(10);
+
+/// How one service of one node is run.
+#[derive(Clone)]
+pub struct ServicePolicy {
+    pub node: Node,
+    pub system: Arc<System>,
+    pub name: String,
+    pub script: String,
+    pub expected_exits: Vec<String>,
+    pub after_start: Option<String>,
+}
+
+/// Supervises the services of a cluster. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Supervisor(Arc<Mutex<State>>);
+
+/// A node and a service.
+type Key = (String, String);
+/// A process id and when it was started.
+type LatestStart = Option<(i32, Instant)>;
+type KeepsDown = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
+
+#[derive(Default)]
+struct State {
+    policies: BTreeMap<Key, ServicePolicy>,
+    /// Each is locked while its service starts.
+    starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
+    /// Why a service is not yet fully started.
+    pending: BTreeMap<Key, String>,
+    is_set_up: bool,
+    keeps_down: Option<KeepsDown>,
+    tasks: JoinSet<()>,
+}
+
+fn key(node: &str, service: &str) -> Key {
+    (node.to_owned(), service.to_owned())
+}
+
+impl Supervisor {
+    /// Sets how services are started from now on.
+    pub fn configure(&self, policies: Vec<ServicePolicy>) {
+        let entries = policies
+            .into_iter()
+            .map(|policy| (key(policy.node.name(), &policy.name), policy));
+        self.state().policies.extend(entries);
+    }
+
+    /// Lets `after-start` hooks run: they wait for `setup`.
+    pub fn set_up(&self) {
+        self.state().is_set_up = true;
+    }
+
+    /// Leaves services alone while the nemesis keeps them down.
+    pub fn defer_to(&self, keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
+        self.state().keeps_down = Some(Arc::new(keeps_down));
+    }
+
+    /// Stops all hooks and restarts.
+    pub fn shut_down(&self) {
+        let state = std::mem::take(&mut *self.state());
+        drop(state);
+    }
+
+    /// Why a service outside the `down` nodes is not fully started, if there is one.
+    pub fn pending(&self, down: &[String]) -> Option<String> {
+        let state = self.state();
+        let ((node, service), why) = state
+            .pending
+            .iter()
+            .find(|((node, _), _)| !down.contains(node))?;
+        Some(format!("{service} on {node}: {why}"))
+    }
+
+    /// Starts a service; its hook runs in the background.
+    pub async fn start(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
+        let key = key(node, service);
+        self.start_locked(&key, &mut *self.latest_start(&key).await)
+            .await
+    }
+
+    /// Starts a service, and waits a while for its hook.
+    pub async fn restart(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
+        self.start(node, service).await?;
+        let deadline = Instant::now() + HOOK_WITHIN;
+        while self.state().pending.contains_key(&key(node, service)) && Instant::now() < deadline {
+            sleep(RETRY_AFTER / 4).await;
+        }
+        Ok(())
+    }
+
+    /// Takes an exit. If the service's policy expects it, schedules a restart and returns true.
+    pub fn exited(&self, node: &str, service: &str, pid: i32, how: &str) -> bool {
+        let (key, mut state) = (key(node, service), self.state());
+        let policy = state.policies.get(&key);
+        let Some(policy) =
+            policy.filter(|policy| policy.expected_exits.iter().any(|exit| exit == how))
+        else {
+            return false;
+        };
+        let node = policy.node.clone();
+        while state.tasks.try_join_next().is_some() {}
+        state.tasks.spawn(self.clone().revive(key, node, pid));
+        true
+    }
+
+    async fn revive(self, key: Key, node: Node, pid: i32) {
+        let Some((_, started)) = *self.latest_start(&key).await else {
+            return;
+        };
+        sleep_until(started + RESTART_EVERY).await;
+        while self.is_kept_down(&key) {
+            sleep(RETRY_AFTER).await;
+        }
+        let mut latest = self.latest_start(&key).await;
+        // A fault may have restarted it.
+        if latest.is_some_and(|(current, _)| current == pid) {
+            // This fails if the service left no child process behind.
+            let _ = node.kill(&key.1, nix::libc::SIGKILL).await;
+            if let Err(error) = self.start_locked(&key, &mut latest).await {
+                self.state()
+                    .pending
+                    .insert(key, format!("cannot restart it: {error}"));
+            }
+        }
+    }
+
+    async fn start_locked(
+        &self,
+        key: &Key,
+        latest: &mut LatestStart,
+    ) -> Result<(), cluster::Error> {
+        let policy = self.state().policies.get(key).cloned();
+        let policy = policy
+            .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
+        let spec = deploy::shell(&policy.name, &policy.script, policy.system.secrets());
+        let pid = policy.node.start(&spec).await?;
+        *latest = Some((pid, Instant::now()));
+        if let Some(script) = policy.after_start.clone() {
+            let mut state = self.state();
+            state
+                .pending
+                .insert(key.clone(), "`after-start` has not finished".to_owned());
+            state
+                .tasks
+                .spawn(self.clone().run_hook(key.clone(), policy, script, pid));
+        }
+        Ok(())
+    }
+
+    /// Retries `after-start` until it succeeds or the service is started again.
+    async fn run_hook(self, key: Key, policy: ServicePolicy, script: String, pid: i32) {
+        while !self.state().is_set_up {
+            sleep(RETRY_AFTER / 4).await;
+        }
+        loop {
+            let command = ShellCommand {
+                script: script.clone(),
+                env: policy.system.secrets().env().to_vec(),
+                timeout: ATTEMPT_WITHIN,
+            };
+            let result = policy.node.run(command).await;
+            if self
+                .latest_start(&key)
+                .await
+                .is_none_or(|(current, _)| current != pid)
+            {
+                return;
+            }
+            let why = match result {
+                Ok(output) if output.succeeded() => return drop(self.state().pending.remove(&key)),
+                Ok(output) => format!("`after-start` {output}"),
+                Err(error) => format!("`after-start` failed: {error}"),
+            };
+            self.state().pending.insert(key.clone(), why);
+            sleep(RETRY_AFTER).await;
+        }
+    }
+
+    fn is_kept_down(&self, (node, service): &Key) -> bool {
+        let keeps_down = self.state().keeps_down.clone();
+        keeps_down.is_some_and(|keeps_down| keeps_down(node, service))
+    }
+
+    async fn latest_start(&self, key: &Key) -> tokio::sync::OwnedMutexGuard<LatestStart> {
+        let start = self.state().starts.entry(key.clone()).or_default().clone();
+        start.lock_owned().await
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,141 @@
+//! What a system learns from the cluster that it is deployed on: the addresses of its roles, the
+//! place of its directory, and the secrets that its `setup` hook generates.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use minijinja::Value;
+
+use super::System;
+use super::roles::SERVERS;
+use crate::Server;
+use crate::secrets::{self, SecretError};
+use crate::template::of_node;
+
+/// Where a system is deployed.
+#[derive(Debug, Clone)]
+pub(super) struct Site {
+    folder: PathBuf,
+    pub(super) nodes: Vec<Server>,
+}
+
+impl System {
+    /// A copy for one cluster. It shares `[secrets]`, so that their commands run only once.
+    pub fn instance(&self) -> Arc<System> {
+        Arc::new(System {
+            site: OnceLock::new(),
+            generated: OnceLock::new(),
+            ..self.clone()
+        })
+    }
+
+    /// Tells an instance, once, where nodes see its directory and where the nodes of its roles are.
+    pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {
+        self.site.get_or_init(|| Site { folder, nodes });
+    }
+
+    /// Used before there is a cluster. Its addresses are reserved for documentation.
+    pub(super) fn sample_site(&self) -> Site {
+        let node = |(name, last): (&String, u8)| Server {
+            name: name.clone(),
+            addr: [192, 0, 2, last].into(),
+            dir: format!("/nodes/{name}").into(),
+        };
+        Site {
+            folder: ".".into(),
+            nodes: self.role_nodes().zip(1..=u8::MAX).map(node).collect(),
+        }
+    }
+
+    /// The template variables `folder`, `role`, `roles`, and the first node of each role.
+    pub(super) fn site_variables(&self, node: Option<&Server>) -> BTreeMap<String, Value> {
+        let site = self
+            .site
+            .get()
+            .cloned()
+            .unwrap_or_else(|| self.sample_site());
+        let (mut names, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        for role in &self.roles {
+            let nodes = site
+                .nodes
+                .iter()
+                .filter(|node| role.nodes.contains(&node.name));
+            let nodes: Vec<Value> = nodes
+                .map(|node| Value::from_object(of_node(0, node, self.port)))
+                .collect();
+            names.extend(
+                nodes
+                    .first()
+                    .map(|first| (role.name.clone(), first.clone())),
+            );
+            roles.insert(role.name.clone(), Value::from(nodes));
+        }
+        names.insert("roles".to_owned(), Value::from_object(roles));
+        names.insert(
+            "folder".to_owned(),
+            site.folder.display().to_string().into(),
+        );
+        if let Some(node) = node {
+            names.insert(
+                "role".to_owned(),
+                self.role_of(&node.name)
+                    .map_or(SERVERS, |role| &role.name)
+                    .into(),
+            );
+        }
+        names
+    }
+
+    pub(super) fn generated_variables(&self) -> impl Iterator<Item = String> {
+        self.setup
+            .iter()
+            .flat_map(|setup| &setup.secrets)
+            .map(|name| secrets::variable(name.get_ref()))
+    }
+
+    /// Makes the rendered `setup` script print its secrets when it exits, each after a NUL.
+    pub fn printing_secrets(&self, script: &str) -> String {
+        let mut print = ":".to_owned();
+        for name in self.generated_variables() {
+            let _ = write!(print, r#"; printf "\000%s" "${name}""#);
+        }
+        format!("trap '{print}' EXIT; {script}")
+    }
+
+    /// Removes the secrets from the output of such a script, and returns all secrets of the system.
+    pub fn split_secrets(&self, output: &mut String) -> secrets::Secrets {
+        let names: Vec<String> = self.generated_variables().collect();
+        let values = names.into_iter().rev().map(|name| {
+            let value = output
+                .rfind('\0')
+                .map(|at| output.split_off(at).split_off(1));
+            (name, value.unwrap_or_default())
+        });
+        self.secrets().clone().with(values)
+    }
+
+    /// Makes these the secrets of an instance, once.
+    ///
+    /// # Errors
+    /// If `setup` left one empty or too short.
+    pub fn set_secrets(&self, all: secrets::Secrets) -> Result<(), SecretError> {
+        if let Some((name, _)) = all
+            .env()
+            .iter()
+            .find(|(_, value)| value.len() < secrets::LEAST_BYTES)
+        {
+            return Err(SecretError::Line {
+                name: name.clone(),
+                line: "setup".to_owned(),
+                why: format!(
+                    "must assign at least {} characters to the shell variable {name}, and use neither `exec` nor an EXIT trap",
+                    secrets::LEAST_BYTES
+                ),
+            });
+        }
+        self.generated.get_or_init(|| all);
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! Roles: groups of nodes beside the servers, which run services of their own.
+
+use std::collections::BTreeMap;
+
+use params::{Params, SpecError};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::System;
+use super::services::{ErrorAt, ServiceDefinition, Shorthand};
+use crate::template::BUILT_IN;
+
+/// The role of `n1`, `n2`, ...
+pub const SERVERS: &str = "servers";
+const NODES_MAX: usize = 25;
+/// Names of nodes, targets and template variables.
+const RESERVED: &str = "n c vault server servers client clients spare leader follower one minority majority all \
+    holder trigger halves isolate bridge partial flapping role roles folder member joins joining";
+
+/// A group of nodes beside the servers.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Role {
+    /// Its name.
+    pub name: String,
+    /// Its nodes: `db` alone, or `db1`, `db2`, ...
+    pub nodes: Vec<String>,
+    /// How many of them the system needs to be available.
+    pub quorum: usize,
+    /// The TCP ports that they listen on.
+    pub ports: Vec<u16>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawRole {
+    nodes: Option<usize>,
+    quorum: Option<usize>,
+    #[serde(default)]
+    ports: Vec<u16>,
+}
+
+pub(super) type RawRoles = BTreeMap<Spanned<String>, Shorthand<usize, RawRole>>;
+
+/// The value of an `on` key: one role or several; by default the servers.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(transparent)]
+pub struct Placement(Spanned<Shorthand<String, Vec<String>>>);
+
+impl Default for Placement {
+    fn default() -> Placement {
+        Placement(Spanned::new(0..0, Shorthand::Scalar(SERVERS.to_owned())))
+    }
+}
+
+impl Placement {
+    fn roles(&self) -> &[String] {
+        match self.0.get_ref() {
+            Shorthand::Scalar(role) => std::slice::from_ref(role),
+            Shorthand::Full(roles) => roles,
+        }
+    }
+}
+
+/// Without `[roles]`, each role that a service names has one node.
+pub(super) fn read(
+    declared: Option<RawRoles>,
+    services: &[(String, ServiceDefinition)],
+    params: &Params,
+    at: ErrorAt<'_>,
+) -> Result<Vec<Role>, SpecError> {
+    let used: RawRoles = services
+        .iter()
+        .flat_map(|(_, service)| {
+            service
+                .on
+                .roles()
+                .iter()
+                .map(|role| Spanned::new(service.on.0.span(), role.clone()))
+        })
+        .filter(|role| role.get_ref() != SERVERS)
+        .map(|role| (role, Shorthand::Scalar(1)))
+        .collect();
+    let role = |(name, role): (Spanned<String>, Shorthand<usize, RawRole>)| {
+        let (span, name) = (name.span(), name.into_inner());
+        let mut taken = RESERVED
+            .split(' ')
+            .chain(BUILT_IN.iter().copied())
+            .chain(params.iter().map(|(param, _)| param));
+        if !(1..=24).contains(&name.len())
+            || !name.bytes().all(|byte| byte.is_ascii_lowercase())
+            || taken.any(|other| other == name)
+        {
+            return Err(at(span, format!("`{name}` cannot be a role name")).help(
+                "use up to 24 lowercase letters that name no target, parameter or template variable; \
+                 n1, n2, ... have the role `servers`, and the suite's `nodes` sets their number",
+            ));
+        }
+        let (count, quorum, ports) = match role {
+            Shorthand::Scalar(count) => (count, None, Vec::new()),
+            Shorthand::Full(role) => (role.nodes.unwrap_or(1), role.quorum, role.ports),
+        };
+        let quorum = quorum.unwrap_or(count / 2 + 1);
+        if !(1..=NODES_MAX).contains(&count) || quorum > count {
+            return Err(at(
+                span,
+                format!(
+                    "a role needs 1 to {NODES_MAX} `nodes`, and a `quorum` of at most that many"
+                ),
+            ));
+        }
+        let nodes = match count {
+            1 => vec![name.clone()],
+            _ => (1..=count)
+                .map(|number| format!("{name}{number}"))
+                .collect(),
+        };
+        Ok(Role {
+            name,
+            nodes,
+            quorum,
+            ports,
+        })
+    };
+    declared.unwrap_or(used).into_iter().map(role).collect()
+}
+
+impl System {
+    /// Its roles beside the servers.
+    pub fn roles(&self) -> &[Role] {
+        &self.roles
+    }
+
+    /// The nodes of those roles.
+    pub fn role_nodes(&self) -> impl Iterator<Item = &String> {
+        self.roles.iter().flat_map(|role| &role.nodes)
+    }
+
+    /// The role of a node; `None` for a server.
+    pub fn role_of(&self, node: &str) -> Option<&Role> {
+        self.roles
+            .iter()
+            .find(|role| role.nodes.iter().any(|name| name == node))
+    }
+
+    /// Whether one of its nodes is among those that an `on` key selects.
+    pub fn is_on(&self, on: &Placement, node: &str) -> bool {
+        let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
+        on.roles().iter().any(|name| name == role)
+    }
+
+    pub(super) fn validate_placement(&self) -> Result<(), SpecError> {
+        let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
+        let known: Vec<&str> = self
+            .roles
+            .iter()
+            .map(|role| role.name.as_str())
+            .chain([SERVERS])
+            .collect();
+        let services = || self.services.iter().map(|(_, service)| &service.on);
+        for on in services()
+            .chain(self.setup().map(|setup| &setup.on))
+            .chain(self.events().map(|source| &source.on))
+        {
+            if on.roles().is_empty()
+                || on
+                    .roles()
+                    .iter()
+                    .any(|role| !known.contains(&role.as_str()))
+            {
+                return Err(at(on.0.span(), "unknown role".to_owned())
+                    .help(format!("use one of: {}", known.join(", "))));
+            }
+        }
+        match known
+            .iter()
+            .find(|&&role| !services().any(|on| on.roles().iter().any(|name| name == role)))
+        {
+            Some(role) => Err(at(0..0, format!("no service runs on the role `{role}`"))
+                .help(format!("give a service `on = \"{role}\"`"))),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Server;
+    use crate::system::tests::described;
+
+    const APP: &str = r#"[roles]
+db = 1
+store = { nodes = 3, quorum = 1 }
+[services]
+app = { start = "app {{db.ip}} {{roles.store[2].name}} {{role}}", restart = ["exit status 1"] }
+agent = { start = "agent {{role}} {{index}}", on = ["db", "store"] }
+[events]
+on = "db"
+follow = "audit.log"
+"#;
+
+    #[test]
+    fn services_run_on_their_roles_only() {
+        let system = described(APP).unwrap();
+        assert!(
+            system
+                .role_nodes()
+                .eq(&["db", "store1", "store2", "store3"])
+        );
+        let scripts = |name: &str| {
+            let node = Server {
+                name: name.to_owned(),
+                ..Server::sample(1)
+            };
+            let services = system
+                .services(&node, &[Server::sample(1)], system.defaults(), "s")
+                .unwrap();
+            services
+                .into_iter()
+                .map(|service| service.script)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(scripts("n1"), ["app 192.0.2.1 store3 servers"]);
+        assert_eq!(scripts("store2"), ["agent store 2"]);
+    }
+
+    #[test]
+    fn errors_have_their_line() {
+        for (from, to, line, message) in [
+            ("db = 1", "db = 0", 2, "1 to 25"),
+            ("db = 1", "leader = 1", 2, "role name"),
+            ("quorum = 1", "quorum = 4", 3, "quorum"),
+            ("exit status 1", "1", 5, "not an exit"),
+            ("restart =", "restrat =", 5, "unknown field"),
+            (
+                "restart =",
+                "after-setup = true, restart =",
+                5,
+                "no `setup`",
+            ),
+            (
+                "restart =",
+                "after-start = '{{x}}', restart =",
+                5,
+                "unknown name",
+            ),
+            ("\"store\"]", "\"stor\"]", 6, "unknown role"),
+            ("on = \"db\"", "on = \"n1\"", 8, "unknown role"),
+            ("audit.log", "../audit.log", 7, "below the node"),
+        ] {
+            let error = described(&APP.replace(from, to)).unwrap_err();
+            assert!(
+                error.place().0 == line && error.message.contains(message),
+                "{to}: {error}"
+            );
+        }
+    }
+}

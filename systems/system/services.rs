@@ -1,0 +1,186 @@
+//! The services of `system.toml`: where and when each starts, and which of its exits are expected.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Range;
+
+use params::SpecError;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{self, IntoDeserializer};
+use serde::{Deserialize, Deserializer};
+use toml::Spanned;
+
+use super::hooks::Hook;
+use super::roles::Placement;
+use super::{Raw, System};
+
+/// The harness runs programs under these names on server nodes, and ignores their exits and logs.
+const RESERVED: &[&str] = &["observer", "version", "schism-events"];
+
+/// Makes an error at a place in `system.toml`.
+pub(super) type ErrorAt<'a> = &'a dyn Fn(Range<usize>, String) -> SpecError;
+
+/// One entry of `[services]`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct ServiceDefinition {
+    pub(super) start: Spanned<String>,
+    #[serde(default)]
+    pub(super) on: Placement,
+    restart: Option<Spanned<Vec<String>>>,
+    /// Runs after each start, until it succeeds.
+    pub after_start: Option<Hook>,
+    /// Whether its first start waits for the `setup` hook.
+    #[serde(default)]
+    pub after_setup: bool,
+}
+
+impl ServiceDefinition {
+    fn of(start: Spanned<String>) -> ServiceDefinition {
+        ServiceDefinition {
+            start,
+            on: Placement::default(),
+            restart: None,
+            after_start: None,
+            after_setup: false,
+        }
+    }
+
+    /// The exits after which it is restarted, such as `exit status 1` or `signal 15`.
+    pub fn expected_exits(&self) -> &[String] {
+        self.restart.as_ref().map_or(&[], |exits| exits.get_ref())
+    }
+}
+
+impl System {
+    /// The services that run on a node, by name.
+    pub fn services_on(&self, node: &str) -> impl Iterator<Item = (&str, &ServiceDefinition)> {
+        let here = self
+            .services
+            .iter()
+            .filter(move |(_, service)| self.is_on(&service.on, node));
+        here.map(|(name, service)| (name.as_str(), service))
+    }
+}
+
+/// Takes `[services]`, or the keys that define a single service named after the system.
+pub(super) fn read(
+    system: &str,
+    raw: &mut Raw,
+    at: ErrorAt<'_>,
+) -> Result<Vec<(String, ServiceDefinition)>, SpecError> {
+    let mut services: Vec<_> = std::mem::take(&mut raw.services)
+        .into_iter()
+        .map(|(name, service)| (name, Shorthand::expand(service, ServiceDefinition::of)))
+        .collect();
+    match raw.start.take() {
+        Some(start) if services.is_empty() => {
+            let service = ServiceDefinition {
+                restart: raw.restart.take(),
+                after_start: raw.after_start.take(),
+                ..ServiceDefinition::of(start)
+            };
+            services.push((system.to_owned(), service));
+        }
+        Some(start) => {
+            let message =
+                "cannot set both `start` and `services`: `start` is for a system with one service";
+            return Err(at(start.span(), message.to_owned()));
+        }
+        None if services.is_empty() => {
+            let error = at(0..0, "missing `start` or `services`".to_owned());
+            return Err(error.help("add `start`, a shell script that ends with `exec ...`"));
+        }
+        None => {}
+    }
+    let after_start = raw.after_start.as_ref().map(|hook| hook.0.span());
+    if let Some(span) = raw.restart.as_ref().map(Spanned::span).or(after_start) {
+        return Err(at(span, "this key belongs to one service".to_owned())
+            .help("move it to `[services.NAME]`, beside `start`"));
+    }
+    for (name, service) in &services {
+        if name.contains('/') || RESERVED.contains(&name.as_str()) {
+            let error = at(
+                service.start.span(),
+                format!("`{name}` cannot be a service name"),
+            );
+            return Err(error.help("give it another name, without `/`, under `[services]`"));
+        }
+        if service.after_setup && raw.setup.is_none() {
+            return Err(at(
+                service.start.span(),
+                format!("`{name}` has `after-setup`, but there is no `setup` hook"),
+            )
+            .help("add `setup`, or remove `after-setup`"));
+        }
+        if let Some(exits) = &service.restart
+            && let Some(exit) = exits.get_ref().iter().find(|exit| !is_exit(exit))
+        {
+            return Err(at(exits.span(), format!("`{exit}` is not an exit"))
+                .help("write \"exit status 1\" or \"signal 15\""));
+        }
+    }
+    Ok(services)
+}
+
+fn is_exit(text: &str) -> bool {
+    let number = text
+        .strip_prefix("exit status ")
+        .or(text.strip_prefix("signal "));
+    number.is_some_and(|number| {
+        number
+            .parse::<u8>()
+            .is_ok_and(|parsed| parsed.to_string() == number)
+    })
+}
+
+/// A table or list, or a scalar that abbreviates it. Unlike an untagged enum, it keeps the spans
+/// and error messages of the full form.
+#[derive(Debug, Clone)]
+pub(super) enum Shorthand<S, T> {
+    Scalar(S),
+    Full(T),
+}
+
+impl<S, T> Shorthand<S, T> {
+    pub(super) fn expand(written: Spanned<Self>, full: impl FnOnce(Spanned<S>) -> T) -> T {
+        let span = written.span();
+        match written.into_inner() {
+            Shorthand::Scalar(scalar) => full(Spanned::new(span, scalar)),
+            Shorthand::Full(value) => value,
+        }
+    }
+}
+
+impl<'de, S: Deserialize<'de>, T: Deserialize<'de>> Deserialize<'de> for Shorthand<S, T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ShorthandVisitor(PhantomData))
+    }
+}
+
+struct ShorthandVisitor<S, T>(PhantomData<(S, T)>);
+
+impl<'de, S: Deserialize<'de>, T: Deserialize<'de>> de::Visitor<'de> for ShorthandVisitor<S, T> {
+    type Value = Shorthand<S, T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value as described in `schism docs systems`")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        S::deserialize(text.into_deserializer()).map(Shorthand::Scalar)
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Self::Value, E> {
+        S::deserialize(number.into_deserializer()).map(Shorthand::Scalar)
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(map)).map(Shorthand::Full)
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(self, list: A) -> Result<Self::Value, A::Error> {
+        T::deserialize(SeqAccessDeserializer::new(list)).map(Shorthand::Full)
+    }
+}

@@ -1,0 +1,57 @@
+//! `observed`: sends no requests. The history consists of what an application is seen to do.
+
+use history::Meaning;
+use params::{Param, Params};
+use serde_json::{Map, Value};
+
+use crate::generator::{Generator, sleep};
+use crate::{Error, OBSERVED, Placement, Setup, Workload};
+
+/// The workload `observed`.
+pub(crate) struct Observed;
+
+impl Workload for Observed {
+    fn name(&self) -> &'static str {
+        OBSERVED
+    }
+
+    fn about(&self) -> &'static str {
+        "Records what an unmodified application does; detects stale writes, concurrent holders and repeated jobs."
+    }
+
+    fn details(&self) -> &'static str {
+        "It is the workload of every system that has `[events]`, and has no clients. The reported operations decide which of \
+         `stale-writes`, `mutual-exclusion` and `job-once` are asserted by default. See [applications](applications.md).\n"
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        Vec::new()
+    }
+
+    fn params(&self) -> &'static [Param] {
+        &[]
+    }
+
+    fn validate(&self, _: &Params) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+        vec!["stale-writes", "mutual-exclusion", "job-once", "coverage"]
+    }
+
+    fn header_params(&self, _: &Params) -> Map<String, Value> {
+        Map::new()
+    }
+
+    fn placement(&self, _: &Params) -> Placement {
+        Placement {
+            client_nodes: 0,
+            processes_per_node: 0,
+        }
+    }
+
+    fn generator(&self, _: &Params, _: &Setup) -> Box<dyn Generator> {
+        sleep(u64::MAX / 2).boxed()
+    }
+}
