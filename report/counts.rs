@@ -14,6 +14,14 @@ pub fn leader_changes(coverage: &Checked) -> Option<u64> {
     coverage.counted("leader_changes")
 }
 
+/// How often a run's leader changed. The leader of an observed application is its lock holder.
+pub(crate) fn run_leader_changes(run: &crate::result::RunResult) -> Option<u64> {
+    match run.workload.as_str() {
+        "observed" => run.coverage.counted("handovers").filter(|&count| count > 0),
+        _ => leader_changes(&run.coverage),
+    }
+}
+
 /// What a count of a property means, as its checker says it.
 pub fn about(property: &str, count: &Count) -> Option<&'static str> {
     let mut declared = checkers::find(property)?.counts().iter();

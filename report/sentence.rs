@@ -30,7 +30,7 @@ pub fn evidence(run: &RunResult) -> String {
         |ok| text::plural(ok, "ok operation"),
     );
     let mut parts = vec![ok, faults_landed(&run.faults)];
-    if let Some(changes) = counts::leader_changes(&run.coverage) {
+    if let Some(changes) = counts::run_leader_changes(run) {
         parts.push(text::plural(changes, "leader change"));
     }
     parts.join(", ")
@@ -41,7 +41,7 @@ pub fn brief_evidence(run: &RunResult) -> String {
     let ok = counts::operations_ok(&run.coverage).map_or_else(|| "?".to_owned(), text::thousands);
     let landed = run.faults.iter().filter(|fault| fault.landed).count();
     let mut evidence = format!("{ok} ok, {landed}/{} faults", run.faults.len());
-    if let Some(changes) = counts::leader_changes(&run.coverage) {
+    if let Some(changes) = counts::run_leader_changes(run) {
         evidence.push_str(&format!(", {}", text::plural(changes, "leader change")));
     }
     evidence

@@ -51,7 +51,7 @@ impl Page<'_> {
         let [ok, fail, info] = self.samples.totals();
         let landed = run.faults.iter().filter(|fault| fault.landed).count();
         // The page says one number, and that is the one that was counted for the verdict.
-        let counted = counts::leader_changes(&run.coverage);
+        let counted = counts::run_leader_changes(run);
         let changes = counted.or_else(|| self.timeline.leader_changes());
         let changes = changes.map_or_else(
             || "no leader observed".to_owned(),

@@ -160,8 +160,12 @@ fn applications_are_judged_by_their_observed_events() {
     let suite = run("applications");
     let read = |path: &str| std::fs::read_to_string(suite.results.join(path)).unwrap();
     assert!(read("passed/fenced/history.jsonl").contains(r#""f":"expected-exit""#));
-    let hooks = ["cache1", "cache2", "cache3"].map(|node| read(&format!("passed/roles/nodes/{node}/hook.log")));
+    let hooks = ["cache1", "cache2", "cache3"]
+        .map(|node| read(&format!("passed/roles/nodes/{node}/hook.log")));
     assert_eq!(hooks.concat(), "started with ****************\n".repeat(5));
     let faults = suite.injections("inconclusive/no-failover");
-    assert!(faults[0]["majority"] == true && faults[1]["majority"] == false, "{faults:?}");
+    assert!(
+        faults[0]["majority"] == true && faults[1]["majority"] == false,
+        "{faults:?}"
+    );
 }

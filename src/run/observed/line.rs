@@ -130,13 +130,9 @@ pub(super) fn parse(
             f: line.f,
             by: line.by.unwrap_or_else(|| origin.node.clone()),
             kind: line.r#type.unwrap_or(Kind::Ok),
-            key: line.key.unwrap_or_else(|| {
-                json!(if line.f == Function::Run {
-                    "job"
-                } else {
-                    "lock"
-                })
-            }),
+            key: line
+                .key
+                .unwrap_or_else(|| json!(if line.f == Function::Run { "J0" } else { "L0" })),
             value: line.value,
             token,
             seq,

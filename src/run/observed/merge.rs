@@ -11,6 +11,7 @@ use super::ObservedLog;
 use super::line::{Function, Operation};
 use crate::run::Run;
 use crate::run::error::StageError;
+use crate::run::exits::EXPECTED_EXIT;
 use crate::suite::Expect;
 
 impl Run {
@@ -52,6 +53,11 @@ impl Run {
             .filter(|event| !is_end(event))
             .map(EventRef::to_event)
             .collect();
+        let losses: Vec<Event> = events
+            .iter()
+            .filter_map(|event| self.loss_at_exit(event, &actors))
+            .collect();
+        events.extend(losses);
         events.extend(to_events(&operations, &actors, state.zero_ns));
         events.sort_by_key(|event| event.time);
         // Without its end marker, a history that may lack events cannot pass.
@@ -69,6 +75,17 @@ impl Run {
         };
         write().map_err(failed)?;
         inherited.map_err(StageError::Events)
+    }
+
+    /// A node whose only service has exited no longer believes that it holds a lock.
+    fn loss_at_exit(&self, event: &Event, actors: &[String]) -> Option<Event> {
+        let node = event
+            .node
+            .as_ref()
+            .filter(|_| ["exit", EXPECTED_EXIT].contains(&event.f.as_str()))?;
+        let process = Process::Number(actors.iter().position(|actor| actor == node)? as u64);
+        (self.cell.system.services_on(node).count() == 1)
+            .then(|| Event::new(event.time, process, Kind::Info, "lost", Value::Null))
     }
 
     /// Drops the default checkers for operations that the application does not report.
@@ -151,8 +168,8 @@ fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
 fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<Event> {
     let mut order: Vec<&Operation> = operations.iter().collect();
     order.sort_by_key(|op| op.begin_ns);
-    // For each actor, when each of its processes is free again.
-    let mut busy: Vec<Vec<i64>> = vec![Vec::new(); actors.len()];
+    // For each actor, when each of its processes is free again. The first only reports exits.
+    let mut busy = vec![vec![i64::MAX]; actors.len()];
     let mut events = Vec::new();
     for op in order {
         let thread = actors
@@ -203,7 +220,7 @@ fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
         Function::Run if op.value.is_null() => return ("once".into(), "once".into()),
         Function::Run => return (op.value.clone(), op.value.clone()),
         Function::Acquire => (
-            json!({ "ttl_ms": ttl_ms }),
+            json!({ "ttl_ms": op.ttl_ms }),
             json!({ "token": op.token, "ttl_ms": ttl_ms, history::NUMBERED: op.value[history::NUMBERED] }),
         ),
         Function::Renew => (
@@ -267,10 +284,10 @@ mod tests {
         assert_eq!(
             convert(lines).unwrap(),
             [
-                r#"0 0 acquire {"token":7,"ttl_ms":2000}"#,
-                r#"3 1 acquire {"token":8}"#,
-                r#"5 2 acquire {"token":9}"#,
-                r#"6 0 put {"token":7}"#
+                r#"0 2 acquire {"token":7,"ttl_ms":2000}"#,
+                r#"3 3 acquire {"token":8}"#,
+                r#"5 4 acquire {"token":9}"#,
+                r#"6 2 put {"token":7}"#
             ]
         );
     }
@@ -284,7 +301,7 @@ mod tests {
         );
         assert_eq!(
             convert("{\"f\":\"acquire\"}\n{\"f\":\"put\"}").unwrap()[1],
-            r#"50 0 put {"token":1}"#
+            r#"50 2 put {"token":1}"#
         );
     }
 }
