@@ -24,6 +24,11 @@ pub trait Deployment: Send + Sync {
         Vec::new()
     }
 
+    /// Whether a service is expected to exit, and is then restarted.
+    fn may_exit(&self, _node: &str, _service: &str) -> bool {
+        false
+    }
+
     /// The nodes that may be added to the cluster.
     fn spares(&self) -> Vec<String>;
 

@@ -81,7 +81,7 @@ ignores it and resolves `leader` again. To affect the same nodes or links, copy 
 ";
 
 const LINKS: &str = "
-For a network fault, a node target selects its links to all other servers. Links can also be
+For a network fault, a node target selects its links to all other servers and roles. Links can also be
 named: `a>b` from a to b, `a-b` in both directions, where a and b are nodes as above (`n1>n2`,
 `leader-n1`, `clients>leader`), or a comma-separated list. `flapping` before a target
 (`flapping n1-n3`), or alone, makes a partition intermittent; alone it means `flapping partial`.

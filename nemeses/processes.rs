@@ -165,9 +165,16 @@ impl Termination {
         let mut parts = Vec::new();
         for ((node, process), before) in self.strike.processes().iter().zip(&self.before) {
             let of = |what: &str| format!("{process} on {node}: {what}");
+            let may_exit = self
+                .strike
+                .deployment
+                .as_ref()
+                .is_some_and(|system| system.may_exit(node, process));
             parts.push(match installed.living(node, process).await {
                 Err(error) => Err(of(&error.to_string())),
-                Ok(now) if now.is_empty() => Err(of("exited immediately after starting")),
+                Ok(now) if now.is_empty() && !may_exit => {
+                    Err(of("exited immediately after starting"))
+                }
                 Ok(now) if any_is_left(before, &now) => Err(of("an old process is still running")),
                 Ok(now) => Ok(facts(node, process, &now)),
             });

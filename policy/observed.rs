@@ -13,12 +13,7 @@ pub(crate) fn applies(history: &History) -> bool {
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
     let work = work(evidence.history);
-    let author = |event: EventRef<'_>| {
-        (
-            evidence.thread(event),
-            event.value().get("token").and_then(ValueRef::as_u64),
-        )
-    };
+    let author = |event| (evidence.thread(event), token(event));
     let reason = if is_missed(evidence, Scenario::Takeover, taken_over) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
@@ -28,9 +23,9 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
             .all(|pair| author(pair[0]) == author(pair[1]))
     {
         "one holder did all the work, so no failover was tested: add a fault with `target = \"holder\"`"
-    } else if evidence.obligations.handover && writes_are_disjoint(evidence, &work) {
-        "no two holders wrote to the same `key`, so no write could be stale: use the lock's name as \
-         the `key` of a `put`, or leave it out"
+    } else if evidence.obligations.handover && writes_are_disjoint(&work) {
+        "no `key` was written with two different tokens, so no write could be stale: give all writes \
+         to the resource one `key`, and each the `token` of its own grant"
     } else {
         return Vec::new();
     };
@@ -51,17 +46,19 @@ fn work(history: &History) -> Vec<EventRef<'_>> {
     work
 }
 
-fn writes_are_disjoint(evidence: &Evidence<'_>, work: &[EventRef<'_>]) -> bool {
+fn token(event: EventRef<'_>) -> Option<u64> {
+    event.value().get("token").and_then(ValueRef::as_u64)
+}
+
+/// Whether there are writes, and each key was written with a single token.
+fn writes_are_disjoint(work: &[EventRef<'_>]) -> bool {
     let mut first = std::collections::BTreeMap::new();
-    let mut writes = work.iter().filter(|event| event.f() == "put").peekable();
+    let mut writes = work
+        .iter()
+        .filter(|event| event.meaning() == Meaning::Guarded)
+        .peekable();
     writes.peek().is_some()
-        && writes.all(|&write| {
-            let author = (
-                evidence.thread(write),
-                write.value().get("token").and_then(ValueRef::as_u64),
-            );
-            *first.entry(write.key_id()).or_insert(author) == author
-        })
+        && writes.all(|&write| *first.entry(write.key_id()).or_insert(token(write)) == token(write))
 }
 
 fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {

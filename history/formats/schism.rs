@@ -78,7 +78,7 @@ impl Reader for Schism {
             let Some(line) = source.line()? else {
                 let history = builder.finish();
                 if !has_its_end(&history) {
-                    let why = "the history has no end marker: the recorder was killed";
+                    let why = "the history has no end marker: the recorder was killed, or events are missing";
                     source.damaged(Damage::Cut(why.to_owned()));
                 }
                 return Ok(history);

@@ -371,6 +371,7 @@ fn others(history: &History) -> Option<Vec<String>> {
     let own = [
         crate::run::ELECTION_TIMEOUT_MS,
         policy::ASSERTS_ALL,
+        checkers::ROLE_NODES,
         history::FUNCTIONS,
     ];
     let mut names = own.map(str::to_owned).to_vec();

@@ -331,6 +331,12 @@ impl Deployment for LiveSystem {
             .collect()
     }
 
+    fn may_exit(&self, node: &str, service: &str) -> bool {
+        self.definition(node)
+            .services_on(node)
+            .any(|(name, definition)| name == service && !definition.expected_exits().is_empty())
+    }
+
     fn spares(&self) -> Vec<String> {
         Layout::new(&self.cell).spares
     }

@@ -224,6 +224,7 @@ impl Run {
         deploy::locate(&self.cell, &self.dir, &cluster);
         let exits = exits::watch_exits(&cluster);
         let up = self.with_cluster(&cluster, exits.clone()).await;
+        self.notes.extend(exits.supervisor().restart_loops());
         exits.supervisor().shut_down();
         if let Err((stage, why)) = up {
             self.failed(stage, why);

@@ -59,10 +59,14 @@ impl Application {
             deploy::none_ended(cluster, exits).await?;
             if Instant::now() >= deadline {
                 let logs = deploy::last_words(cell, &layout, cluster).await;
-                let hint = match log.holder() {
-                    Some(_) => "to check the lock alone, set `asserts = [\"mutual-exclusion\"]`",
+                let mut hint = match log.holder() {
+                    Some(_) => "check that `[events]` converts the application's writes, or assert only `mutual-exclusion`",
                     None => SILENCE_HINT,
-                };
+                }.to_owned();
+                if let Some(file) = events.follow.as_ref().filter(|_| !log.state().has_input) {
+                    hint = format!("{file} is missing or empty: check `follow` and `on`");
+                }
+                let hint = exits.supervisor().restart_loops().pop().unwrap_or(hint);
                 return Err(StageError::NotReady {
                     within: params::format_ns(cell.start_within),
                     why: format!(

@@ -15,6 +15,8 @@ use super::deploy;
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A service that exits at once is restarted at this interval.
 const RESTART_EVERY: Duration = Duration::from_millis(500);
+/// This many expected exits of a service are worth a note.
+const LOOP_EXITS: u64 = 3;
 /// The time limit of one attempt of `after-start`.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
 /// How long a restart waits for `after-start`, which may need another fault to be healed first.
@@ -48,6 +50,7 @@ struct State {
     starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// Why a service is not yet fully started.
     pending: BTreeMap<Key, String>,
+    expected_exits: BTreeMap<Key, u64>,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
     tasks: JoinSet<()>,
@@ -92,6 +95,16 @@ impl Supervisor {
         Some(format!("{service} on {node}: {why}"))
     }
 
+    /// One sentence for each service that may be in a restart loop.
+    pub fn restart_loops(&self) -> Vec<String> {
+        let state = self.state();
+        let looping = state
+            .expected_exits
+            .iter()
+            .filter(|(_, count)| **count >= LOOP_EXITS);
+        looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", deploy::log_of(service))).collect()
+    }
+
     /// Starts a service; its hook runs in the background.
     pub async fn start(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
         let key = key(node, service);
@@ -119,6 +132,7 @@ impl Supervisor {
             return false;
         };
         let node = policy.node.clone();
+        *state.expected_exits.entry(key.clone()).or_default() += 1;
         while state.tasks.try_join_next().is_some() {}
         state.tasks.spawn(self.clone().revive(key, node, pid));
         true

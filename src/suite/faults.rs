@@ -191,10 +191,17 @@ impl Context<'_> {
         if let Some(lasts) = raw.r#for.as_ref().filter(|lasts| lasts.get_ref() != "end") {
             self.duration(Some(lasts), &fields::FOR)?;
         }
+        // An application's replicas need not talk to each other, so a partition among them may do nothing.
+        let is_about_holder = ["freeze", "kill", "restart", "cut"].contains(&fault.name());
+        let implied = (cell.is_observed() && is_about_holder).then(|| "holder".to_owned());
         let plain = NemesisFault {
             at: params::exact_ns(at_ns),
             fault: raw.fault.get_ref().clone(),
-            target: raw.target.as_ref().map(|target| target.get_ref().clone()),
+            target: raw
+                .target
+                .as_ref()
+                .map(|target| target.get_ref().clone())
+                .or(implied),
             lasts: raw.r#for.as_ref().map(|lasts| lasts.get_ref().clone()),
             params: raw
                 .params

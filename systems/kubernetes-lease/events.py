@@ -18,13 +18,14 @@ class Converter:
 
     def convert(self, entry: Json) -> Json | None:
         node, code = entry["user"]["username"], entry["responseStatus"]["code"]
-        resource = entry.get("objectRef", {}).get("resource")
+        resource = entry.get("objectRef", {}).get("resource", "")
         meta = entry.get("responseObject", {}).get("metadata") or {}
         version = int(meta.get("resourceVersion") or 0)
-        # A write that changes nothing returns the version of an earlier one. Access reviews have none.
-        is_change = version not in self.versions if version else entry["verb"].startswith("delete")
+        # A write that changes nothing returns the version of an earlier one. Deletions and bindings may return none.
+        is_change = not version or version not in self.versions
         self.versions.add(version)
-        if node == "load" or resource in self.ignored or "dryRun=" in entry["requestURI"]:
+        is_query = resource.endswith("reviews") or "dryRun=" in entry["requestURI"]
+        if node == "load" or resource in self.ignored or is_query:
             return None
         if resource == "leases":
             return self.lease(node, entry, version) if code < 300 else None
@@ -36,7 +37,7 @@ class Converter:
             return None if is_holder else {**write, "type": "info", "error": f"status {code}"}
         if code >= 300:
             return {**write, "type": "fail", "error": f"status {code}"}
-        if entry["verb"] in ("create", "update"):
+        if version and entry["verb"] in ("create", "update"):
             write["seq"] = version
         return write if is_change else None
 

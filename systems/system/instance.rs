@@ -97,7 +97,7 @@ impl System {
 
     /// Makes the rendered `setup` script print its secrets when it exits, each after a NUL.
     pub fn printing_secrets(&self, script: &str) -> String {
-        let mut print = ":".to_owned();
+        let mut print = "{ set +x; } 2>/dev/null".to_owned();
         for name in self.generated_variables() {
             let _ = write!(print, r#"; printf "\000%s" "${name}""#);
         }

@@ -35,6 +35,8 @@ pub(super) struct State {
     pub zero_ns: i64,
     /// How far the clocks of two sources may differ after conversion.
     pub clock_error_ns: u64,
+    /// Whether a followed file has had any content.
+    pub has_input: bool,
     pub error: Option<String>,
     /// Whether grants have tokens; `None` before the first.
     has_tokens: Option<bool>,

@@ -14,6 +14,9 @@ use crate::run::error::StageError;
 use crate::run::exits::EXPECTED_EXIT;
 use crate::suite::Expect;
 
+/// A successor may get the lock this long before the exit of its holder is recorded.
+const EXIT_DELAY_NS: u64 = 250_000_000;
+
 impl Run {
     /// Replaces the history with one that includes the observed operations.
     pub(in crate::run) fn merge_observed(&mut self, log: &ObservedLog) -> Result<(), StageError> {
@@ -53,12 +56,12 @@ impl Run {
             .filter(|event| !is_end(event))
             .map(EventRef::to_event)
             .collect();
+        let observed = to_events(&operations, &actors, state.zero_ns);
         let losses: Vec<Event> = events
             .iter()
-            .filter_map(|event| self.loss_at_exit(event, &actors))
+            .filter_map(|event| self.loss_at_exit(event, &actors, &observed))
             .collect();
-        events.extend(losses);
-        events.extend(to_events(&operations, &actors, state.zero_ns));
+        events.extend(observed.into_iter().chain(losses));
         events.sort_by_key(|event| event.time);
         // Without its end marker, a history that may lack events cannot pass.
         if state.error.is_none() && inherited.is_ok() && !self.torn {
@@ -77,15 +80,25 @@ impl Run {
         inherited.map_err(StageError::Events)
     }
 
-    /// A node whose only service has exited no longer believes that it holds a lock.
-    fn loss_at_exit(&self, event: &Event, actors: &[String]) -> Option<Event> {
-        let node = event
-            .node
-            .as_ref()
-            .filter(|_| ["exit", EXPECTED_EXIT].contains(&event.f.as_str()))?;
-        let process = Process::Number(actors.iter().position(|actor| actor == node)? as u64);
-        (self.cell.system.services_on(node).count() == 1)
-            .then(|| Event::new(event.time, process, Kind::Info, "lost", Value::Null))
+    /// An expected exit, or that of a node's only service, ends the node's holds.
+    fn loss_at_exit(&self, exit: &Event, actors: &[String], observed: &[Event]) -> Option<Event> {
+        let node = exit.node.as_ref()?;
+        if exit.f != EXPECTED_EXIT
+            && (exit.f != "exit" || self.cell.system.services_on(node).count() > 1)
+        {
+            return None;
+        }
+        let thread = actors.iter().position(|actor| actor == node)? as u64;
+        let earlier = &observed[..observed.partition_point(|event| event.time <= exit.time)];
+        let last = earlier.iter().rfind(|event| matches!(event.process, Process::Number(process) if process % actors.len() as u64 == thread))?;
+        let time = last.time.max(exit.time.saturating_sub(EXIT_DELAY_NS));
+        Some(Event::new(
+            time,
+            Process::Number(thread),
+            Kind::Info,
+            "lost",
+            Value::Null,
+        ))
     }
 
     /// Drops the default checkers for operations that the application does not report.
@@ -156,7 +169,8 @@ fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
             && op.kind != Kind::Fail
         {
             result = Err(format!(
-                "`[events]` reported a write by {} without a token: add `token`, or report the `acquire` of the key {} before it",
+                "`[events]` reported a write by {} without a token. Either it never held the lock, or the source \
+                 must add `token` or report the `acquire` of the key {}",
                 op.by, op.key
             ));
         }

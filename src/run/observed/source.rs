@@ -77,6 +77,7 @@ impl Source {
     /// Reads until it is stopped and up to date, or fails.
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
         let file = self.file.take().map(|path| FollowedFile {
+            log: self.parser.log.clone(),
             node: self.node.clone(),
             path,
             offset: 0,
@@ -168,6 +169,7 @@ async fn time_of_day_at_zero(node: &Node, log: &ObservedLog) -> Result<i64, clus
 
 /// A file that may not exist yet, and only grows.
 struct FollowedFile {
+    log: ObservedLog,
     node: Node,
     path: String,
     offset: u64,
@@ -210,6 +212,7 @@ impl FollowedFile {
                 .fetch_from(&self.path, self.offset)
                 .await
                 .map_err(|error| error.to_string())?;
+            self.log.state().has_input = true;
             self.offset += bytes.len() as u64;
             self.partial.extend_from_slice(&bytes);
             if let Some(last) = self.partial.iter().rposition(|&byte| byte == b'\n') {
