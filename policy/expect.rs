@@ -32,6 +32,18 @@ impl Expect {
     /// # Errors
     /// If it is neither, or names a property that does not exist.
     pub fn parse(text: &str) -> Result<Expect, ExpectError> {
+        Expect::parse_with(text, std::iter::empty())
+    }
+
+    /// Like [`Expect::parse`], and also accepts the names of custom checkers.
+    ///
+    /// # Errors
+    /// As [`Expect::parse`].
+    pub fn parse_with<'a>(
+        text: &str,
+        custom: impl Iterator<Item = &'a String> + Clone,
+    ) -> Result<Expect, ExpectError> {
+        let custom = custom.map(String::as_str);
         if text == "valid" {
             return Ok(Expect::Valid);
         }
@@ -40,9 +52,13 @@ impl Expect {
         };
         let mut names = Vec::new();
         for name in list.split(',').map(str::trim) {
+            if custom.clone().any(|other| other == name) {
+                names.push(name.to_owned());
+                continue;
+            }
             let checker = checkers::find(name).ok_or_else(|| {
                 let known = checkers::CHECKERS.iter().map(|checker| checker.name());
-                params::Error::unknown("property", name, known)
+                params::Error::unknown("property", name, known.chain(custom.clone()))
             })?;
             names.push(checker.name().to_owned());
         }

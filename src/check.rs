@@ -3,13 +3,16 @@
 //! Shared by `schism run` and `schism check`: a verdict does not depend on where a history comes
 //! from.
 
+pub mod custom;
+mod process;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::{Budget, Checked, Checker, Reason};
-use history::History;
 use history::clock::Clock;
+use history::{Header, History};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
@@ -59,12 +62,26 @@ pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChec
     names.iter().map(find).collect()
 }
 
+/// Like [`select`], but skips the names of the header's custom checkers.
+///
+/// # Errors
+/// The first name that is neither built in nor custom.
+pub fn select_built_in(
+    names: &[String],
+    header: &Header,
+) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
+    let custom = custom::recorded(header);
+    let names = names.iter().filter(|name| !custom.contains_key(*name));
+    select(&names.cloned().collect::<Vec<_>>())
+}
+
 /// Judges a stored run again, from fresh results of its checkers.
 pub fn judge_again(history: &History, properties: Vec<Property>, run: &RunResult) -> Judgement {
+    let custom = custom::recorded(&history.header);
     let expect = run
         .expect
         .as_deref()
-        .and_then(|text| Expect::parse(text).ok());
+        .and_then(|text| Expect::parse_with(text, custom.keys()).ok());
     let status = RunStatus {
         harness: &run.harness,
         interrupted: run.outcome == Outcome::Interrupted,
@@ -149,19 +166,32 @@ pub async fn run(
         // Histories of earlier releases may assert a property by its alias.
         let is_its_name =
             |name: &String| name == checker.name() || checker.aliases().contains(&name.as_str());
-        properties.extend(checked.into_iter().map(|checked| {
-            Property {
-                name: checker.name().to_owned(),
-                asserted: asserts.iter().any(is_its_name),
-                took_ms: took / 1_000_000,
-                fingerprint: checked
-                    .counterexample
-                    .as_ref()
-                    .map(|told| report::precise_fingerprint(checker.name(), told, history)),
-                known: None,
-                checked,
-            }
-        }));
+        let asserted = asserts.iter().any(is_its_name);
+        properties.extend(
+            checked
+                .into_iter()
+                .map(|checked| property(checker.name(), asserted, checked, took, history)),
+        );
     }
     properties
+}
+
+fn property(
+    name: &str,
+    asserted: bool,
+    checked: Checked,
+    took_ns: u64,
+    history: &History,
+) -> Property {
+    Property {
+        name: name.to_owned(),
+        asserted,
+        took_ms: took_ns / 1_000_000,
+        fingerprint: checked
+            .counterexample
+            .as_ref()
+            .map(|found| report::precise_fingerprint(name, found, history)),
+        known: None,
+        checked,
+    }
 }

@@ -1,5 +1,7 @@
 //! Command-line arguments and their help text.
 
+mod cluster;
+
 use std::path::PathBuf;
 
 use clap::builder::TypedValueParser;
@@ -7,6 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use report::night::Shard;
 
+pub use self::cluster::{BackendArgs, CellArgs, ExecArgs, UpArgs};
+use crate::check::custom::Permission;
 use crate::completion;
 
 /// The hidden command that the harness measures itself against.
@@ -33,7 +37,11 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a suite: start clusters, run workloads, inject faults, check the histories.
-    Run(RunArgs),
+    Run(Box<RunArgs>),
+    /// Start a system's cluster and keep it running until Ctrl-C.
+    Up(UpArgs),
+    /// Run a command on a node of the cluster that `schism up` started.
+    Exec(ExecArgs),
     /// Validate a suite and list its cells (test cases).
     Plan(PlanArgs),
     /// Merge results from shards and retries.
@@ -67,7 +75,8 @@ pub enum Command {
     Docs(DocsArgs),
     /// Benchmark the harness.
     Bench(BenchArgs),
-    /// Scaffold a working system definition and client.
+    /// Create a system definition and suite: a scaffold, a copy of a built-in system, or a
+    /// conversion of a Compose file.
     Init(InitArgs),
     /// Test a system's client, or a client command, against the client protocol.
     ClientTest(ClientTestArgs),
@@ -103,7 +112,8 @@ fn times() -> impl TypedValueParser<Value = usize> {
 pub struct RunArgs {
     /// A suite file, the name of a built-in suite, or the plan.toml of an earlier run.
     #[arg(add = ArgValueCompleter::new(completion::suites))]
-    pub spec: PathBuf,
+    #[arg(required_unless_present = "CellArgs", conflicts_with = "CellArgs")]
+    pub spec: Option<PathBuf>,
     /// Only the cells (test cases) whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT", add = ArgValueCandidates::new(completion::cells))]
     pub cell: Vec<String>,
@@ -116,15 +126,8 @@ pub struct RunArgs {
     /// Skip and list the cells whose system is not installed.
     #[arg(long)]
     pub if_installed: bool,
-    /// The backend to run on: local, docker, podman, vm or ssh; overrides the suite.
-    #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::backends))]
-    pub backend: Option<String>,
-    /// A file that lists the hosts for the ssh backend.
-    #[arg(long, value_name = "FILE")]
-    pub machines: Option<PathBuf>,
-    /// The container or VM image for all nodes; `schism image build` builds the default.
-    #[arg(long, value_name = "NAME")]
-    pub image: Option<String>,
+    #[command(flatten)]
+    pub backend: BackendArgs,
     /// How many cells run at once.
     #[arg(long, short)]
     pub jobs: Option<usize>,
@@ -147,6 +150,28 @@ pub struct RunArgs {
     /// Keep the nodes' data directories as well as their logs.
     #[arg(long)]
     pub keep_data: bool,
+    #[command(flatten)]
+    pub adhoc: CellArgs,
+}
+
+/// The flag of the commands that read custom checkers from stored results.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct CustomCheckerArgs {
+    /// Execute the custom checkers stored in the results. They are arbitrary commands: use this
+    /// only on results that you trust.
+    #[arg(long)]
+    pub run_custom_checkers: bool,
+}
+
+impl CustomCheckerArgs {
+    /// Whether stored checkers may run.
+    pub fn permission(self) -> Permission {
+        if self.run_custom_checkers {
+            Permission::Run
+        } else {
+            Permission::Skip
+        }
+    }
 }
 
 /// Arguments of `schism plan`.
@@ -255,6 +280,8 @@ pub struct PublishArgs {
     /// Publish only the digest of a history whose compressed size exceeds this.
     #[arg(long, value_name = "KIB", default_value_t = u64::MAX, hide_default_value = true)]
     pub history_max: u64,
+    #[command(flatten)]
+    pub custom: CustomCheckerArgs,
 }
 
 /// Arguments of `schism verify`.
@@ -262,6 +289,8 @@ pub struct PublishArgs {
 pub struct VerifyArgs {
     /// The report's directory.
     pub report: PathBuf,
+    #[command(flatten)]
+    pub custom: CustomCheckerArgs,
 }
 
 /// Arguments of `schism power`.
@@ -295,6 +324,8 @@ pub struct ShrinkArgs {
     /// The time limit for the search.
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub within: String,
+    #[command(flatten)]
+    pub custom: CustomCheckerArgs,
     /// How many times to run the minimized plan.
     #[arg(long, default_value = "10", value_name = "TIMES", value_parser = times())]
     pub repeat: usize,
@@ -328,6 +359,12 @@ pub struct CheckArgs {
     /// that fit the operations.
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::checkers))]
     pub checker: Vec<String>,
+    /// Check with this shell command, which reads the history and prints a verdict. See `schism
+    /// docs custom-checkers`.
+    #[arg(long, value_name = "COMMAND")]
+    pub command: Option<String>,
+    #[command(flatten)]
+    pub custom: CustomCheckerArgs,
     /// The data model for `linearizable`; short for `--param model=NAME`.
     #[arg(long, value_name = "NAME")]
     pub model: Option<String>,
@@ -341,10 +378,10 @@ pub struct CheckArgs {
     /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
-    /// The time limit for each checker.
-    #[arg(long, default_value = "60s", value_name = "DURATION")]
-    pub time_limit: String,
-    /// The memory limit in MiB for reading the history, and for each checker.
+    /// The time limit for each checker; by default 60s, or a custom checker's `timeout`.
+    #[arg(long, value_name = "DURATION")]
+    pub time_limit: Option<String>,
+    /// The memory limit in MiB for reading the history, and for each built-in checker.
     #[arg(long, default_value_t = 1024, value_name = "MIB")]
     pub memory: u64,
 }
@@ -426,12 +463,19 @@ pub enum BenchWhat {
 /// Arguments of `schism init`.
 #[derive(Debug, Args)]
 pub struct InitArgs {
-    /// The directory to create; it gives the system its name.
-    pub dir: PathBuf,
-    /// The client's language: python, go or java. Other languages can implement the protocol
-    /// directly.
-    #[arg(long, default_value = "python", value_name = "LANGUAGE")]
-    pub client: String,
+    /// The directory to create; it gives the system its name. With --from, by default my-SYSTEM.
+    #[arg(required_unless_present = "from")]
+    pub dir: Option<PathBuf>,
+    /// A built-in system to copy, or a Compose file to convert.
+    #[arg(long, value_name = "SYSTEM|FILE", add = ArgValueCompleter::new(completion::init_sources))]
+    pub from: Option<String>,
+    /// The Compose services that become the nodes n1, n2, ...; detected by default.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "from")]
+    pub service: Vec<String>,
+    /// The language of the client scaffold: python (the default), go or java. Other languages can
+    /// implement the protocol directly.
+    #[arg(long, value_name = "LANGUAGE")]
+    pub client: Option<String>,
 }
 
 /// Arguments of `schism image`.

@@ -70,13 +70,26 @@ pub fn workloads() -> Vec<CompletionCandidate> {
 }
 
 /// All faults.
-fn faults() -> Vec<CompletionCandidate> {
+pub fn faults() -> Vec<CompletionCandidate> {
     named(nemeses::FAULTS.iter().map(|one| (one.name(), one.about())))
 }
 
 /// The systems that come with schism.
 pub fn systems() -> Vec<CompletionCandidate> {
     named(systems::SYSTEMS.iter().map(|one| (one.name(), "")))
+}
+
+/// Built-in systems and files, for `init --from`.
+pub fn init_sources(current: &OsStr) -> Vec<CompletionCandidate> {
+    let mut all = systems();
+    all.retain(|system| {
+        system
+            .get_value()
+            .as_encoded_bytes()
+            .starts_with(current.as_encoded_bytes())
+    });
+    all.extend(PathCompleter::file().complete(current));
+    all
 }
 
 /// All backends.

@@ -13,6 +13,7 @@ mod check;
 mod cli;
 mod commands;
 mod completion;
+mod compose;
 mod docs;
 mod environment;
 mod events;
@@ -26,6 +27,7 @@ mod run;
 mod shrink;
 mod suite;
 mod summary;
+mod up;
 
 use std::process::ExitCode;
 
@@ -57,7 +59,13 @@ fn main() -> ExitCode {
         output::enable_verbose();
     }
     let exit = match cli.command {
-        Command::Run(args) => with_runtime(commands::run::run(args)),
+        Command::Run(args) => with_runtime(commands::run::run(*args)),
+        Command::Up(args) => with_runtime(commands::up::up(args)),
+        Command::Exec(args) => {
+            return block_on(commands::exec::exec(args))
+                .unwrap_or(commands::exec::FAILED)
+                .into();
+        }
         Command::Plan(args) => commands::plan::plan(&args),
         Command::Merge(args) => commands::merge::merge(&args),
         Command::Render(args) => commands::render::render(&args),
@@ -89,6 +97,10 @@ fn main() -> ExitCode {
 }
 
 fn with_runtime(command: impl Future<Output = Exit>) -> Exit {
+    block_on(command).unwrap_or(Exit::Harness)
+}
+
+fn block_on<T>(command: impl Future<Output = T>) -> Option<T> {
     match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -97,11 +109,11 @@ fn with_runtime(command: impl Future<Output = Exit>) -> Exit {
             let exit = runtime.block_on(command);
             // What is left (a client's writer that waits for ever) must not hold up the end.
             runtime.shutdown_background();
-            exit
+            Some(exit)
         }
         Err(error) => {
             output::error(format_args!("cannot start the async runtime: {error}"));
-            Exit::Harness
+            None
         }
     }
 }

@@ -1,9 +1,10 @@
 //! `schism init`: scaffolds a working system definition and client.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use crate::System;
 use crate::folder::{DESCRIPTION, MODULE};
 
 /// A language for clients.
@@ -47,6 +48,41 @@ pub static LANGUAGES: &[Language] = &[
     },
 ];
 
+/// The texts of files, with their paths relative to a system's directory.
+pub type Files = Vec<(String, String)>;
+
+impl Language {
+    /// The command that runs the client.
+    pub fn command(&self) -> &'static str {
+        self.client
+    }
+
+    /// The client's source files.
+    pub fn files(&self) -> Files {
+        self.files
+            .iter()
+            .map(|&(name, text)| (name.to_owned(), text.to_owned()))
+            .collect()
+    }
+}
+
+/// The files of a built-in system, with the Python module if it has Python files.
+pub fn files_of(system: &System) -> Files {
+    let files = system.folder().files();
+    let mut files: Files = files
+        .map(|(name, text)| {
+            (
+                name.display().to_string(),
+                String::from_utf8_lossy(text).into_owned(),
+            )
+        })
+        .collect();
+    if files.iter().any(|(name, _)| name.ends_with(".py")) {
+        files.push((MODULE.0.to_owned(), MODULE.1.to_owned()));
+    }
+    files
+}
+
 /// Writes a folder for a new system, and returns its files.
 ///
 /// # Errors
@@ -65,21 +101,32 @@ pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, 
         (DESCRIPTION, named(include_str!("init/system.toml"))),
         ("suite.toml", named(include_str!("init/suite.toml"))),
     ];
-    let client = language.files.iter();
-    let client = client.map(|&(file, text)| (file, text.to_owned()));
-    let files: Vec<(PathBuf, String)> = own
-        .into_iter()
-        .chain(client)
-        .map(|(file, text)| (dir.join(file), text))
+    let own = own.into_iter().map(|(file, text)| (file.to_owned(), text));
+    write_files(dir, &own.chain(language.files()).collect())
+}
+
+/// Writes files into a directory, and returns their paths.
+///
+/// # Errors
+/// The path and the cause. If one of the files exists, none is written.
+pub fn write_files(dir: &Path, files: &Files) -> Result<Vec<PathBuf>, (PathBuf, io::Error)> {
+    let files: Vec<_> = files
+        .iter()
+        .map(|(name, text)| (dir.join(name), text))
         .collect();
-    if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
+    if let Some((path, _)) = files
+        .iter()
+        .find(|(path, _)| path.symlink_metadata().is_ok())
+    {
         let error = io::Error::new(io::ErrorKind::AlreadyExists, "already exists");
         return Err((path.clone(), error));
     }
     fs::create_dir_all(dir).map_err(|error| (dir.to_owned(), error))?;
     let mut written = Vec::new();
     for (path, text) in files {
-        fs::write(&path, text).map_err(|error| (path.clone(), error))?;
+        fs::File::create_new(&path)
+            .and_then(|mut file| file.write_all(text.as_bytes()))
+            .map_err(|error| (path.clone(), error))?;
         written.push(path);
     }
     Ok(written)
@@ -97,7 +144,6 @@ fn quoted(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::System;
 
     #[test]
     fn what_is_written_is_a_system() {

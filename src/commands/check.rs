@@ -12,6 +12,7 @@ use report::result::{Exit, Property, RunResult};
 use report::{printable, results, terminal};
 use serde_json::json;
 
+use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
 use crate::check::{self, Limits, UnknownChecker};
 use crate::cli::CheckArgs;
 use crate::output;
@@ -69,6 +70,8 @@ struct Task {
     format: &'static str,
     history: Arc<History>,
     selected: Vec<&'static dyn Checker>,
+    /// The selected custom checkers of the header.
+    stored: CustomCheckers,
     /// The properties that the exit code speaks of.
     asserts: Vec<String>,
     limits: Limits,
@@ -146,6 +149,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
         format,
         history,
         selected,
+        stored,
         asserts,
         limits,
         run,
@@ -156,10 +160,11 @@ async fn check_one(args: &CheckArgs) -> Exit {
             return Exit::Usage;
         }
     };
-    if selected.is_empty() && history.ops().next().is_some() {
+    let has_none = selected.is_empty() && stored.is_empty() && args.command.is_none();
+    if has_none && history.ops().next().is_some() {
         return no_checker_fits(args, format, &history);
     }
-    if selected.is_empty() {
+    if has_none {
         output::error(
             "the header names no checker, and none can be inferred from the operations; name one with \
              --checker",
@@ -167,11 +172,15 @@ async fn check_one(args: &CheckArgs) -> Exit {
         return Exit::Nothing;
     }
     let mut properties = check::run(&history, &selected, limits, &asserts).await;
+    properties.extend(custom::run(&history, &stored, &asserts, args.custom.permission()).await);
+    if let Some(command) = &args.command {
+        properties.extend(run_command(command, &history, limits).await);
+    }
     let judged = match &run {
         Some(run) => check::judge_again(&history, properties.clone(), run),
         // The obligations of a run do not apply to checkers that are asked for by name.
         None => policy::judge(
-            args.checker.is_empty().then_some(&*history),
+            uses_defaults(args).then_some(&*history),
             properties.clone(),
             &RunStatus::default(),
         ),
@@ -205,6 +214,41 @@ async fn check_one(args: &CheckArgs) -> Exit {
         }
     }
     exit(&judged, run.and_then(|run| run.expect))
+}
+
+/// Whether the arguments leave the choice of checkers to the history.
+fn uses_defaults(args: &CheckArgs) -> bool {
+    args.checker.is_empty() && args.command.is_none()
+}
+
+/// Runs `--command` as the checker `custom`.
+async fn run_command(command: &str, history: &History, limits: Limits) -> Vec<Property> {
+    let checker = CustomChecker {
+        command: command.to_owned(),
+        timeout: params::exact_ns(limits.time.as_nanos() as u64),
+        sources: Default::default(),
+        dir: Some(".".into()),
+    };
+    let name = "custom".to_owned();
+    custom::run(
+        history,
+        &[(name.clone(), checker)].into(),
+        &[name],
+        Permission::Run,
+    )
+    .await
+}
+
+/// The custom checkers of the header that the arguments select.
+fn stored_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
+    let mut stored = custom::recorded(&history.header);
+    stored.retain(|name, _| uses_defaults(args) || args.checker.contains(name));
+    if let Some(limit) = &args.time_limit {
+        stored
+            .values_mut()
+            .for_each(|checker| checker.timeout.clone_from(limit));
+    }
+    stored
 }
 
 /// Reports a history whose operations select no checker.
@@ -272,9 +316,15 @@ fn task(args: &CheckArgs) -> Result<Task, CheckError> {
         let note = format!("note: {}: {note}", args.path.display());
         output::remark(printable(&note));
     }
-    let time = params::parse_duration(&args.time_limit).map_err(CheckError::TimeLimit)?;
+    let time = args
+        .time_limit
+        .as_deref()
+        .map(params::parse_duration)
+        .transpose()
+        .map_err(CheckError::TimeLimit)?;
     let mut selected = selected(args, &mut read.history)?;
-    if !selected.is_empty() {
+    let stored = stored_checkers(args, &read.history);
+    if !selected.is_empty() || !uses_defaults(args) {
         let others = others(&read.history);
         let named = checkers::params::names(&read.history.header, others.as_deref());
         named.map_err(|error| CheckError::Header {
@@ -285,12 +335,12 @@ fn task(args: &CheckArgs) -> Result<Task, CheckError> {
     }
     // Tokens that are declared not to fence leave nothing for an inferred `stale-writes` to check.
     let header = &read.history.header;
-    let is_inferred = args.checker.is_empty() && header.checkers.is_empty();
+    let is_inferred = uses_defaults(args) && header.checkers.is_empty();
     if is_inferred && header.params.get("fencing") == Some(&false.into()) {
         selected.retain(|checker| checker.name() != "stale-writes");
     }
     let run = match results::read_result(&args.path) {
-        Ok(run) => run.filter(|_| args.checker.is_empty()),
+        Ok(run) => run.filter(|_| uses_defaults(args)),
         Err(error) => {
             output::remark(format_args!("warning: {error}"));
             None
@@ -301,13 +351,14 @@ fn task(args: &CheckArgs) -> Result<Task, CheckError> {
     Ok(Task {
         format: read.format,
         asserts: of_header
-            .filter(|_| args.checker.is_empty())
-            .unwrap_or_else(|| all().collect()),
+            .filter(|_| uses_defaults(args))
+            .unwrap_or_else(|| all().chain(stored.keys().cloned()).collect()),
+        stored,
         run,
         history: Arc::new(read.history),
         selected,
         limits: Limits {
-            time: Duration::from_nanos(time),
+            time: time.map_or(Limits::default().time, Duration::from_nanos),
             bytes: args.memory << 20,
         },
     })
@@ -318,11 +369,11 @@ fn selected(
     args: &CheckArgs,
     history: &mut History,
 ) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
-    if !args.checker.is_empty() {
-        return check::select(&args.checker);
+    if !uses_defaults(args) {
+        return check::select_built_in(&args.checker, &history.header);
     }
     if !history.header.checkers.is_empty() {
-        return check::select(&history.header.checkers);
+        return check::select_built_in(&history.header.checkers, &history.header);
     }
     // The choice depends on the parameters, which can only be validated after it.
     let recorded = history.header.params.clone();

@@ -1,37 +1,140 @@
-//! `schism init`: scaffolds a system definition and client.
+//! `schism init`: creates a system definition and a suite from a scaffold, a built-in system or a
+//! Compose file.
+
+use std::path::{Path, PathBuf};
 
 use report::result::Exit;
-use systems::init::{self, LANGUAGES};
+use systems::System;
+use systems::init::{self, Files, LANGUAGES, Language};
 
 use crate::cli::InitArgs;
-use crate::output;
+use crate::suite::{self, built_in};
+use crate::{compose, output};
 
-/// Writes a folder for a new system, and says what to do with it.
+const SUITE: &str = "suite.toml";
+/// The suites of built-in systems that are not built in themselves.
+const OTHER_SUITES: &[(&str, &str)] = &[
+    ("consul", include_str!("../../suites/consul.toml")),
+    ("kafka", include_str!("../../suites/kafka.toml")),
+];
+
+/// Writes the directory of a new system, and prints the next steps.
 pub fn init(args: &InitArgs) -> Exit {
-    let Some(language) = LANGUAGES.iter().find(|one| one.name == args.client) else {
-        let known = LANGUAGES.iter().map(|one| one.name);
-        output::error(params::Error::unknown("language", &args.client, known));
-        output::remark(
-            "hint: to write a client in another language, see `schism docs client-protocol`",
-        );
-        return Exit::Usage;
+    create(args).err().unwrap_or(Exit::Passed)
+}
+
+fn create(args: &InitArgs) -> Result<(), Exit> {
+    let language = args.client.as_deref().map(find_language).transpose()?;
+    let dir_for = |system: &str| {
+        args.dir
+            .clone()
+            .unwrap_or_else(|| format!("my-{system}").into())
     };
-    let files = match init::write(&args.dir, language) {
-        Ok(files) => files,
-        Err((path, error)) => {
-            output::error(format_args!("{}: {error}", path.display()));
-            return Exit::Usage;
+    let Some(source) = &args.from else {
+        return scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
+    };
+    if let Some(system) = systems::find(source) {
+        if language.is_some() || !args.service.is_empty() {
+            return Err(usage(
+                "--client and --service do not apply to a copy of a built-in system",
+            ));
         }
-    };
-    for file in files {
+        return write(&dir_for(source), copy(&system), "");
+    }
+    if !source.contains(['.', '/']) && !Path::new(source).exists() {
+        let known = systems::SYSTEMS.iter().map(|system| system.name());
+        return Err(usage(format_args!(
+            "--from: {}",
+            params::Error::unknown("system", source, known)
+        )));
+    }
+    let converted =
+        compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
+    write(
+        &dir_for(converted.product.unwrap_or("system")),
+        converted.files,
+        &converted.summary,
+    )
+}
+
+fn usage(message: impl std::fmt::Display) -> Exit {
+    output::error(message);
+    Exit::Usage
+}
+
+fn file_error((path, error): (PathBuf, std::io::Error)) -> Exit {
+    usage(format_args!("{}: {error}", path.display()))
+}
+
+fn find_language(name: &str) -> Result<&'static Language, Exit> {
+    LANGUAGES
+        .iter()
+        .find(|one| one.name == name)
+        .ok_or_else(|| {
+            let known = LANGUAGES.iter().map(|one| one.name);
+            output::error(params::Error::unknown("language", name, known));
+            output::remark(
+                "hint: to write a client in another language, see `schism docs client-protocol`",
+            );
+            Exit::Usage
+        })
+}
+
+fn scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
+    for file in init::write(dir, language).map_err(file_error)? {
         output::line(file.display());
     }
-    let dir = args.dir.display();
+    let dir = dir.display();
     output::remark(format_args!(
         "the scaffold tests conclave and runs unchanged:\n  \
          schism client-test {dir}\n  \
          schism run {dir}/suite.toml\n\
          to adapt it to your own system, see `schism docs systems`"
     ));
-    Exit::Passed
+    Ok(())
+}
+
+/// The files of a built-in system, with its suite pointed at the copy.
+fn copy(system: &System) -> Files {
+    let suite = built_in::SUITES
+        .iter()
+        .chain(OTHER_SUITES)
+        .find(|(name, _)| *name == system.name());
+    let mut files = init::files_of(system);
+    files.extend(suite.map(|(name, text)| {
+        (
+            SUITE.to_owned(),
+            text.replace(&format!("system = \"{name}\""), "system = \".\""),
+        )
+    }));
+    files
+}
+
+/// Names the suite after the directory, and writes the files if they are valid.
+fn write(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
+    let absolute = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    if let Some((_, suite)) = files.iter_mut().find(|(file, _)| file == SUITE)
+        && let Some(line) = suite.lines().find(|line| line.starts_with("name = "))
+    {
+        *suite = suite.replacen(line, &format!("name = {}", toml::Value::from(&*name)), 1);
+    }
+    let staging = tempfile::tempdir().map_err(|error| file_error((std::env::temp_dir(), error)))?;
+    let staged = staging.path().join(&*name);
+    init::write_files(&staged, &files).map_err(file_error)?;
+    suite::load(&staged.join(SUITE)).map_err(|error| {
+        usage(format_args!(
+            "cannot create {}: {}",
+            dir.display(),
+            error.message
+        ))
+    })?;
+    for file in init::write_files(dir, &files).map_err(file_error)? {
+        output::line(file.display());
+    }
+    output::remark(format_args!(
+        "{summary}To test it: schism run {}",
+        systems::quote(&dir.join(SUITE).to_string_lossy())
+    ));
+    Ok(())
 }

@@ -1,12 +1,14 @@
 //! The subcommands. Each takes its arguments, calls into the rest of the controller and returns an
 //! exit code.
 
+mod adhoc;
 pub mod check;
 pub mod clean;
 pub mod client;
 pub mod client_test;
 pub mod docs;
 pub mod doctor;
+pub mod exec;
 pub mod image;
 pub mod init;
 pub mod list;
@@ -22,6 +24,7 @@ pub mod run;
 pub mod serve;
 pub mod shrink;
 pub mod trends;
+pub mod up;
 pub mod verify;
 
 use std::io::IsTerminal;
@@ -35,13 +38,16 @@ use crate::suite::{self, Suite};
 
 /// Reads a spec; what is wrong with it is told.
 fn read_suite(spec: &Path) -> Result<Suite, Exit> {
-    suite::load(spec).map_err(|error| {
-        output::remark(suite::render(&error, std::io::stderr().is_terminal()));
-        match error.selects_nothing {
-            true => Exit::Nothing,
-            false => Exit::Usage,
-        }
-    })
+    suite::load(spec).map_err(spec_error)
+}
+
+/// Prints an error with its place, and returns the exit code for it.
+fn spec_error(error: params::SpecError) -> Exit {
+    output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+    match error.selects_nothing {
+        true => Exit::Nothing,
+        false => Exit::Usage,
+    }
 }
 
 /// Whether a system is given by its folder. One of ours is meant where a folder only has its name.

@@ -10,6 +10,7 @@ use report::result::Exit;
 use tokio::sync::watch;
 
 use crate::batch::{self, Options};
+use crate::cli::BackendArgs;
 use crate::events::{Events, SuiteOutcome};
 use crate::preflight;
 use crate::progress::Progress;
@@ -35,22 +36,48 @@ pub(super) struct Selection<'a> {
     pub if_installed: bool,
 }
 
+impl Selection<'_> {
+    /// All cells, on the backend that the flags name.
+    pub(super) fn on(args: &BackendArgs) -> Selection<'_> {
+        Selection {
+            backend: args.backend.as_deref(),
+            machines: args.machines.as_deref(),
+            image: args.image.as_deref(),
+            ..Selection::default()
+        }
+    }
+}
+
 /// The cells of a suite that are wanted, if this machine can run them; else why not is told.
 pub(super) async fn load(
     spec: &Path,
     wanted: &Selection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
-    let mut suite = super::read_suite(spec)?;
+    let suite = super::read_suite(spec)?;
     if wanted.backend.is_none() {
         refuse_unused_image(spec, &suite)?;
     }
-    select(&mut suite, wanted.cells)?;
-    place(&mut suite, wanted)?;
+    runnable(suite, wanted, interrupt).await
+}
+
+/// Assigns the cells to their backend, whose images must exist.
+pub(super) async fn on_backend(suite: &mut Suite, wanted: &Selection<'_>) -> Result<(), Exit> {
+    place(suite, wanted)?;
     backend::have_images(&suite.cells).await.map_err(|error| {
         output::error(error);
         Exit::Harness
-    })?;
+    })
+}
+
+/// Like [`load`], for a suite that is already resolved.
+pub(super) async fn runnable(
+    mut suite: Suite,
+    wanted: &Selection<'_>,
+    interrupt: &watch::Receiver<Option<Exit>>,
+) -> Result<Suite, Exit> {
+    select(&mut suite, wanted.cells)?;
+    on_backend(&mut suite, wanted).await?;
     let mut refusals = preflight::refuse(&suite).await;
     let unfit = preflight::try_systems(&suite).await;
     // What was tried has been cleared away by now.

@@ -12,7 +12,8 @@ use report::results::{Error, PUBLISHED};
 use report::{plural, printable};
 use serde::de::DeserializeOwned;
 
-use super::recheck::recheck;
+use super::recheck::{Rechecked, recheck};
+use crate::check::custom::Permission;
 use crate::cli::PublishArgs;
 use crate::output;
 
@@ -23,6 +24,8 @@ pub(super) enum PublishError {
     Nothing(PathBuf),
     #[error("{}: schism did not write this file, or it was edited: move it away, or choose another directory with --out", .0.display())]
     Foreign(PathBuf),
+    #[error("{}: {}", .0.display(), .1)]
+    Unconfirmed(PathBuf, String),
     #[error("{path}: {error}")]
     Text {
         path: String,
@@ -44,6 +47,7 @@ pub async fn publish(args: PublishArgs) -> Exit {
             match refused {
                 PublishError::Nothing(_) => Exit::Nothing,
                 PublishError::Foreign(_) | PublishError::Text { .. } => Exit::Usage,
+                PublishError::Unconfirmed(..) => Exit::Inconclusive,
                 PublishError::Files(_) => Exit::Harness,
             }
         }
@@ -92,7 +96,7 @@ async fn make(args: &PublishArgs) -> Result<PathBuf, PublishError> {
         if !report.facts.contains_key(name) {
             report.facts.insert(name.clone(), facts(dir, name)?);
         }
-        let mut kept = checked(dir, run).await;
+        let mut kept = checked(dir, run, args.custom.permission()).await?;
         kept.voided = report.about.voided.get(&run.id).cloned();
         report.runs.push(kept);
     }
@@ -142,18 +146,30 @@ async fn make(args: &PublishArgs) -> Result<PathBuf, PublishError> {
 
 /// A run with today's verdict on its history. If that cannot be had, or would clear a recorded
 /// violation, the run keeps its result and does not count.
-async fn checked(dir: &Path, run: &RunResult) -> PublishedRun {
-    let doubt = match recheck(dir, run).await {
-        Ok(kept) if run.violated().next().is_none() || kept.run.violated().next().is_some() => {
-            return kept;
+async fn checked(
+    dir: &Path,
+    run: &RunResult,
+    permission: Permission,
+) -> Result<PublishedRun, PublishError> {
+    let doubt = match recheck(dir, run, permission).await {
+        Ok(Rechecked { unconfirmed, .. }) if !unconfirmed.is_empty() => {
+            return Err(PublishError::Unconfirmed(
+                dir.to_owned(),
+                unconfirmed.join("; "),
+            ));
         }
-        Ok(kept) => published::differences(run, &kept.run.properties).join("; "),
+        Ok(Rechecked { kept, .. })
+            if run.violated().next().is_none() || kept.run.violated().next().is_some() =>
+        {
+            return Ok(kept);
+        }
+        Ok(Rechecked { kept, .. }) => published::differences(run, &kept.run.properties).join("; "),
         Err(error) => error.to_string(),
     };
-    PublishedRun {
+    Ok(PublishedRun {
         doubt: Some(doubt),
         ..PublishedRun::new(run.clone())
-    }
+    })
 }
 
 /// The `claims.toml` of a system. Of a custom one, the more recently changed of the file in its

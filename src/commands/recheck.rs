@@ -3,10 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use checkers::Verdict;
+use policy::Property;
 use report::published::{self, HISTORY, PublishedRun};
 use report::result::RunResult;
 use report::results;
 
+use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
 
 /// Why a run cannot be checked again.
@@ -24,8 +27,45 @@ fn unreadable(error: impl ToString) -> RecheckError {
     RecheckError::Unreadable(error.to_string())
 }
 
+/// A recomputed run.
+pub(super) struct Rechecked {
+    pub(super) kept: PublishedRun,
+    /// Why custom checkers gave no verdict. `kept` has their recorded results, so that the rest of
+    /// a report can be compared; the run must not count as checked.
+    pub(super) unconfirmed: Vec<String>,
+}
+
+/// Puts the recorded result in place of a custom checker's undecided one, and returns why it is
+/// unconfirmed.
+fn keep_recorded(
+    property: &mut Property,
+    run: &RunResult,
+    permission: Permission,
+) -> Option<String> {
+    let Verdict::Unknown(reason) = &property.checked.verdict else {
+        return None;
+    };
+    let why = format!("custom checker {}: {reason}", property.name);
+    let Some(stored) = run
+        .properties
+        .iter()
+        .find(|stored| stored.name == property.name)
+    else {
+        return Some(why);
+    };
+    property.checked = stored.checked.clone();
+    property.fingerprint.clone_from(&stored.fingerprint);
+    let is_confirmed =
+        permission == Permission::Run && matches!(stored.checked.verdict, Verdict::Unknown(_));
+    (!is_confirmed).then_some(why)
+}
+
 /// The run with the verdicts, counts and counterexamples that its history gives today.
-pub(super) async fn recheck(dir: &Path, run: &RunResult) -> Result<PublishedRun, RecheckError> {
+pub(super) async fn recheck(
+    dir: &Path,
+    run: &RunResult,
+    permission: Permission,
+) -> Result<Rechecked, RecheckError> {
     let digest = run.digests.get(HISTORY).map_or("unknown", String::as_str);
     let path =
         published::history_of(dir).ok_or_else(|| RecheckError::Missing(digest.to_owned()))?;
@@ -34,9 +74,22 @@ pub(super) async fn recheck(dir: &Path, run: &RunResult) -> Result<PublishedRun,
         return Err(RecheckError::Changed);
     }
     let history = Arc::new(history::read_bytes(&text).map_err(unreadable)?.history);
-    let selected = check::select(&history.header.checkers).map_err(unreadable)?;
+    let selected =
+        check::select_built_in(&history.header.checkers, &history.header).map_err(unreadable)?;
     let asserts = history.header.asserts.clone().unwrap_or_default();
     let mut properties = check::run(&history, &selected, Limits::default(), &asserts).await;
+    let mut unconfirmed = Vec::new();
+    for mut property in custom::run(
+        &history,
+        &custom::recorded(&history.header),
+        &asserts,
+        permission,
+    )
+    .await
+    {
+        unconfirmed.extend(keep_recorded(&mut property, run, permission));
+        properties.push(property);
+    }
     // Publishing the same runs twice gives the same files.
     for property in &mut properties {
         let stored = run
@@ -56,5 +109,5 @@ pub(super) async fn recheck(dir: &Path, run: &RunResult) -> Result<PublishedRun,
     });
     kept.run.sentence = report::sentence(&kept.run);
     kept.tell(&history);
-    Ok(kept)
+    Ok(Rechecked { kept, unconfirmed })
 }

@@ -6,10 +6,10 @@ use chrono::Utc;
 use report::result::Exit;
 use tokio::sync::watch;
 
-use super::prepare::{HINT, Selection, load, run_suite};
+use super::prepare::{HINT, Selection, load, run_suite, runnable};
 use super::shrink::shrink_within;
 use crate::batch::{self, Options};
-use crate::cli::{RunArgs, ShrinkArgs};
+use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::events::SuiteOutcome;
 use crate::suite::Suite;
 use crate::summary::GithubErrors;
@@ -32,14 +32,7 @@ pub async fn run(args: RunArgs) -> Exit {
         return Exit::Usage;
     };
     let interrupt = interrupt::listen();
-    let wanted = Selection {
-        cells: &args.cell,
-        backend: args.backend.as_deref(),
-        machines: args.machines.as_deref(),
-        image: args.image.as_deref(),
-        if_installed: args.if_installed,
-    };
-    let mut suite = match load(&args.spec, &wanted, &interrupt).await {
+    let mut suite = match suite_of(&args, &interrupt).await {
         Ok(suite) => suite,
         Err(exit) => return exit,
     };
@@ -67,7 +60,7 @@ pub async fn run(args: RunArgs) -> Exit {
     let ran = run_suite(&suite, &options, &interrupt, GithubErrors::if_wanted()).await;
     let exit = match ran {
         Ok(ended) => {
-            make_smaller(&suite, args.machines, &options, &ended, &interrupt).await;
+            make_smaller(&suite, args.backend.machines, &options, &ended, &interrupt).await;
             ended.exit
         }
         Err(exit) => exit,
@@ -76,6 +69,24 @@ pub async fn run(args: RunArgs) -> Exit {
         output::remark(HINT);
     }
     exit
+}
+
+/// The suite that the arguments name or describe.
+async fn suite_of(
+    args: &RunArgs,
+    interrupt: &watch::Receiver<Option<Exit>>,
+) -> Result<Suite, Exit> {
+    let wanted = Selection {
+        cells: &args.cell,
+        if_installed: args.if_installed,
+        ..Selection::on(&args.backend)
+    };
+    if let Some(spec) = &args.spec {
+        return load(spec, &wanted, interrupt).await;
+    }
+    let system = args.adhoc.system.as_deref().unwrap_or_default();
+    let suite = super::adhoc::for_run(system, &args.adhoc).map_err(super::spec_error)?;
+    runnable(suite, &wanted, interrupt).await
 }
 
 /// Looks for the smallest plans of new violations, in the half of the time for them that is left,
@@ -106,6 +117,9 @@ async fn make_smaller(
         let args = ShrinkArgs {
             run: ended.dir.join(&run.dir),
             within: String::new(),
+            custom: CustomCheckerArgs {
+                run_custom_checkers: true,
+            },
             repeat: REPEAT_SMALLEST,
             results: options.results.clone(),
             jobs: options.jobs,

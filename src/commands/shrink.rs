@@ -51,9 +51,16 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         Err(exit) => return exit,
     };
     suite.name = format!("{}-shrunk", suite.name);
-    let Some(cell) = suite.cells.pop() else {
+    let Some(mut cell) = suite.cells.pop() else {
         return Exit::Nothing;
     };
+    cell.custom_checkers.retain(|name, _| *name == property);
+    if !cell.custom_checkers.is_empty() && !args.custom.run_custom_checkers {
+        output::error(format_args!(
+            "`{property}` is a custom checker: pass --run-custom-checkers to execute it"
+        ));
+        return Exit::Usage;
+    }
     // Nothing but this violation ends a run early, or turns it red.
     let cell = Cell {
         suite: suite.name.clone(),

@@ -10,7 +10,8 @@ use report::result::{Exit, RunResult};
 use report::{plural, printable, results};
 
 use super::publish::text_of;
-use super::recheck::{RecheckError, recheck};
+use super::recheck::{RecheckError, Rechecked, recheck};
+use crate::check::custom::Permission;
 use crate::cli::VerifyArgs;
 use crate::output;
 
@@ -51,7 +52,7 @@ pub async fn verify(args: VerifyArgs) -> Exit {
     let ids = report.run_ids();
     let mut runs = Vec::new();
     for id in &ids {
-        runs.extend(report.check_run(id).await);
+        runs.extend(report.check_run(id, args.custom.permission()).await);
     }
     report.check_pages(runs);
     let whole = files
@@ -120,7 +121,7 @@ impl Verification<'_> {
     }
 
     /// Compares a stored result with its history, and returns what the pages should be made from.
-    async fn check_run(&mut self, id: &str) -> Option<PublishedRun> {
+    async fn check_run(&mut self, id: &str, permission: Permission) -> Option<PublishedRun> {
         let dir = self.dir.join(RUNS).join(id);
         let Ok(Some(stored)) = results::read_result(&dir) else {
             self.problem(
@@ -131,8 +132,8 @@ impl Verification<'_> {
             return None;
         };
         let name = format!("{} ({id})", stored.cell);
-        let kept = match recheck(&dir, &stored).await {
-            Ok(kept) => kept,
+        let Rechecked { kept, unconfirmed } = match recheck(&dir, &stored, permission).await {
+            Ok(rechecked) => rechecked,
             // The harness failed before it recorded anything, and the pages say so.
             Err(RecheckError::Missing(_))
                 if !stored.digests.contains_key(HISTORY)
@@ -157,7 +158,10 @@ impl Verification<'_> {
         };
         let is_current = self.manifest.as_ref().is_some_and(Manifest::is_current);
         let differences = differences(stored, &kept.run, is_current);
-        self.confirmed += usize::from(differences.is_empty());
+        self.confirmed += usize::from(differences.is_empty() && unconfirmed.is_empty());
+        for why in unconfirmed {
+            self.problem(Exit::Inconclusive, &name, &why);
+        }
         for why in differences {
             match !is_current && self.about.voided.contains_key(id) {
                 true => output::remark(printable(&format!(

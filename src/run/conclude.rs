@@ -13,7 +13,7 @@ use report::result::{Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
 use report::results;
 
 use super::Run;
-use crate::check::{self, Limits};
+use crate::check::{self, Limits, custom};
 use crate::events::CellEvent;
 use crate::{backend, environment};
 
@@ -146,7 +146,7 @@ impl Run {
     }
 
     async fn check(&mut self, history: &Arc<History>) -> Vec<Property> {
-        let selected = match check::select(&history.header.checkers) {
+        let selected = match check::select_built_in(&history.header.checkers, &history.header) {
             Ok(selected) => selected,
             Err(error) => {
                 let why = error.to_string();
@@ -156,6 +156,8 @@ impl Run {
         };
         let mut properties =
             check::run(history, &selected, Limits::default(), &self.cell.asserts).await;
+        let (own, asserts) = (&self.cell.custom_checkers, &self.cell.asserts);
+        properties.extend(custom::run(history, own, asserts, custom::Permission::Run).await);
         self.done("check");
         if self.torn {
             properties.iter_mut().for_each(without_the_end);

@@ -196,7 +196,7 @@ pub fn watch_losses(cluster: &Cluster) -> oneshot::Receiver<String> {
     lost
 }
 
-fn describe_exit(exit: &Exit) -> String {
+pub(super) fn describe_exit(exit: &Exit) -> String {
     match exit {
         Exit::Code(code) => format!("exit status {code}"),
         Exit::Signal(signal) => format!("signal {signal}"),

@@ -47,7 +47,7 @@ impl FailFast {
         let expects_none = matches!(cell.expect, None | Some(Expect::Valid));
         // What logs must say may be said late.
         let needs_the_end = cell.checker_params.contains_key(log_pattern::MUST);
-        let wanted = |name: &&String| !is_known(name);
+        let wanted = |name: &&String| !is_known(name) && !cell.custom_checkers.contains_key(*name);
         let names: Vec<String> = cell.asserts.iter().filter(wanted).cloned().collect();
         let mut checkers = check::select(&names).unwrap_or_default();
         checkers.retain(|checker| {

@@ -80,6 +80,7 @@ impl Run {
             patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
         }
         header.params = map;
+        crate::check::custom::record(&mut header, &cell.custom_checkers);
         header
     }
 }

@@ -24,6 +24,8 @@ pub use header::ELECTION_TIMEOUT_MS;
 pub mod client_session;
 mod fail_fast;
 mod identify;
+mod keep_up;
+pub use keep_up::keep_up;
 mod live_system;
 mod locks;
 mod logs;
@@ -134,6 +136,8 @@ struct Run {
     comfort: Option<HostHealth>,
     /// Whether the end of the history is missing.
     torn: bool,
+    /// Set by `schism up`, which serves commands instead of running a workload.
+    listener: Option<crate::up::Listener>,
     version: String,
     /// The digests of the system's programs, by their names.
     programs: BTreeMap<String, String>,
@@ -174,6 +178,7 @@ impl Run {
             ended_by: None,
             comfort: None,
             torn: false,
+            listener: None,
             version: "unknown".to_owned(),
             programs: BTreeMap::new(),
             renews: None,
@@ -342,6 +347,9 @@ impl Run {
             ));
         }
         self.done("system");
+        if let Some(listener) = &self.listener {
+            return self.serve_commands(cluster, listener).await;
+        }
         self.events.emit(CellEvent::Stage("clients"));
         let clients = self
             .start_clients(cluster, client, &hello)

@@ -35,6 +35,12 @@ impl Cell {
         names
     }
 
+    /// The canonical name of a built-in or custom checker.
+    fn property_name<'a>(&self, name: &'a str) -> Option<&'a str> {
+        let custom = self.custom_checkers.contains_key(name).then_some(name);
+        custom.or_else(|| Some(checkers::find(name)?.name()))
+    }
+
     /// Whether the cell asserts this property.
     pub fn is_asserted(&self, property: &str) -> bool {
         self.asserts.iter().any(|name| name == property)
@@ -77,7 +83,7 @@ impl Context<'_> {
         cell.checker_params = self.checker_params(&raw.checker_params)?;
         let limits_churn = cell.configures(CHURN);
         if let Some(asserts) = &raw.asserts {
-            cell.asserts = self.checker_names(asserts)?;
+            cell.asserts = self.checker_names(asserts, cell)?;
             usage.record(asserts.span(), limits_churn || !cell.is_asserted(CHURN), || {
                 format!("`{CHURN}` cannot fail without `max_terms` or `max_leader_changes` in `checker-params`")
             });
@@ -85,8 +91,9 @@ impl Context<'_> {
             let mut names = cell.checkers();
             names.retain(|&name| name != "coverage" && (name != CHURN || limits_churn));
             cell.asserts = names.into_iter().map(str::to_owned).collect();
+            cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }
-        cell.expect = self.expect(raw.expect.as_ref())?;
+        cell.expect = self.expect(raw.expect.as_ref(), cell)?;
         if let (Some(text), Some(expect)) = (&raw.expect, &cell.expect)
             && let Some(name) = expect
                 .violations()
@@ -113,39 +120,41 @@ impl Context<'_> {
             });
             cell.fixed_in = is_used.then(|| version.get_ref().clone());
         }
-        cell.known = self.known(raw.known.as_ref(), cell.expect.as_ref())?;
+        cell.known = self.known(raw.known.as_ref(), cell)?;
         drop_unused(raw, cell, usage);
         Ok(())
     }
 
-    fn expect(&self, raw: Option<&Spanned<String>>) -> Result<Option<Expect>, SpecError> {
+    fn expect(
+        &self,
+        raw: Option<&Spanned<String>>,
+        cell: &Cell,
+    ) -> Result<Option<Expect>, SpecError> {
         let Some(text) = raw else { return Ok(None) };
-        Expect::parse(text.get_ref()).map(Some).map_err(|error| {
-            let mut error = self.at(text.span(), error.to_string());
-            error.help =
-                Some("use \"valid\", or \"invalid:\" followed by property names".to_owned());
-            error
-        })
+        Expect::parse_with(text.get_ref(), cell.custom_checkers.keys())
+            .map(Some)
+            .map_err(|error| {
+                let mut error = self.at(text.span(), error.to_string());
+                error.help =
+                    Some("use \"valid\", or \"invalid:\" followed by property names".to_owned());
+                error
+            })
     }
 
-    fn known(
-        &self,
-        raw: Option<&RawKnowns>,
-        expect: Option<&Expect>,
-    ) -> Result<Vec<Known>, SpecError> {
+    fn known(&self, raw: Option<&RawKnowns>, cell: &Cell) -> Result<Vec<Known>, SpecError> {
         let entries = raw.into_iter().flat_map(|RawKnowns(entries)| entries);
         let known = |raw: &RawKnown| {
             let fingerprint = raw.fingerprint.get_ref();
             let name = fingerprint.split(':').next().unwrap_or_default();
             let span = || raw.fingerprint.span();
-            let Some(checker) = checkers::find(name) else {
+            let Some(canonical) = cell.property_name(name) else {
                 let message = format!("`{fingerprint}` does not begin with a property");
                 let error = self.at(span(), message);
                 return Err(error.help("copy the fingerprint from the report of a run"));
             };
-            let fingerprint = fingerprint.replacen(name, checker.name(), 1);
-            let name = checker.name();
-            if matches!(expect, Some(Expect::Invalid(names)) if names.iter().any(|other| other == name))
+            let fingerprint = fingerprint.replacen(name, canonical, 1);
+            let name = canonical;
+            if matches!(&cell.expect, Some(Expect::Invalid(names)) if names.iter().any(|other| other == name))
             {
                 let message = format!("`{name}` cannot appear in both `expect` and `known`");
                 return Err(self.at(span(), message));
@@ -187,13 +196,20 @@ impl Context<'_> {
     }
 
     /// The canonical names of checkers.
-    fn checker_names(&self, names: &Spanned<Vec<String>>) -> Result<Vec<String>, SpecError> {
+    fn checker_names(
+        &self,
+        names: &Spanned<Vec<String>>,
+        cell: &Cell,
+    ) -> Result<Vec<String>, SpecError> {
         let canonical = |name: &String| {
-            let found = checkers::find(name).map(|checker| checker.name().to_owned());
+            let found = cell.property_name(name).map(str::to_owned);
             found.ok_or_else(|| {
                 let known = checkers::CHECKERS.iter().map(|checker| checker.name());
                 let mut error = self.at(names.span(), format!("unknown property `{name}`"));
-                error.help = did_you_mean(name, known);
+                error.help = did_you_mean(
+                    name,
+                    known.chain(cell.custom_checkers.keys().map(String::as_str)),
+                );
                 error
             })
         };

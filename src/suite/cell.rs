@@ -72,6 +72,8 @@ pub struct Cell {
     pub required: Option<Vec<String>>,
     /// Parameters for the checkers.
     pub checker_params: Map<String, Value>,
+    /// Its custom checkers.
+    pub custom_checkers: crate::check::custom::CustomCheckers,
     /// Which of its times are derived.
     pub schedule: Schedule,
 }

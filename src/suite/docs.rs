@@ -210,6 +210,12 @@ const CELL: &[Key] = &[
         "checker defaults",
         "`schism list checkers election-churn` lists them",
     ),
+    Plain(
+        "checkers",
+        r#"{ no-gaps = "python3 no_gaps.py" }"#,
+        "none",
+        "[custom checkers](custom-checkers.md) by name",
+    ),
 ];
 
 const FAULT: &[Key] = &[

@@ -7,6 +7,7 @@ mod assertions;
 pub mod built_in;
 mod cell;
 mod context;
+mod custom_checkers;
 mod defaults;
 pub mod docs;
 mod error;

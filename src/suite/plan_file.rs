@@ -91,6 +91,12 @@ impl Cell {
                 .collect();
             put("checker-params", table.into());
         }
+        if !self.custom_checkers.is_empty() {
+            put(
+                "checkers",
+                toml::Value::try_from(&self.custom_checkers).expect("tables of strings"),
+            );
+        }
         let hits = hits.iter().copied().chain(std::iter::repeat(""));
         let faults: Vec<_> = self.faults.iter().zip(hits).collect();
         let series =

@@ -181,6 +181,9 @@ pub struct RawCell {
     /// Parameters for the checkers beside those that follow from the workload.
     #[serde(default)]
     pub checker_params: RawParams,
+    /// Custom checkers by name.
+    #[serde(default)]
+    pub checkers: RawParams,
 }
 
 /// A known violation.
@@ -323,6 +326,7 @@ impl RawCell {
             (&mut self.system_params, &defaults.system_params),
             (&mut self.resource_params, &defaults.resource_params),
             (&mut self.checker_params, &defaults.checker_params),
+            (&mut self.checkers, &defaults.checkers),
         ] {
             for (name, value) in theirs {
                 if !mine.keys().any(|own| own.get_ref() == name.get_ref()) {

@@ -194,6 +194,7 @@ impl Context<'_> {
                     .collect()
             }),
             checker_params: serde_json::Map::new(),
+            custom_checkers: self.custom_checkers(&raw.checkers)?,
             schedule: Schedule::default(),
         };
         self.assertions(raw, &mut cell, usage)?;

@@ -1,11 +1,14 @@
 //! End-to-end tests of the binary: output, files and exit codes.
 
+mod adhoc;
 mod bad_input;
 mod check;
 mod containers;
+mod custom_checkers;
 mod disks;
 mod docs;
 mod host;
+mod init_from;
 mod lifecycle;
 mod logs;
 #[cfg(feature = "ssh")]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use checkers::Count;
 use report::result::Outcome;
 
-use crate::support::{Ran, schism};
+use crate::support::exits;
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
@@ -22,12 +22,6 @@ fn runs(schema: u32) -> PathBuf {
         .unwrap()
         .path()
         .join("frozen-holder")
-}
-
-fn exits(code: i32, dir: &Path, args: &[&str]) -> Ran {
-    let ran = schism(dir, args);
-    assert_eq!(ran.code, code, "{args:?}: {}{}", ran.stdout, ran.stderr);
-    ran
 }
 
 #[test]

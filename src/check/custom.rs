@@ -1,0 +1,249 @@
+//! Custom checkers: commands that read a history and print a verdict (`docs/custom-checkers.md`).
+//!
+//! A definition includes its script files, so a plan or a history header is enough to run it
+//! again. Stored definitions may come from anyone, and run only with [`Permission::Run`].
+
+use std::collections::BTreeMap;
+use std::io::{self, Seek};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+use checkers::{Checked, Counterexample, Reason, Row, Verdict};
+use history::clock::Clock;
+use history::{Header, History, HistoryWriter};
+use policy::Property;
+use serde::{Deserialize, Serialize};
+
+use super::process;
+
+/// The header field with the definitions.
+const HEADER_FIELD: &str = "custom_checkers";
+/// How much of a checker's output an error message quotes.
+const QUOTED_CHARS: usize = 200;
+
+/// Custom checkers by name.
+pub type CustomCheckers = BTreeMap<String, CustomChecker>;
+
+/// The definition of a custom checker.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct CustomChecker {
+    /// A shell command.
+    pub command: String,
+    /// Its time limit, such as `60s`.
+    pub timeout: String,
+    /// The files of its working directory, by relative path.
+    pub sources: BTreeMap<String, String>,
+    /// An existing working directory to use instead.
+    #[serde(skip)]
+    pub dir: Option<PathBuf>,
+}
+
+/// Whether the user asked to run custom checkers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Permission {
+    /// Run them.
+    Run,
+    /// Report them as unknown.
+    Skip,
+}
+
+/// What a checker prints.
+#[derive(Deserialize)]
+#[serde(tag = "verdict", rename_all = "lowercase", deny_unknown_fields)]
+enum Answer {
+    Valid {
+        checked: u64,
+        message: Option<String>,
+    },
+    Invalid {
+        checked: Option<u64>,
+        message: String,
+        #[serde(default)]
+        events: Vec<usize>,
+    },
+    Unknown {
+        checked: Option<u64>,
+        message: String,
+    },
+}
+
+/// Whether a path stays inside the directory that it is relative to.
+pub fn is_inside(path: &str) -> bool {
+    Path::new(path)
+        .components()
+        .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+}
+
+/// Adds definitions to a header. Their names join its `checkers`, so that a reader that cannot
+/// run them refuses the history instead of passing it.
+pub fn record(header: &mut Header, custom: &CustomCheckers) {
+    if !custom.is_empty() {
+        header.checkers.extend(custom.keys().cloned());
+        header
+            .extra
+            .insert(HEADER_FIELD.to_owned(), serde_json::json!(custom));
+    }
+}
+
+/// The definitions in a header. If they are malformed, their names remain as unknown checkers.
+pub fn recorded(header: &Header) -> CustomCheckers {
+    let field = header.extra.get(HEADER_FIELD);
+    let mut custom = field
+        .and_then(|field| CustomCheckers::deserialize(field).ok())
+        .unwrap_or_default();
+    custom.retain(|name, _| checkers::find(name).is_none() && !name.contains(char::is_control));
+    custom
+}
+
+/// Runs the checkers one after another, and returns a result for each.
+pub async fn run(
+    history: &History,
+    custom: &CustomCheckers,
+    asserts: &[String],
+    permission: Permission,
+) -> Vec<Property> {
+    let mut properties = Vec::new();
+    for (name, checker) in custom {
+        let clock = Clock::start();
+        let checked = match permission {
+            Permission::Run => checker.check(history).await,
+            Permission::Skip => Checked::unknown(Reason::Coverage(format!(
+                "not run: pass --run-custom-checkers to execute `{}`",
+                checker.command
+            ))),
+        };
+        properties.push(super::property(
+            name,
+            asserts.contains(name),
+            checked,
+            clock.now(),
+            history,
+        ));
+    }
+    properties
+}
+
+impl CustomChecker {
+    async fn check(&self, history: &History) -> Checked {
+        let checked = match self.execute(history).await {
+            Ok(output) => {
+                interpret(&output, history).unwrap_or_else(|why| Checked::unknown(Reason::Bug(why)))
+            }
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Checked::unknown(
+                Reason::Budget(format!("the command timed out after {}", self.timeout)),
+            ),
+            Err(error) => Checked::unknown(Reason::Host(format!("the command failed: {error}"))),
+        };
+        let checked = match (history.damage(), &checked.verdict) {
+            (Some(damage), Verdict::Valid | Verdict::Invalid) => checked.open(format!(
+                "{damage}; a custom checker needs the whole history"
+            )),
+            _ => checked,
+        };
+        checked.note(format!("custom checker: {}", self.command))
+    }
+
+    async fn execute(&self, history: &History) -> io::Result<process::Output> {
+        let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
+        let dir = tempfile::tempdir()?;
+        for (name, text) in &self.sources {
+            if !is_inside(name) {
+                return Err(io::Error::other(format!(
+                    "`{name}` is outside its directory"
+                )));
+            }
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap_or(dir.path()))?;
+            std::fs::write(&path, text)?;
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700))?;
+        }
+        let mut writer = HistoryWriter::new(tempfile::tempfile()?, &history.header)?;
+        for event in history.events() {
+            writer.append(&event.to_event())?;
+        }
+        let mut input = writer.into_inner()?;
+        input.rewind()?;
+        tokio::time::timeout(
+            Duration::from_nanos(timeout),
+            process::run(
+                &self.command,
+                self.dir.as_deref().unwrap_or(dir.path()),
+                input,
+            ),
+        )
+        .await?
+    }
+}
+
+/// The verdict in a checker's output, or why there is none.
+fn interpret(output: &process::Output, history: &History) -> Result<Checked, String> {
+    // Serde alone would also accept the fields as an array.
+    let answer = match output.stdout.trim_start().starts_with('{') {
+        true => serde_json::from_str(&output.stdout).map_err(|error| error.to_string()),
+        false => Err("expected one JSON object".to_owned()),
+    };
+    if !matches!(
+        (output.status.code(), &answer),
+        (Some(0), _) | (Some(1), Ok(Answer::Invalid { .. }))
+    ) {
+        let last_line = output
+            .stderr
+            .trim_end()
+            .lines()
+            .last()
+            .unwrap_or("no error output");
+        return Err(format!("{} ({last_line:.QUOTED_CHARS$})", output.status));
+    }
+    let answer = answer.map_err(|why| {
+        format!(
+            "malformed output: {why}; it printed `{:.QUOTED_CHARS$}`",
+            output.stdout.trim()
+        )
+    })?;
+    let (result, count) = match answer {
+        Answer::Valid { checked: 0, .. } => (
+            Checked::unknown(Reason::Coverage("the command checked nothing".to_owned())),
+            Some(0),
+        ),
+        Answer::Valid { checked, message } => (
+            message.into_iter().fold(Checked::valid(), Checked::note),
+            Some(checked),
+        ),
+        Answer::Unknown { checked, message } => {
+            (Checked::unknown(Reason::Coverage(message)), checked)
+        }
+        Answer::Invalid {
+            checked,
+            message,
+            mut events,
+        } => {
+            events.sort_unstable();
+            events.dedup();
+            if let Some(last) = events.last().filter(|&&last| last >= history.len()) {
+                return Err(format!(
+                    "it cites event {last}, but the history has {} events: {message}",
+                    history.len()
+                ));
+            }
+            let rows = events
+                .into_iter()
+                .map(|event| Row {
+                    event,
+                    note: String::new(),
+                })
+                .collect();
+            (
+                Checked::invalid(Counterexample {
+                    summary: message,
+                    rows,
+                }),
+                checked,
+            )
+        }
+    };
+    Ok(match count {
+        Some(count) => result.count("checked", count),
+        None => result,
+    })
+}

@@ -1,0 +1,224 @@
+//! Builds a suite of one cell from command-line flags.
+//!
+//! Each flag becomes one line of a suite file, which is resolved like any other. An error on a
+//! line is reported at its flag.
+
+use std::ops::Range;
+use std::path::Path;
+
+use params::SpecError;
+use toml::{Table, Value};
+
+use crate::cli::CellArgs;
+use crate::suite::{self, Suite};
+
+/// Stands in for the file name in errors.
+const ORIGIN: &str = "command line";
+const ID_CHARS_MAX: usize = 100;
+
+/// A suite file and the flags that it is generated from.
+struct Draft {
+    toml: String,
+    flags: String,
+    /// Corresponding byte ranges of `toml` and `flags`.
+    places: Vec<(Range<usize>, Range<usize>)>,
+}
+
+/// The suite of `schism run --system`.
+pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
+    let mut draft = Draft::new(&cell_id(system, args));
+    draft.cluster("--system", system, args.nodes, &args.system_param)?;
+    for (key, value) in [
+        ("workload", &args.workload),
+        ("time-limit", &args.time_limit),
+        ("expect", &args.expect),
+    ] {
+        if let Some(value) = value {
+            draft.add(
+                &format!("--{key}"),
+                value,
+                Ok(format!("{key} = {}", Value::from(value.as_str()))),
+            )?;
+        }
+    }
+    draft.params("workload", &args.workload_param)?;
+    draft.params("checker", &args.checker_param)?;
+    if !args.asserts.is_empty() {
+        draft.add(
+            "--asserts",
+            &args.asserts.join(","),
+            Ok(format!("asserts = {}", Value::from(args.asserts.clone()))),
+        )?;
+    }
+    draft.toml += "faults = [\n";
+    for text in &args.fault {
+        draft.add(
+            "--fault",
+            text,
+            fault(text).map(|fault| format!("{fault},")),
+        )?;
+    }
+    draft.toml += "]\n";
+    draft.resolve().map_err(|mut error| {
+        if lacks_workload(&error) {
+            let names: Vec<_> = workloads::WORKLOADS
+                .iter()
+                .map(|workload| workload.name())
+                .collect();
+            error.message = "this system needs `--workload`".to_owned();
+            error.help = Some(format!("workloads: {}", names.join(", ")));
+        }
+        error
+    })
+}
+
+/// The suite of `schism up`. Its workload never runs, and only provides one client node.
+pub(super) fn for_up(
+    system: &str,
+    nodes: Option<u32>,
+    params: &[String],
+) -> Result<Suite, SpecError> {
+    let mut draft = Draft::new("up");
+    draft.cluster("up", system, nodes, params)?;
+    match draft.resolve() {
+        Err(error) if lacks_workload(&error) => {
+            draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
+            draft.resolve()
+        }
+        resolved => resolved,
+    }
+}
+
+fn lacks_workload(error: &SpecError) -> bool {
+    error.message.contains("has no `workload`")
+}
+
+impl Draft {
+    fn new(id: &str) -> Draft {
+        Draft {
+            toml: format!(
+                "name = 'adhoc'\nabout = 'a test from the command line'\njobs = 1\n[[cell]]\nid = '{id}'\n"
+            ),
+            flags: String::new(),
+            places: Vec::new(),
+        }
+    }
+
+    /// Adds the line that a flag stands for, or reports why it has none.
+    fn add(
+        &mut self,
+        flag: &str,
+        value: &str,
+        line: Result<String, String>,
+    ) -> Result<(), SpecError> {
+        let starts = (self.toml.len(), self.flags.len());
+        self.flags += &format!("{flag} {value} ");
+        let place = starts.1..self.flags.len() - 1;
+        self.toml += &line.map_err(|why| SpecError::at(ORIGIN, &self.flags, place.clone(), why))?;
+        self.toml.push('\n');
+        self.places.push((starts.0..self.toml.len(), place));
+        Ok(())
+    }
+
+    fn cluster(
+        &mut self,
+        flag: &str,
+        system: &str,
+        nodes: Option<u32>,
+        params: &[String],
+    ) -> Result<(), SpecError> {
+        let name = match (super::is_folder(system), system.contains('/')) {
+            (true, false) => Ok(format!("./{system}")),
+            (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
+            _ => Ok(system.to_owned()),
+        };
+        self.add(
+            flag,
+            system,
+            name.map(|name| format!("system = {}", Value::from(name))),
+        )?;
+        if let Some(nodes) = nodes {
+            self.add(
+                "--nodes",
+                &nodes.to_string(),
+                Ok(format!("nodes = {nodes}")),
+            )?;
+        }
+        self.params("system", params)
+    }
+
+    fn params(&mut self, owner: &str, params: &[String]) -> Result<(), SpecError> {
+        params.iter().try_for_each(|text| {
+            let line = setting(text)
+                .map(|(name, value)| format!("{owner}-params.{} = {value}", Value::from(name)));
+            self.add(&format!("--{owner}-param"), text, line)
+        })
+    }
+
+    fn resolve(&self) -> Result<Suite, SpecError> {
+        suite::parse(ORIGIN, &self.toml).map_err(|error| {
+            if error.path != ORIGIN {
+                return error;
+            }
+            let overlapping = self
+                .places
+                .iter()
+                .filter(|(line, _)| line.start <= error.span.end && error.span.start < line.end);
+            let span = overlapping
+                .map(|(_, flag)| flag.clone())
+                .reduce(|first, last| first.start..last.end);
+            SpecError {
+                source: self.flags.clone(),
+                span: span.unwrap_or(0..self.flags.len() - 1),
+                ..error
+            }
+        })
+    }
+}
+
+/// Parses `NAME=VALUE`, whose value is TOML or else a plain string.
+fn setting(text: &str) -> Result<(&str, Value), String> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or_else(|| format!("expected NAME=VALUE, found `{text}`"))?;
+    Ok((name, value.parse().unwrap_or_else(|_| value.into())))
+}
+
+/// Parses `NAME[:TARGET][:KEY=VALUE]...`.
+fn fault(text: &str) -> Result<Value, String> {
+    let mut parts = text.split(':').peekable();
+    let (mut entry, mut params) = (Table::new(), Table::new());
+    entry.insert("fault".to_owned(), parts.next().unwrap_or_default().into());
+    if let Some(target) = parts.next_if(|part| !part.contains('=')) {
+        entry.insert("target".to_owned(), target.into());
+    }
+    for part in parts {
+        let (name, value) = setting(part)?;
+        let table = if matches!(name, "at" | "for" | "on" | "repeat") {
+            &mut entry
+        } else {
+            &mut params
+        };
+        if table.insert(name.to_owned(), value).is_some() {
+            return Err(format!("`{name}` is given twice"));
+        }
+    }
+    entry.insert("params".to_owned(), params.into());
+    Ok(entry.into())
+}
+
+/// An id such as `etcd-lock-freeze-holder`.
+fn cell_id(system: &str, args: &CellArgs) -> String {
+    let system = Path::new(system).file_name().and_then(|name| name.to_str());
+    let parts = system
+        .into_iter()
+        .chain(args.workload.iter().chain(&args.fault).map(String::as_str));
+    let words: Vec<_> = parts
+        .flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()))
+        .filter(|word| !word.is_empty())
+        .collect();
+    match words.join("-") {
+        id if id.is_empty() => "system".to_owned(),
+        id => format!("{id:.ID_CHARS_MAX$}"),
+    }
+}

@@ -1,0 +1,83 @@
+//! `schism exec`: runs a command on a node of the cluster that `schism up` keeps running.
+
+use std::io::{self, ErrorKind};
+
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::unix::OwnedWriteHalf;
+
+use crate::cli::ExecArgs;
+use crate::output;
+use crate::up::{self, Kind};
+
+/// The exit code when schism itself fails, as with `env` and `docker run`.
+pub const FAILED: u8 = 125;
+/// What a shell reports for a command that SIGPIPE killed.
+const BROKEN_PIPE: u8 = 141;
+
+/// Returns the exit code of the command.
+pub async fn exec(args: ExecArgs) -> u8 {
+    match relay(&args).await {
+        Ok(code) => code,
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => BROKEN_PIPE,
+        Err(error) => {
+            output::error(error);
+            FAILED
+        }
+    }
+}
+
+async fn relay(args: &ExecArgs) -> io::Result<u8> {
+    let stream = up::connect(&args.dir).await.map_err(|error| {
+        let why = match error.kind() {
+            ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
+                "no cluster is running; start one with `schism up SYSTEM`, or pass its --dir"
+                    .to_owned()
+            }
+            _ => error.to_string(),
+        };
+        io::Error::other(format!("{}: {why}", args.dir.display()))
+    })?;
+    let closed = |_| {
+        io::Error::other(
+            "`schism up` closed the connection: it stopped, or belongs to another user",
+        )
+    };
+    let (mut reader, mut writer) = stream.into_split();
+    up::send(
+        &mut writer,
+        Kind::Start,
+        &serde_json::to_vec(&(&args.node, &args.command))?,
+    )
+    .await
+    .map_err(closed)?;
+    tokio::spawn(forward_input(writer));
+    loop {
+        let (kind, payload) = up::receive(&mut reader).await.map_err(closed)?;
+        match kind {
+            Kind::Stdout => write(tokio::io::stdout(), &payload).await?,
+            Kind::Stderr => write(tokio::io::stderr(), &payload).await?,
+            Kind::Exit => return Ok(payload.first().copied().unwrap_or(FAILED)),
+            _ => return Err(io::Error::other(String::from_utf8_lossy(&payload))),
+        }
+    }
+}
+
+async fn write(mut to: impl AsyncWrite + Unpin, bytes: &[u8]) -> io::Result<()> {
+    to.write_all(bytes).await?;
+    to.flush().await
+}
+
+async fn forward_input(mut to: OwnedWriteHalf) {
+    let (mut stdin, mut buffer) = (tokio::io::stdin(), vec![0; 64 << 10]);
+    loop {
+        let length = stdin.read(&mut buffer).await.unwrap_or(0);
+        if up::send(&mut to, Kind::Stdin, &buffer[..length])
+            .await
+            .is_err()
+            || length == 0
+        {
+            // Shutting down this half would look like a disconnect, which kills the command.
+            return to.forget();
+        }
+    }
+}

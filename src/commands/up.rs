@@ -1,0 +1,86 @@
+//! `schism up`: starts a cluster and keeps it running.
+
+use report::result::Exit;
+use report::results;
+use tokio::sync::watch;
+
+use super::adhoc;
+use super::prepare::{self, HINT, Selection};
+use crate::cli::UpArgs;
+use crate::events::Events;
+use crate::run::{self, RunSpec};
+use crate::suite::{self, Cell};
+use crate::up::Listener;
+use crate::{interrupt, output, preflight};
+
+/// Runs a cluster until a signal stops it.
+pub async fn up(args: UpArgs) -> Exit {
+    keep_running(&args).await.unwrap_or_else(|exit| exit)
+}
+
+async fn keep_running(args: &UpArgs) -> Result<Exit, Exit> {
+    let mut interrupt = interrupt::listen();
+    let suite =
+        adhoc::for_up(&args.system, args.nodes, &args.system_param).map_err(super::spec_error)?;
+    let listener = Listener::bind(&args.dir).map_err(|error| {
+        output::error(format_args!(
+            "{}: {error}; choose another directory with --dir",
+            args.dir.display()
+        ));
+        Exit::Usage
+    })?;
+    let cell = runnable_cell(suite, args).await?;
+    let dir = args.dir.join(format!(
+        "{}-{}",
+        results::wall_clock().format("%Y%m%dT%H%M%SZ"),
+        results::short_id()
+    ));
+    run::make_dir(&dir).map_err(|error| {
+        output::error(error);
+        Exit::Harness
+    })?;
+    output::remark(format_args!(
+        "starting {}; logs: {}",
+        cell.system.name(),
+        dir.join("nodes").display()
+    ));
+    let (stop, cancel) = watch::channel(false);
+    tokio::spawn(async move {
+        stop.send_replace(interrupt.wait_for(Option::is_some).await.is_ok());
+    });
+    let spec = RunSpec {
+        cell: &cell,
+        dir,
+        seed: 0,
+        keep_data: args.keep_data,
+        power: None,
+        cancel,
+        events: Events::default().of_cell(&cell.id),
+    };
+    let errors = run::keep_up(spec, listener).await;
+    errors.iter().for_each(output::error);
+    Ok(if errors.is_empty() {
+        Exit::Passed
+    } else {
+        Exit::Harness
+    })
+}
+
+async fn runnable_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {
+    prepare::on_backend(&mut suite, &Selection::on(&args.backend)).await?;
+    for warning in &suite.warnings {
+        output::remark(format_args!("warning: {warning}"));
+    }
+    // Which workloads the client supports does not matter here.
+    if let Some((name, why)) = preflight::try_systems(&suite)
+        .await
+        .missing
+        .into_iter()
+        .next()
+    {
+        output::error(format_args!("{name}: {why}"));
+        output::remark(HINT);
+        return Err(Exit::Usage);
+    }
+    suite.cells.pop().ok_or(Exit::Nothing)
+}

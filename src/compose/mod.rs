@@ -1,0 +1,212 @@
+//! Converts a Compose file into a system definition and a suite, for `schism init --from`.
+//!
+//! `select.rs` chooses the services that become nodes, `service.rs` reads them, `hosts.rs` renames
+//! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
+
+mod hosts;
+mod product;
+mod render;
+mod select;
+mod service;
+mod variables;
+mod yaml;
+
+use std::path::Path;
+
+use params::SpecError;
+use systems::init::{Files, Language};
+
+use product::Product;
+use service::Service;
+use variables::Variables;
+
+/// The remedy for features that span several files.
+const FLATTEN: &str = "convert the output of `docker compose config` instead";
+
+/// The result of a conversion.
+pub struct Conversion {
+    /// The built-in system that the image was recognized as.
+    pub product: Option<&'static str>,
+    /// The system's directory. Its `suite.toml` has no name yet.
+    pub files: Files,
+    /// The nodes, and everything that was not carried over.
+    pub summary: String,
+}
+
+/// An error on a line of the Compose file; line 0 is the whole file.
+#[derive(Debug)]
+struct ComposeError {
+    line: usize,
+    message: String,
+}
+
+impl ComposeError {
+    fn new(line: usize, message: impl Into<String>) -> ComposeError {
+        ComposeError {
+            line,
+            message: message.into(),
+        }
+    }
+}
+
+/// What was not carried over, each with the services or files that it concerns.
+#[derive(Default)]
+struct Omissions(Vec<(String, Vec<String>)>);
+
+impl Omissions {
+    fn add(&mut self, place: &str, what: impl Into<String>) {
+        let (place, what) = (place.to_owned(), what.into());
+        match self.0.iter_mut().find(|(other, _)| *other == what) {
+            Some((_, places)) if places.contains(&place) => {}
+            Some((_, places)) => places.push(place),
+            None => self.0.push((what, vec![place])),
+        }
+    }
+}
+
+/// The state of one conversion.
+struct Project<'a> {
+    dir: &'a Path,
+    name: String,
+    variables: Variables,
+    omissions: Omissions,
+}
+
+/// Converts a file. `wanted` names the services that become nodes, and `language` asks for a
+/// client scaffold even if there is a built-in client.
+///
+/// # Errors
+/// What is wrong with the file, and where.
+pub fn convert(
+    path: &Path,
+    wanted: &[String],
+    language: Option<&Language>,
+) -> Result<Conversion, SpecError> {
+    let source = read_text(path)?;
+    convert_source(path, &source, wanted, language).map_err(|error| {
+        let source = if error.line == 0 { "" } else { &source };
+        let mut lines = source.split_inclusive('\n');
+        let start: usize = lines
+            .by_ref()
+            .take(error.line.saturating_sub(1))
+            .map(str::len)
+            .sum();
+        let end = start + lines.next().map_or(0, |line| line.trim_end().len());
+        SpecError::at(
+            &path.display().to_string(),
+            source,
+            start..end,
+            error.message,
+        )
+    })
+}
+
+fn convert_source(
+    path: &Path,
+    source: &str,
+    wanted: &[String],
+    language: Option<&Language>,
+) -> Result<Conversion, ComposeError> {
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let dir = absolute.parent().unwrap_or(Path::new("."));
+    let name = dir
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
+    let mut variables =
+        Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, why))?;
+    let root = yaml::parse(source, &mut |text| variables.expand(text))?;
+    let name = root
+        .text_of("name")
+        .map(str::to_owned)
+        .or_else(|| variables.get("COMPOSE_PROJECT_NAME"))
+        .unwrap_or(name);
+    let mut project = Project {
+        dir,
+        name,
+        variables,
+        omissions: Omissions::default(),
+    };
+    let mut services = Vec::new();
+    for (name, node) in project.select(&root, wanted)? {
+        services.extend(project.read_service(name, node)?);
+    }
+    let product = Product::of_image(&services[0].image);
+    if let Some(product) = product {
+        product.adapt(&mut services, &mut project.omissions);
+    }
+    hosts::rename(&mut services, &mut project.omissions);
+    project.list_the_rest(path, &root, &services);
+    Ok(render::render(
+        &services,
+        product,
+        language,
+        project.omissions,
+    ))
+}
+
+impl Project<'_> {
+    fn list_the_rest(&mut self, path: &Path, root: &yaml::Node, services: &[Service]) {
+        for Service { name, image, .. } in services
+            .iter()
+            .filter(|other| other.image != services[0].image)
+        {
+            self.omissions.add(
+                name,
+                format!("`image` {image}: all nodes use {}", services[0].image),
+            );
+        }
+        for (key, _) in root.entries() {
+            if !matches!(key.as_str(), "services" | "name" | "version") && !key.starts_with("x-") {
+                self.omissions
+                    .add(&format!("`{key}`"), "top-level definitions");
+            }
+        }
+        for name in &self.variables.unset {
+            self.omissions
+                .add(name, "not set in the environment or in .env");
+        }
+        for file in ["override.yml", "override.yaml"].map(|end| path.with_extension(end)) {
+            if file.exists() {
+                self.omissions
+                    .add(&file.display().to_string(), format!("not read: {FLATTEN}"));
+            }
+        }
+    }
+}
+
+/// Reads UTF-8, or UTF-16 as PowerShell writes it, without byte order mark and carriage returns.
+fn read_text(path: &Path) -> Result<String, SpecError> {
+    let bytes = std::fs::read(path).map_err(|error| SpecError::unreadable(path, &error))?;
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16(
+            &bytes
+                .as_chunks()
+                .0
+                .iter()
+                .copied()
+                .map(unit)
+                .collect::<Vec<_>>(),
+        )
+        .ok()
+    };
+    let text = match bytes[..] {
+        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        _ => str::from_utf8(&bytes).ok().map(str::to_owned),
+    };
+    let text = text.filter(|text| !text.contains(['\0', variables::SECRET_MARK]));
+    let text = text.ok_or_else(|| {
+        SpecError::at(
+            &path.display().to_string(),
+            "",
+            0..0,
+            "expected text in UTF-8 or UTF-16",
+        )
+    })?;
+    Ok(text
+        .trim_start_matches('\u{feff}')
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
+}

@@ -1,0 +1,304 @@
+//! Reads one Compose service, and lists the keys that have no equivalent.
+
+use std::collections::BTreeMap;
+
+use super::variables::{is_secret, is_shell_name};
+use super::yaml::{Node, Value};
+use super::{ComposeError, Project};
+
+const MOUNT_BYTES_MAX: u64 = 256 << 10;
+const REPLICAS_MAX: usize = 25;
+
+/// A service that becomes a node.
+#[derive(Clone)]
+pub(super) struct Service {
+    pub(super) name: String,
+    pub(super) image: String,
+    /// The names by which others know it.
+    pub(super) aliases: Vec<String>,
+    /// Its static IPv4 addresses.
+    pub(super) addresses: Vec<String>,
+    pub(super) environment: BTreeMap<String, String>,
+    /// The whole command, with `entrypoint` for the image's own.
+    pub(super) argv: Vec<String>,
+    pub(super) working_dir: Option<String>,
+    /// The texts of mounted files, by their paths in the container.
+    pub(super) files: BTreeMap<String, String>,
+    /// The first container port that it publishes or exposes.
+    pub(super) port: Option<u16>,
+}
+
+impl Service {
+    /// Its command, variables and files as one text to search, without comment lines.
+    pub(super) fn settings(&self) -> String {
+        let variables = self
+            .environment
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"));
+        let files = self
+            .files
+            .values()
+            .flat_map(|text| text.lines())
+            .filter(|line| !line.trim_start().starts_with('#'));
+        let lines = [self.argv.join(" ")]
+            .into_iter()
+            .chain(variables)
+            .chain(files.map(str::to_owned));
+        lines.collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// Why a key is not carried over; `None` if it is, or if it is reported entry by entry.
+fn why_omitted(key: &str, service: &Node) -> Option<&'static str> {
+    let has = |key| service.get(key).is_some();
+    Some(match key {
+        "image" | "command" | "environment" | "env_file" | "volumes" | "hostname"
+        | "container_name" | "scale" => return None,
+        "entrypoint" | "working_dir" if has("entrypoint") && has("working_dir") => return None,
+        _ if key.starts_with("x-") || !has(key) => return None,
+        "entrypoint" => "it runs in the node's directory instead of the image's WORKDIR",
+        "working_dir" => "the image's WORKDIR applies",
+        "build" => "build the image first, with `docker compose build`",
+        "ports" | "expose" => "no port is published on the host; use `schism exec`",
+        "networks" | "network_mode" | "links" => "all nodes share one emulated network",
+        "depends_on" => "all nodes start together",
+        "healthcheck" => "the client's `status` decides when a node is ready",
+        "restart" => "an exit that no fault caused counts as a crash",
+        "user" => "the image's USER applies",
+        "deploy" => "only `replicas` applies",
+        "secrets" | "configs" => "add them under `[secrets]` or `[files]`",
+        _ => "no equivalent",
+    })
+}
+
+impl Project<'_> {
+    /// One copy of the service for each of its replicas.
+    pub(super) fn read_service(
+        &mut self,
+        name: &str,
+        node: &Node,
+    ) -> Result<Vec<Service>, ComposeError> {
+        for (key, _) in node.entries() {
+            if let Some(why) = why_omitted(key, node) {
+                self.omissions.add(name, format!("`{key}`: {why}"));
+            }
+        }
+        let networks = || {
+            node.get("networks")
+                .into_iter()
+                .flat_map(Node::entries)
+                .map(|(_, network)| network)
+        };
+        let aliases = networks()
+            .flat_map(|network| network.items_of("aliases"))
+            .map(|alias| alias.text().ok());
+        let aliases = [
+            Some(name),
+            node.text_of("hostname"),
+            node.text_of("container_name"),
+        ]
+        .into_iter()
+        .chain(aliases);
+        let mut argv = node
+            .get("entrypoint")
+            .map_or_else(|| Ok(vec!["entrypoint".to_owned()]), words)?;
+        argv.extend(
+            node.get("command")
+                .map(words)
+                .transpose()?
+                .unwrap_or_default(),
+        );
+        if argv.is_empty() {
+            return Err(node.error("an empty `entrypoint` needs a `command`"));
+        }
+        let service = Service {
+            name: name.to_owned(),
+            image: node
+                .text_of("image")
+                .map_or_else(|| format!("{}-{name}", self.name), str::to_owned),
+            aliases: aliases.flatten().map(str::to_owned).collect(),
+            addresses: networks()
+                .filter_map(|network| network.text_of("ipv4_address"))
+                .map(str::to_owned)
+                .collect(),
+            environment: self.environment(name, node)?,
+            argv,
+            working_dir: node
+                .get("entrypoint")
+                .and(node.text_of("working_dir"))
+                .map(str::to_owned),
+            files: self.mounted_files(name, node)?,
+            port: node
+                .items_of("ports")
+                .iter()
+                .chain(node.items_of("expose"))
+                .find_map(container_port),
+        };
+        Ok(vec![service; replicas(node)?])
+    }
+
+    fn environment(
+        &mut self,
+        service: &str,
+        node: &Node,
+    ) -> Result<BTreeMap<String, String>, ComposeError> {
+        let mut environment = BTreeMap::new();
+        for file in node.items_of("env_file") {
+            if let Some(format) = file.get("format") {
+                return Err(format.error(format!("`format` is not supported: {}", super::FLATTEN)));
+            }
+            let path = self.dir.join(file.get("path").unwrap_or(file).text()?);
+            if path.exists() || file.text_of("required") != Some("false") {
+                environment.extend(
+                    self.variables
+                        .read_file(&path)
+                        .map_err(|why| file.error(why))?,
+                );
+            }
+        }
+        for (name, value) in node
+            .get("environment")
+            .map(assignments)
+            .transpose()?
+            .unwrap_or_default()
+        {
+            if let Some(value) = value
+                .map(str::to_owned)
+                .or_else(|| self.variables.get(name))
+            {
+                environment.insert(name.to_owned(), value);
+            } else {
+                environment.remove(name);
+                self.variables.unset.insert(name.to_owned());
+            }
+        }
+        environment.retain(|name, value| {
+            if !is_shell_name(name) {
+                self.omissions.add(service, format!("variable `{name}`: a shell cannot export this name; set it with ENV in the image"));
+            } else if is_secret(name, value) {
+                self.omissions.add(service, format!("{name} is plain text in system.toml, which results include; move it to `[secrets]`"));
+            }
+            is_shell_name(name)
+        });
+        Ok(environment)
+    }
+
+    fn mounted_files(
+        &mut self,
+        service: &str,
+        node: &Node,
+    ) -> Result<BTreeMap<String, String>, ComposeError> {
+        let mut files = BTreeMap::new();
+        for volume in node.items_of("volumes") {
+            let (source, target) = match volume.get("target") {
+                Some(target) => (volume.text_of("source").unwrap_or_default(), target.text()?),
+                None => {
+                    let text = volume.text()?;
+                    let (source, rest) = text.split_once(':').unwrap_or(("", text));
+                    (source, rest.split(':').next().unwrap_or(rest))
+                }
+            };
+            let text = match source.starts_with(['.', '/', '~'])
+                || volume.text_of("type") == Some("bind")
+            {
+                true => self.mounted_text(source),
+                false => Err(
+                    "data stays in the container, where it survives kills; disk faults need `data` in system.toml",
+                ),
+            };
+            match text {
+                Ok(text) => drop(files.insert(target.to_owned(), text)),
+                Err(why) => self
+                    .omissions
+                    .add(service, format!("volume {target}: {why}")),
+            }
+        }
+        Ok(files)
+    }
+
+    fn mounted_text(&self, source: &str) -> Result<String, &'static str> {
+        let path = self
+            .dir
+            .join(source)
+            .canonicalize()
+            .map_err(|_| "its source does not exist")?;
+        if !self
+            .dir
+            .canonicalize()
+            .is_ok_and(|dir| path.starts_with(dir))
+        {
+            return Err("its source is outside the Compose file's directory");
+        }
+        if path.is_dir() {
+            return Err("directories are not mounted; add configuration files under `[files]`");
+        }
+        let is_small = path
+            .metadata()
+            .is_ok_and(|file| file.is_file() && file.len() <= MOUNT_BYTES_MAX);
+        match is_small.then(|| super::read_text(&path)) {
+            Some(Ok(text)) if text.contains("PRIVATE KEY-----") => {
+                Err("it is a private key; add it under `[secrets]`")
+            }
+            Some(Ok(text)) => Ok(text),
+            _ => Err("only readable text files of up to 256 KiB are copied"),
+        }
+    }
+}
+
+/// Variables in the mapping or the list syntax. One without a value is inherited.
+fn assignments(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
+    match &node.value {
+        Value::Map(entries) => entries
+            .iter()
+            .map(|(name, _)| Ok((name.as_str(), node.get(name).map(Node::text).transpose()?)))
+            .collect(),
+        Value::List(items) => items
+            .iter()
+            .map(|item| {
+                let text = item.text()?;
+                Ok(text
+                    .split_once('=')
+                    .map_or((text, None), |(name, value)| (name, Some(value))))
+            })
+            .collect(),
+        _ => Err(node.error("`environment` must be a mapping or a list")),
+    }
+}
+
+fn words(node: &Node) -> Result<Vec<String>, ComposeError> {
+    let Value::Text(line) = &node.value else {
+        return node
+            .items()
+            .iter()
+            .map(|item| item.text().map(str::to_owned))
+            .collect();
+    };
+    // In Compose, `#` does not begin a comment.
+    let words = shell_words::split(&line.replace('#', "\0"))
+        .map_err(|error| node.error(error.to_string()))?;
+    Ok(words.iter().map(|word| word.replace('\0', "#")).collect())
+}
+
+fn container_port(port: &Node) -> Option<u16> {
+    let text = port.get("target").unwrap_or(port).text().ok()?;
+    text.rsplit(':')
+        .next()?
+        .trim_end_matches("/tcp")
+        .parse()
+        .ok()
+}
+
+fn replicas(service: &Node) -> Result<usize, ComposeError> {
+    let Some(count) = service
+        .get("scale")
+        .or_else(|| service.get("deploy")?.get("replicas"))
+    else {
+        return Ok(1);
+    };
+    let number = count
+        .text()?
+        .parse()
+        .ok()
+        .filter(|number| (1..=REPLICAS_MAX).contains(number));
+    number.ok_or_else(|| count.error(format!("expected 1 to {REPLICAS_MAX} replicas")))
+}

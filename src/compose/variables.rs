@@ -1,0 +1,189 @@
+//! Compose's variable interpolation and environment files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// Encloses the name of a secret in place of its value. It is a Unicode noncharacter.
+pub(super) const SECRET_MARK: char = '\u{fdd0}';
+const NESTING_MAX: usize = 32;
+
+/// The variables of the process environment, and then those of environment files.
+#[derive(Default)]
+pub(super) struct Variables {
+    from_files: BTreeMap<String, String>,
+    /// Variables that were used without a value or a default.
+    pub(super) unset: BTreeSet<String>,
+}
+
+/// Whether a variable looks like a credential.
+pub(super) fn is_secret(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    [
+        "PASSWORD",
+        "PASSWORDS",
+        "PASSWD",
+        "PASS",
+        "SECRET",
+        "TOKEN",
+        "_KEY",
+    ]
+    .iter()
+    .any(|end| name.ends_with(end))
+        && !name.ends_with("CLUSTER_TOKEN")
+        && is_shell_name(&name)
+        && !matches!(value, "" | "yes" | "no" | "true" | "false")
+        && !value.contains(SECRET_MARK)
+}
+
+pub(super) fn is_shell_name(name: &str) -> bool {
+    !name.is_empty() && split_name(name).1.is_empty()
+}
+
+fn concealed(name: &str, value: String) -> String {
+    match is_secret(name, &value) {
+        true => format!("{SECRET_MARK}{}{SECRET_MARK}", name.to_ascii_uppercase()),
+        false => value,
+    }
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    match text.starts_with(|c: char| c.is_ascii_digit()) {
+        true => ("", text),
+        false => text.split_at(
+            text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                .unwrap_or(text.len()),
+        ),
+    }
+}
+
+/// Splits the text after an opening brace at its closing one.
+fn split_braced(text: &str) -> Result<(&str, &str), String> {
+    let mut depth = 1;
+    for (at, c) in text.char_indices() {
+        depth = depth + usize::from(c == '{') - usize::from(c == '}');
+        match depth {
+            0 => return Ok((&text[..at], &text[at + 1..])),
+            NESTING_MAX => return Err("variables are nested too deeply".to_owned()),
+            _ => {}
+        }
+    }
+    Err("`${` has no closing brace; write `$$` for a literal `$`".to_owned())
+}
+
+impl Variables {
+    /// Reads the `.env` of a directory, if it has one.
+    pub(super) fn of_project(dir: &Path, name: &str) -> Result<Variables, String> {
+        let (mut variables, path) = (Variables::default(), dir.join(".env"));
+        variables
+            .from_files
+            .insert("COMPOSE_PROJECT_NAME".to_owned(), name.to_owned());
+        if path.is_file() {
+            let entries = variables.read_file(&path)?;
+            variables.from_files.extend(entries);
+        }
+        Ok(variables)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let value = std::env::var(name)
+            .ok()
+            .or_else(|| self.from_files.get(name).cloned());
+        value.map(|value| concealed(name, value))
+    }
+
+    pub(super) fn expand(&mut self, mut text: &str) -> Result<String, String> {
+        let mut expanded = String::new();
+        while let Some((before, rest)) = text.split_once('$') {
+            expanded += before;
+            let (value, rest) = match (rest.strip_prefix('{'), split_name(rest)) {
+                (Some(rest), _) => {
+                    let (expression, rest) = split_braced(rest)?;
+                    (self.evaluate(expression)?, rest)
+                }
+                (None, ("", rest)) => ("$".to_owned(), rest.strip_prefix('$').unwrap_or(rest)),
+                (None, (name, rest)) => (self.evaluate(name)?, rest),
+            };
+            expanded += &value;
+            text = rest;
+        }
+        Ok(expanded + text)
+    }
+
+    fn evaluate(&mut self, expression: &str) -> Result<String, String> {
+        let (name, rest) = split_name(expression);
+        let value = self
+            .get(name)
+            .filter(|value| !(value.is_empty() && rest.starts_with(':')));
+        let operation = rest
+            .strip_prefix(':')
+            .unwrap_or(rest)
+            .split_at_checked(1)
+            .filter(|_| !name.is_empty());
+        match (operation, value) {
+            (Some(("-" | "?", _)), Some(value)) => Ok(value),
+            (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.expand(text),
+            (Some(("+", _)), None) => Ok(String::new()),
+            (Some(("?", why)), None) => Err(format!(
+                "set the required variable {name} in the environment or in .env: {why}"
+            )),
+            (_, value) if is_shell_name(expression) => Ok(value.unwrap_or_else(|| {
+                self.unset.insert(name.to_owned());
+                String::new()
+            })),
+            _ => Err(format!(
+                "invalid substitution `${{{expression}}}`; write `$$` for a literal `$`"
+            )),
+        }
+    }
+
+    /// The entries of an environment file, which may refer to earlier ones.
+    pub(super) fn read_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
+        let text = super::read_text(path).map_err(|error| error.in_words())?;
+        let (outer, mut entries) = (self.from_files.clone(), Vec::new());
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let line = line.strip_prefix("export ").unwrap_or(line);
+            let Some((name, value)) = line.split_once(['=', ':']) else {
+                entries.extend(self.get(line).map(|value| (line.to_owned(), value)));
+                continue;
+            };
+            let value = self
+                .file_value(value)
+                .map_err(|why| format!("{}:{number}: {why}", path.display()))?;
+            let (name, value) = (name.trim().to_owned(), concealed(name.trim(), value));
+            self.from_files.insert(name.clone(), value.clone());
+            entries.push((name, value));
+        }
+        self.from_files = outer;
+        Ok(entries)
+    }
+
+    fn file_value(&mut self, text: &str) -> Result<String, String> {
+        let mut chars = text.trim_start().chars();
+        let Some(quote @ ('"' | '\'')) = chars.next() else {
+            return self.expand(text.split(" #").next().unwrap_or(text).trim());
+        };
+        let mut value = String::new();
+        while let Some(c) = chars.next() {
+            match c {
+                '\'' if c == quote => return Ok(value),
+                '"' if c == quote => return self.expand(&value),
+                '\\' => match (quote, chars.next().unwrap_or_default()) {
+                    ('"', 'n') => value.push('\n'),
+                    ('"', 'r') => value.push('\r'),
+                    ('"', 't') => value.push('\t'),
+                    ('"', '$') => value.push_str("$$"),
+                    ('"', c @ ('\\' | '"')) | ('\'', c @ '\'') => value.push(c),
+                    (_, c) => value.extend(['\\', c]),
+                },
+                c => value.push(c),
+            }
+        }
+        Err(format!(
+            "the quote does not end on this line: close it, or {}",
+            super::FLATTEN
+        ))
+    }
+}

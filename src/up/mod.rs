@@ -1,0 +1,123 @@
+//! The connection between `schism up` and `schism exec`: a Unix socket in a state directory.
+//!
+//! A connection runs one command. Each frame is a [`Kind`], a 32-bit length and a payload.
+
+pub mod session;
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
+use std::path::{Path, PathBuf};
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+
+const FRAME_BYTES_MAX: u32 = 16 << 20;
+
+/// What a frame carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// The node and the command's arguments, as JSON.
+    Start,
+    /// Standard input; an empty payload closes it.
+    Stdin,
+    /// Standard output.
+    Stdout,
+    /// Standard error.
+    Stderr,
+    /// The exit code, one byte.
+    Exit,
+    /// Why the command could not run.
+    Error,
+}
+
+/// Writes one frame.
+pub async fn send(
+    to: &mut (impl AsyncWrite + Unpin),
+    kind: Kind,
+    payload: &[u8],
+) -> io::Result<()> {
+    let length = u32::try_from(payload.len()).map_err(io::Error::other)?;
+    to.write_all(&[&[kind as u8][..], &length.to_be_bytes(), payload].concat())
+        .await
+}
+
+/// Reads one frame.
+pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
+    let (tag, length) = (from.read_u8().await?, from.read_u32().await?);
+    let kinds = [
+        Kind::Start,
+        Kind::Stdin,
+        Kind::Stdout,
+        Kind::Stderr,
+        Kind::Exit,
+        Kind::Error,
+    ];
+    let kind = kinds
+        .into_iter()
+        .find(|&kind| kind as u8 == tag && length <= FRAME_BYTES_MAX)
+        .ok_or(io::ErrorKind::InvalidData)?;
+    let mut payload = vec![0; length as usize];
+    from.read_exact(&mut payload).await?;
+    Ok((kind, payload))
+}
+
+/// A socket address holds 107 bytes, so the directory is named by its descriptor.
+fn socket_in(dir: &File) -> PathBuf {
+    format!("/proc/self/fd/{}/schism.sock", dir.as_raw_fd()).into()
+}
+
+/// Connects to the cluster of a state directory.
+pub async fn connect(dir: &Path) -> io::Result<UnixStream> {
+    let dir = File::open(dir)?;
+    UnixStream::connect(socket_in(&dir)).await
+}
+
+/// The socket of a state directory, which stays locked until this is dropped.
+pub struct Listener {
+    dir: File,
+    socket: UnixListener,
+}
+
+impl Listener {
+    /// Creates the directory, and replaces the socket of a cluster that was killed.
+    pub fn bind(dir: &Path) -> io::Result<Listener> {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)?;
+        let dir = File::open(dir)?;
+        dir.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("a cluster is already running"),
+            TryLockError::Error(error) => error,
+        })?;
+        let path = socket_in(&dir);
+        if path
+            .symlink_metadata()
+            .is_ok_and(|file| file.file_type().is_socket())
+        {
+            fs::remove_file(&path)?;
+        }
+        Ok(Listener {
+            socket: UnixListener::bind(path)?,
+            dir,
+        })
+    }
+
+    /// The next connection of this user.
+    pub async fn accept(&self) -> io::Result<UnixStream> {
+        loop {
+            let (stream, _) = self.socket.accept().await?;
+            if stream.peer_cred()?.uid() == nix::unistd::geteuid().as_raw() {
+                return Ok(stream);
+            }
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(socket_in(&self.dir));
+    }
+}

@@ -1,0 +1,130 @@
+//! Runs the command of one `schism exec` on a node, and relays its streams.
+
+use std::io;
+use std::time::Duration;
+
+use cluster::{Cluster, Events, Exit, Node, NodeEventKind, PipeReader, PipeWriter, ServiceSpec};
+use nix::sys::signal::Signal;
+use systems::secrets::Secrets;
+use tokio::net::UnixStream;
+use tokio::net::unix::{ReadHalf, WriteHalf};
+
+use super::{Kind, receive, send};
+use crate::run::deploy;
+
+/// The service names of commands begin with this.
+pub const SERVICE_PREFIX: &str = "schism-exec-";
+/// The agent writes standard error to a file, which is read at this interval.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Serves one connection.
+pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets) {
+    // The client may be gone.
+    let _ = match execute(&mut stream, cluster, secrets).await {
+        Ok(code) => send(&mut stream, Kind::Exit, &[code]).await,
+        Err(error) => send(&mut stream, Kind::Error, error.to_string().as_bytes()).await,
+    };
+}
+
+async fn execute(stream: &mut UnixStream, cluster: &Cluster, secrets: &Secrets) -> io::Result<u8> {
+    let (name, argv): (String, Vec<String>) = serde_json::from_slice(&receive(stream).await?.1)?;
+    let node = cluster.node(&name).ok_or_else(|| {
+        let names: Vec<_> = cluster.nodes().iter().map(Node::name).collect();
+        io::Error::other(format!(
+            "unknown node `{name}`; the nodes are {}",
+            names.join(", ")
+        ))
+    })?;
+    let service = format!("{SERVICE_PREFIX}{}", report::results::short_id());
+    let spec = ServiceSpec {
+        log: format!(".schism-exec/{service}"),
+        ..deploy::shell(
+            &service,
+            &format!("exec {}", shell_words::join(argv)),
+            secrets,
+        )
+    };
+    let events = cluster.events();
+    let pipe = node.spawn(&spec).await.map_err(io::Error::other)?;
+    let (reader, writer) = stream.split();
+    let result = tokio::select! {
+        error = relay_input(reader, pipe.stdin) => Err(error),
+        code = relay_output(writer, pipe.stdout, node, &spec, events) => code,
+    };
+    if result.is_err() {
+        // It may have exited already.
+        let _ = node.kill(&service, Signal::SIGKILL as i32).await;
+    }
+    result
+}
+
+/// Returns when the client disconnects.
+async fn relay_input(mut client: ReadHalf<'_>, stdin: PipeWriter) -> io::Error {
+    let mut stdin = Some(stdin);
+    loop {
+        let bytes = match receive(&mut client).await {
+            Ok((_, bytes)) => bytes,
+            Err(error) => return error,
+        };
+        if let Some(pipe) = &stdin
+            && (bytes.is_empty() || pipe.write(bytes).await.is_err())
+        {
+            stdin = None;
+        }
+    }
+}
+
+/// Returns the exit code once the command has exited and closed its output.
+async fn relay_output(
+    mut client: WriteHalf<'_>,
+    mut stdout: PipeReader,
+    node: &Node,
+    spec: &ServiceSpec,
+    mut events: Events,
+) -> io::Result<u8> {
+    let (mut code, mut is_open, mut offset) = (None, true, 0);
+    let mut poll = tokio::time::interval(POLL);
+    loop {
+        if let Some(code) = code.filter(|_| !is_open) {
+            while relay_errors(&mut client, node, &spec.log, &mut offset).await? {}
+            return Ok(u8::try_from(code).unwrap_or(u8::MAX));
+        }
+        tokio::select! {
+            bytes = stdout.read(), if is_open => match bytes {
+                Some(bytes) => send(&mut client, Kind::Stdout, &bytes).await?,
+                None => is_open = false,
+            },
+            Some(event) = events.next() => code = code.or(exit_code(&event.kind, &spec.name)),
+            _ = poll.tick() => {
+                relay_errors(&mut client, node, &spec.log, &mut offset).await?;
+            }
+        }
+    }
+}
+
+fn exit_code(event: &NodeEventKind, name: &str) -> Option<i32> {
+    match event {
+        NodeEventKind::ServiceExit { service, exit, .. } if service == name => Some(match exit {
+            Exit::Code(code) => *code,
+            Exit::Signal(signal) => 128 + signal,
+        }),
+        _ => None,
+    }
+}
+
+/// Returns whether there was new output. An empty frame is sent too: it detects a client that
+/// disconnected while its input was blocked.
+async fn relay_errors(
+    client: &mut WriteHalf<'_>,
+    node: &Node,
+    log: &str,
+    offset: &mut u64,
+) -> io::Result<bool> {
+    let bytes = node
+        .fetch_from(log, *offset)
+        .await
+        .map_err(io::Error::other)?;
+    *offset += bytes.len() as u64;
+    send(client, Kind::Stderr, &bytes).await?;
+    Ok(!bytes.is_empty())
+}

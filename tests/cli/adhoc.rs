@@ -1,0 +1,148 @@
+//! Commands that need no suite file: `run --system`, `up` and `exec`.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::support::{assert_contains, command, exits, results};
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[test]
+fn flags_describe_a_test_whose_plan_replays() {
+    let dir = tempfile::tempdir().unwrap();
+    let ran = exits(
+        1,
+        dir.path(),
+        &words("run --system conclave --workload lock --fault freeze:holder"),
+    );
+    assert_contains(&ran.stdout, &["stale-writes"]);
+    let run = results(dir.path(), "adhoc").join("conclave-lock-freeze-holder");
+    assert_contains(
+        &exits(1, &run, &["run", "plan.toml"]).stdout,
+        &["stale-writes"],
+    );
+}
+
+#[test]
+fn errors_point_at_the_flag() {
+    const VALID: &str = "--system conclave --workload register";
+    let dir = tempfile::tempdir().unwrap();
+    for (flag, message) in [
+        ("--fault freze:leader", "did you mean `freeze`"),
+        ("--fault freeze:holder", "no lock holders"),
+        ("--fault kill:n1:5s", "NAME=VALUE"),
+        ("--fault kill:n1:for=5", "needs a unit"),
+        ("--workload-param raet=5", "`rate`"),
+        ("--asserts linearisable", "unknown property"),
+    ] {
+        let error = exits(2, dir.path(), &words(&format!("run {VALID} {flag}"))).stderr;
+        let underline = format!("| {} {}\n", " ".repeat(VALID.len()), "^".repeat(flag.len()));
+        assert_contains(&error, &[message, &underline]);
+    }
+    for (line, message) in [
+        ("run --system conclave", "needs `--workload`"),
+        ("run --workload lock", "--system"),
+        ("run first --fault kill:n1", "cannot be used with"),
+    ] {
+        assert_contains(&exits(2, dir.path(), &words(line)).stderr, &[message]);
+    }
+}
+
+/// A process that is killed when dropped.
+struct Background(Child);
+
+impl Background {
+    fn until_ready(dir: &Path, args: &[&str]) -> Background {
+        let mut process = Background(
+            command(dir, args)
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        );
+        let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains("ready")));
+        process
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn up_keeps_a_cluster_for_exec() {
+    let dir = tempfile::tempdir().unwrap();
+    // Longer than a socket address.
+    let dir = &dir.path().join("d".repeat(120));
+    fs::create_dir(dir).unwrap();
+    let mut up = Background::until_ready(dir, &["up", "conclave"]);
+    assert_contains(
+        &exits(2, dir, &["up", "conclave"]).stderr,
+        &["already running"],
+    );
+
+    let ran = exits(
+        7,
+        dir,
+        &[
+            "exec",
+            "n2",
+            "--",
+            "sh",
+            "-c",
+            "uname -n; echo \"$0\" >&2; exit 7",
+            "it's $HOME",
+        ],
+    );
+    assert_eq!((&*ran.stdout, &*ran.stderr), ("n2\n", "it's $HOME\n"));
+    exits(127, dir, &words("exec c1 -- no-such-program"));
+    assert_contains(
+        &exits(125, dir, &words("exec n9 -- true")).stderr,
+        &["n1, n2, n3, c1"],
+    );
+    let bytes: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();
+    fs::write(dir.join("input"), &bytes).unwrap();
+    let output = command(dir, &words("exec n1 -- cat"))
+        .stdin(File::open(dir.join("input")).unwrap())
+        .output()
+        .unwrap();
+    assert!(output.stdout == bytes);
+
+    // A command dies with its client, and so releases the lock.
+    drop(Background::until_ready(
+        dir,
+        &[
+            "exec",
+            "n1",
+            "--",
+            "flock",
+            "held",
+            "-c",
+            "echo ready; sleep 600",
+        ],
+    ));
+    exits(0, dir, &words("exec n1 -- flock -w 60 held true"));
+
+    kill(Pid::from_raw(up.0.id().cast_signed()), Signal::SIGINT).unwrap();
+    assert!(up.0.wait().unwrap().success());
+    // The second cluster finds the socket of a killed one.
+    for _ in 0..2 {
+        assert_contains(
+            &exits(125, dir, &words("exec n1 -- true")).stderr,
+            &["no cluster is running"],
+        );
+        let _up = Background::until_ready(dir, &words("up conclave --nodes 1"));
+        exits(0, dir, &words("exec n1 -- true"));
+    }
+}

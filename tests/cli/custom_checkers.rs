@@ -1,0 +1,140 @@
+//! Custom checkers in runs and in stored results.
+
+use std::fs;
+
+use crate::support::{assert_contains, exits, results};
+
+const VALID: &str = r#"echo '{"verdict":"valid","checked":1}'"#;
+const INVALID: &str =
+    r#"echo '{"verdict":"invalid","message":"odd value: <b>1</b>","events":[1]}'"#;
+const HISTORY: &str = r#"{"schism":1,"kind":"history"}
+{"i":0,"t":1,"p":0,"type":"invoke","f":"frob","value":1}
+{"i":1,"t":2,"p":0,"type":"ok","f":"frob","value":1}
+"#;
+const CELL: &str = "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nworkload = 'register'\nnodes = 1\ntime-limit = '3s'\n";
+
+#[test]
+fn only_a_well_formed_answer_of_a_successful_command_passes() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join("h.jsonl"), HISTORY).unwrap();
+    for (code, command, message) in [
+        (0, format!("grep -q frob && {VALID}"), "\"valid\""),
+        (0, format!("sleep 600 & {VALID}"), "\"valid\""),
+        (1, format!("{INVALID}; exit 1"), "custom:odd-value"),
+        (3, format!("{VALID}; echo oops >&2; exit 1"), "oops"),
+        (3, format!("{VALID}; kill -9 $$"), "signal"),
+        (3, format!("{VALID}; {INVALID}"), "malformed"),
+        (3, VALID.replace('1', "0"), "checked nothing"),
+        (3, VALID.replace(",\"checked\":1", ""), "`checked`"),
+        (3, INVALID.replace("[1]", "[2]"), "cites event 2"),
+        (3, "true".to_owned(), "malformed"),
+        (3, "yes".to_owned(), "exceeds"),
+    ] {
+        assert_contains(
+            &exits(
+                code,
+                dir,
+                &["check", "h.jsonl", "--json", "--command", &command],
+            )
+            .stdout,
+            &[message],
+        );
+    }
+    let hangs = format!("{VALID}; sleep 600");
+    let ran = exits(
+        3,
+        dir,
+        &[
+            "check",
+            "h.jsonl",
+            "--json",
+            "--time-limit",
+            "200ms",
+            "--command",
+            &hangs,
+        ],
+    );
+    assert_contains(&ran.stdout, &["timed out"]);
+    fs::write(
+        dir.join("h.jsonl"),
+        HISTORY.replacen('}', r#","end":"marked"}"#, 1),
+    )
+    .unwrap();
+    exits(3, dir, &["check", "h.jsonl", "--command", VALID]);
+}
+
+#[test]
+fn stored_checkers_run_only_on_request() {
+    const FLAG: &str = "--run-custom-checkers";
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, marker) = (dir.path(), dir.path().join("ran"));
+    fs::write(
+        dir.join("good.sh"),
+        format!("touch {}\r\ngrep -q write && {VALID}\r\n", marker.display()),
+    )
+    .unwrap();
+    let checkers = format!(
+        "checkers.good = 'sh good.sh'\ncheckers.even.command = {INVALID:?}\nasserts = ['good', 'even']\nexpect = 'invalid:even'"
+    );
+    fs::write(dir.join("s.toml"), format!("{CELL}{checkers}")).unwrap();
+    exits(0, dir, &["run", "s.toml"]);
+    let run = results(dir, "s").join("c");
+    let page = fs::read_to_string(run.join("report.html")).unwrap();
+    assert_contains(&page, &["sh good.sh", "value: &lt;b&gt;1"]);
+    fs::remove_file(dir.join("good.sh")).unwrap();
+    let run = run.to_str().unwrap();
+    for args in [
+        &["check", run][..],
+        &["check", run, "--checker", "good"],
+        &["publish", run, "--disclose", "--out", "report"],
+        &["verify", "report"],
+    ] {
+        fs::remove_file(&marker).unwrap();
+        let ran = exits(3, dir, args);
+        assert_contains(&(ran.stdout + &ran.stderr), &["not run"]);
+        assert!(!marker.exists(), "{args:?}");
+        exits(0, dir, &[args, &[FLAG]].concat());
+    }
+    fs::remove_file(&marker).unwrap();
+    assert_contains(&exits(2, dir, &["shrink", run]).stderr, &[FLAG]);
+    exits(0, dir, &["run", &format!("{run}/plan.toml")]);
+    assert!(marker.exists());
+}
+
+#[test]
+fn a_checker_is_asserted_by_default_and_its_crash_is_inconclusive() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(
+        dir.path().join("s.toml"),
+        format!("{CELL}checkers.own = 'echo kaput >&2; exit 9'"),
+    )
+    .unwrap();
+    assert_contains(&exits(3, dir.path(), &["run", "s.toml"]).stdout, &["kaput"]);
+}
+
+#[test]
+fn bad_definitions_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    for (definition, message) in [
+        ("crash = 'true'", "built-in checker"),
+        ("'a:b' = 'true'", "only letters"),
+        ("own = ''", "empty"),
+        ("own = { comand = 'x' }", "did you mean `command`"),
+        (
+            "own = { command = 'x', files = ['lib.py'] }",
+            "no such file",
+        ),
+        ("own = { command = 'x', sources.'../x' = '' }", "outside"),
+    ] {
+        fs::write(
+            dir.path().join("s.toml"),
+            format!("{CELL}checkers.{definition}"),
+        )
+        .unwrap();
+        assert_contains(
+            &exits(2, dir.path(), &["plan", "s.toml"]).stderr,
+            &["s.toml:8:", message],
+        );
+    }
+}
