@@ -17,6 +17,9 @@ pub(crate) trait Nodes: Debug + Send + Sync {
     /// The network between the nodes, which are these.
     fn fabric(&self, nodes: &[Node]) -> std::sync::Arc<dyn Fabric>;
 
+    /// Called once, when all agents are ready.
+    fn started(&self, _nodes: &[Node]) {}
+
     /// Where nodes see a shared file of this machine, or this program.
     fn seen(&self, path: &Path) -> PathBuf {
         path.to_owned()

@@ -60,10 +60,11 @@ impl Cluster {
         for (name, receiver) in ready {
             receiver.await.map_err(|_| Error::Closed(name))?;
         }
+        futures_util::future::try_join_all(cluster.nodes.iter().map(Node::compare_clocks)).await?;
         for node in &cluster.nodes {
-            node.compare_clocks().await?;
             tokio::spawn(node.clone().keep());
         }
+        cluster.made.started(&cluster.nodes);
         Ok(cluster)
     }
 

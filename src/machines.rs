@@ -2,10 +2,16 @@
 
 use std::path::Path;
 
-use cluster::{Machine, Role};
-use nemeses::Roster;
+use cluster::{Backend, Machine, Role};
+use nemeses::{Capability, Roster};
 use params::SpecError;
 use serde::Deserialize;
+
+use crate::suite::{Cell, VAULT};
+
+/// The capabilities for which each node needs its own address.
+pub const LINK_CAPABILITIES: [Capability; 3] =
+    [Capability::Cut, Capability::Lose, Capability::Delay];
 
 /// The contents of a `--machines` file.
 #[derive(Debug, Deserialize)]
@@ -64,6 +70,26 @@ pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, Str
         assigned.push(machines[at].clone());
     }
     Ok(assigned)
+}
+
+/// The nodes that get their own network namespace: those that share a host, if the cell has network
+/// faults or role nodes, whose ports could collide.
+pub fn isolated(cell: &Cell) -> Vec<String> {
+    let Backend::Machines(assigned) = &cell.backend else {
+        return Vec::new();
+    };
+    let roster = cell.roster_with_spares();
+    let has_link_faults = cell.possible_faults().any(|(fault, params)| {
+        let needed = Capability::needed_for(fault.effect(&params));
+        needed.iter().any(|one| LINK_CAPABILITIES.contains(one))
+    });
+    if !has_link_faults && roster.others.iter().all(|name| name == VAULT) {
+        return Vec::new();
+    }
+    let is_shared = |host: &Machine| assigned.iter().filter(|other| *other == host).count() > 1;
+    let nodes = roster.names().zip(assigned);
+    let sharing = nodes.filter(|(_, host)| is_shared(host));
+    sharing.map(|(name, _)| name.to_owned()).collect()
 }
 
 /// Two nodes that have one machine, and its name.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{Backend, CUT_LINKS, MACHINE_CLOCK, Machine, SLOW_LINKS, WALL_CLOCKS};
+use cluster::{Backend, CUT_LINKS, MACHINE_CLOCK, Machine, NODE_NETWORKS, SLOW_LINKS, WALL_CLOCKS};
 use nemeses::{Capabilities, Capability, Fault};
 use params::Params;
 use systems::System;
@@ -96,7 +96,7 @@ async fn refuse_there(suite: &Suite) -> Vec<String> {
         let Ok(found) = found else { continue };
         for cell in &suite.cells {
             if matches!(&cell.backend, Backend::Machines(all) if all.contains(machine)) {
-                for why in refused(cell, &of(&found)) {
+                for why in refused(cell, &on_host(cell, &found)) {
                     refusals.entry(why).or_default().push(machine.name());
                 }
             }
@@ -108,8 +108,22 @@ async fn refuse_there(suite: &Suite) -> Vec<String> {
         .collect()
 }
 
-/// Refuses what would hit other nodes, too, since they share a machine: to set its clock, and to
-/// harm links, which look alike from outside.
+/// What faults can do on an SSH host, given how the nodes of a cell share hosts.
+fn on_host(cell: &Cell, found: &[cluster::Capability]) -> Capabilities {
+    let mut can = of(found);
+    let lack = found
+        .iter()
+        .find(|one| one.name == NODE_NETWORKS && !one.works);
+    if let Some(lack) = lack.filter(|_| !machines::isolated(cell).is_empty()) {
+        let reason = format!("nodes that share a host need VXLAN: {}", lack.found);
+        for lost in machines::LINK_CAPABILITIES {
+            can = can.without(lost, &reason, lack.remedy.clone());
+        }
+    }
+    can
+}
+
+/// Refuses to set a system clock that several nodes share.
 fn refuse_shared(cell: &Cell) -> Vec<String> {
     let assigned = match &cell.backend {
         Backend::Machines(assigned) => assigned,
@@ -122,12 +136,8 @@ fn refuse_shared(cell: &Cell) -> Vec<String> {
         return Vec::new();
     };
     let reason = format!("{one} and {other} share the host {machine}");
-    let change = || Some(format!("list {} hosts", names.len()).as_str().into());
-    let capabilities = Capabilities::all()
-        .without(Capability::Cut, &reason, change())
-        .without(Capability::Lose, &reason, change())
-        .without(Capability::Delay, &reason, change())
-        .without(Capability::MachineClock, &reason, change());
+    let change = Some(format!("list {} hosts", names.len()).as_str().into());
+    let capabilities = Capabilities::all().without(Capability::MachineClock, &reason, change);
     refused(cell, &capabilities)
 }
 

@@ -80,7 +80,7 @@ pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal>
 
 /// The files below a directory whose names end so, by their paths relative to it, in order. What
 /// cannot be read has none, and links are not followed.
-pub(super) fn find(dir: &Path, ending: &str) -> Vec<String> {
+pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
     while let Some(next) = open.pop() {

@@ -1,8 +1,8 @@
 //! Network faults on an existing host, where there is no emulated switch: nftables drops inbound
-//! packets and netem delays outbound ones. schism owns one table and one queueing discipline, and
-//! changes nothing else on the host.
+//! packets and netem delays outbound ones. schism owns one table and one queueing discipline per
+//! device, in the network namespace of the node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::process::{Command, Output, Stdio};
@@ -28,6 +28,8 @@ pub(crate) struct NodeLinks {
     /// The ports of sshd on all machines. They are never harmed: nodes are commanded there, and one
     /// may be reached by way of another.
     pub spared: BTreeSet<u16>,
+    /// The UDP port of tunnels that end on this host. Their packets belong to other links.
+    pub tunnel_port: Option<u16>,
     /// Those to the other nodes.
     pub links: Vec<NodeLink>,
 }
@@ -39,6 +41,8 @@ pub(crate) struct NodeLink {
     pub index: usize,
     /// Its address.
     pub addr: IpAddr,
+    /// The device that leads there; by default the one with this node's address.
+    pub device: Option<String>,
     /// To what comes from it: what is lost is lost here.
     pub from: Vec<LinkPolicy>,
     /// To what goes there: it is delayed here.
@@ -60,8 +64,8 @@ impl Timed for LinkUpdate {
 /// Changes the links of the node with this address. Whoever calls it waits for no other child.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    /// The delays as they are: what is under way is lost when they are changed.
-    delays: Mutex<String>,
+    /// The current delays by device: what is under way is lost when they are changed.
+    delays: Mutex<BTreeMap<String, String>>,
 }
 
 impl Links {
@@ -69,28 +73,45 @@ impl Links {
     pub(crate) fn apply(&self, own: IpAddr, wanted: &NodeLinks) -> Result<LinkUpdate, Refusal> {
         check(wanted)?;
         feed("nft", &["-f", "-"], &rules(wanted))?;
+        let own_device = device(own)?;
+        let mut by_device: BTreeMap<&String, NodeLinks> = BTreeMap::new();
+        for link in &wanted.links {
+            let entry = by_device.entry(link.device.as_ref().unwrap_or(&own_device));
+            let empty = || NodeLinks {
+                links: Vec::new(),
+                ..wanted.clone()
+            };
+            entry.or_insert_with(empty).links.push(link.clone());
+        }
+        for (device, links) in by_device {
+            self.delay(device, disciplines(device, &links))?;
+        }
+        Ok(LinkUpdate {
+            at_ns: monotonic_ns(),
+        })
+    }
+
+    /// Replaces the queueing disciplines of a device, if they differ.
+    fn delay(&self, device: &str, next: String) -> Result<(), Refusal> {
         let mut delays = lock(&self.delays);
-        let device = device(own)?;
-        let next = disciplines(&device, wanted);
+        let delays = delays.entry(device.to_owned()).or_default();
         if *delays != next {
             if !delays.is_empty() {
-                ask("tc", &["qdisc", "del", "dev", &device, "root"])?;
+                ask("tc", &["qdisc", "del", "dev", device, "root"])?;
                 delays.clear();
             }
             if !next.is_empty() {
-                is_free(&device)?;
+                is_free(device)?;
                 let fed = feed("tc", &["-batch", "-"], &next);
                 if fed.is_err() {
                     // A half of it is none. That it may not be there is why this may fail.
-                    let _ = ask("tc", &["qdisc", "del", "dev", &device, "root"]);
+                    let _ = ask("tc", &["qdisc", "del", "dev", device, "root"]);
                 }
                 fed?;
             }
             *delays = next;
         }
-        Ok(LinkUpdate {
-            at_ns: monotonic_ns(),
-        })
+        Ok(())
     }
 }
 
@@ -110,10 +131,9 @@ pub(crate) fn clear() -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     };
-    let table = ["table", "inet", "schism"];
-    let on_table = |verb| [&[verb], &table[..]].concat();
-    if works("nft", &on_table("list"))?.is_some() {
-        works("nft", &on_table("delete"))?
+    if works("nft", &["list table inet schism"])?.is_some() {
+        // This also succeeds if another node of the host has just deleted it.
+        works("nft", &["add table inet schism; delete table inet schism"])?
             .ok_or_else(|| io::Error::other("`nft delete table` failed"))?;
     }
     let shown = works("tc", &["qdisc", "show"])?.unwrap_or_default();
@@ -159,9 +179,12 @@ fn port_matches(ports: Ports) -> Vec<String> {
 }
 
 /// One transaction, of which no packet sees a half. Counters go on counting.
+///
+/// The chain precedes destination NAT, so it covers ports that containers publish. Packets that the
+/// host only routes pass.
 fn rules(wanted: &NodeLinks) -> String {
     let mut rules = "add table inet schism\n\
-        add chain inet schism links { type filter hook input priority -300; }\n\
+        add chain inet schism links { type filter hook prerouting priority -300; }\n\
         flush chain inet schism links\n"
         .to_owned();
     let mut add = |what: &str| rules.push_str(&format!("add {what}\n"));
@@ -169,6 +192,10 @@ fn rules(wanted: &NodeLinks) -> String {
         add(&format!("rule inet schism links tcp dport {port} accept"));
         add(&format!("rule inet schism links tcp sport {port} accept"));
     }
+    if let Some(port) = wanted.tunnel_port {
+        add(&format!("rule inet schism links udp dport {port} accept"));
+    }
+    add("rule inet schism links fib daddr type unicast accept");
     for link in &wanted.links {
         let index = link.index;
         add(&format!("counter inet schism from{index}"));
@@ -214,6 +241,7 @@ fn disciplines(device: &str, wanted: &NodeLinks) -> String {
     for (port, kind) in wanted
         .spared
         .iter()
+        .chain(&wanted.tunnel_port)
         .flat_map(|port| kinds.map(|kind| (port, kind)))
     {
         for end in ["sport", "dport"] {
@@ -276,7 +304,7 @@ fn ask(program: &str, args: &[&str]) -> Result<String, Refusal> {
 }
 
 /// Runs a tool that must succeed, with this input, and gives what it printed.
-fn feed(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
+pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
     let unsupported = |why: String| Refusal::new(RefusalKind::Unsupported, why);
     let output = run(program, args, input).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => unsupported(format!(
@@ -332,11 +360,13 @@ mod tests {
         let link = NodeLink {
             index: 1,
             addr,
+            device: None,
             from: vec![from],
             to,
         };
         NodeLinks {
             spared: BTreeSet::from([22]),
+            tunnel_port: None,
             links: vec![link],
         }
     }

@@ -40,6 +40,7 @@ use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::blocking::blocking;
+pub(crate) use self::files::find as find_files;
 pub(crate) use self::machine::{Machine, boot, recover, try_clock};
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;

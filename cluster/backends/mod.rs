@@ -30,11 +30,25 @@ pub async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
 /// # Errors
 /// As [`create`].
 pub async fn create_for(spec: &ClusterSpec, actions: &[Action]) -> Result<Cluster, Error> {
+    create_isolating(spec, actions, &[]).await
+}
+
+/// Like [`create_for`]. On SSH hosts, the `isolated` nodes get their own network namespaces and
+/// addresses, as all nodes do on other backends. If any node is isolated, at most one per host may
+/// remain in the host's network.
+///
+/// # Errors
+/// As [`create`].
+pub async fn create_isolating(
+    spec: &ClusterSpec,
+    actions: &[Action],
+    isolated: &[String],
+) -> Result<Cluster, Error> {
     spec.check()?;
     match &spec.backend {
         Backend::Local => local::create(spec).await,
         Backend::Containers(engine) => containers::create(spec, engine, actions).await,
-        Backend::Machines(machines) => machines::create(spec, machines).await,
+        Backend::Machines(machines) => machines::create(spec, machines, isolated).await,
         Backend::Guests(image) => vm::create(spec, image).await,
     }
 }

@@ -218,7 +218,9 @@ impl Run {
             .into_iter()
             .map(|(_, action)| action)
             .collect();
-        let made = tokio::time::timeout(within, cluster::create_for(&spec, &actions)).await;
+        let isolated = crate::machines::isolated(&self.written);
+        let made = cluster::create_isolating(&spec, &actions, &isolated);
+        let made = tokio::time::timeout(within, made).await;
         let cluster = match made {
             Ok(Ok(cluster)) => cluster,
             Ok(Err(error)) => return self.failed("cluster", error.to_string()),

@@ -1,5 +1,8 @@
 //! The ssh backend, against OpenSSH servers that `machines.sh` starts in network namespaces.
 
+mod shared_hosts;
+mod ssh_config;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
@@ -108,8 +111,13 @@ impl Lab {
     /// `schism run` of this suite, in a folder of its own, ready to be started. `first` is said of
     /// the first machine besides, or in place of what is said of all.
     pub fn run(&self, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
+        self.run_on(6, dir, spec, first)
+    }
+
+    /// Like [`Lab::run`], on the first `hosts` machines.
+    pub fn run_on(&self, hosts: u32, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
         let mut machines = String::new();
-        for machine in 1..=6 {
+        for machine in 1..=hosts {
             let (host, name) = (format!("10.77.0.{machine}"), format!("vm{machine}"));
             let key = self.home.join("key").display().to_string();
             let mut all = vec![
@@ -146,9 +154,14 @@ impl Lab {
         children.unwrap().trim().to_owned()
     }
 
+    /// The path of a machine's network namespace.
+    fn network(&self, machine: u32) -> String {
+        format!("/proc/{}/root/run/netns/m{machine}", self.first_process())
+    }
+
     /// A server on a machine that schism did not start.
     fn listen(&self, machine: u32, port: u16) -> TcpListener {
-        let network = format!("/proc/{}/root/run/netns/m{machine}", self.first_process());
+        let network = self.network(machine);
         let bind = std::thread::spawn(move || {
             setns(fs::File::open(network).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
             TcpListener::bind(("0.0.0.0", port)).unwrap()
@@ -169,7 +182,12 @@ impl Lab {
     /// What schism has left on the machines: programs, rules, and files but for itself.
     fn left(&self) -> String {
         let programs = self.on(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
-        let rules = (1..=6).map(|machine| self.on(machine, "nft list tables; ls /run/m*/run"));
+        let rules = (1..=6).map(|machine| {
+            self.on(
+                machine,
+                "nft list tables; ip -o link | grep schism; ls /run/m*/run",
+            )
+        });
         let files = |said: &String| {
             said.lines()
                 .any(|line| !line.is_empty() && !line.ends_with(':'))
@@ -326,18 +344,23 @@ faults = [
     { at = "1s", fault = "cut", target = "c1-n1", for = "50s" },
 ]
 "#;
-    let mut command = lab.run(dir, spec, &[]);
+    let controller = until_verified(lab.run(dir, spec, &[]), dir, 2);
+    assert!(lab.on(1, "nft list ruleset").contains("10.77.0.4"));
+    controller
+}
+
+/// Starts a run of the cell `a`, and waits until this many faults are verified.
+fn until_verified(mut command: Command, dir: &Path, faults: usize) -> Child {
     let command = command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut controller = command.spawn().unwrap();
     let landed = || {
         let batches = fs::read_dir(dir.join("results/t")).into_iter().flatten();
         let mut ledgers = batches.map(|batch| batch.unwrap().path().join("a/faults.jsonl"));
         let ledger = ledgers.next().map(fs::read_to_string);
-        matches!(ledger, Some(Ok(text)) if text.matches(r#""verified""#).count() == 2)
+        matches!(ledger, Some(Ok(text)) if text.matches(r#""verified""#).count() == faults)
     };
     for _ in 0..600 {
         if landed() {
-            assert!(lab.on(1, "nft list ruleset").contains("10.77.0.4"));
             return controller;
         }
         pause();

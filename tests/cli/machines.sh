@@ -21,9 +21,11 @@ cat >/run/sshd.conf <<END
 HostKey /run/host
 PidFile none
 AuthorizedKeysFile /run/keys
+TrustedUserCAKeys /run/keys
 StrictModes no
 UsePAM no
 MaxStartups 50
+ForceCommand echo Output of a shell startup file; eval "\$SSH_ORIGINAL_COMMAND"
 END
 
 # Ida's machines are an hour ahead.
@@ -39,6 +41,17 @@ ip link set lo up
 ip link add br0 type bridge
 ip addr add 10.77.0.100/24 dev br0
 ip link set br0 up
+# Like a cloud network, the switch carries only the hosts' own addresses and clears DSCP.
+nft -f - <<END
+table bridge cloud {
+    chain forward {
+        type filter hook forward priority 0
+        ip saddr != 10.77.0.0/24 drop
+        ip daddr != 10.77.0.0/24 drop
+        ip dscp set 0
+    }
+}
+END
 for i in 1 2 3 4 5 6; do
     ip netns add "m$i"
     ip link add "p$i" type veth peer name eth0 netns "m$i"
@@ -46,6 +59,7 @@ for i in 1 2 3 4 5 6; do
     ip -n "m$i" link set lo up
     ip -n "m$i" addr add "10.77.0.$i/24" dev eth0
     ip -n "m$i" link set eth0 up
+    ip netns exec "m$i" sh -c 'cd /proc/sys/net/ipv4 && echo 0 >ip_forward && echo 1 >conf/all/rp_filter'
     mkdir "/run/m$i"
     ip netns exec "m$i" unshare --time --monotonic "${i}0000" --boottime "${i}0000" --fork sh -c \
         "mount --bind /run/m$i /var/lib/schism && exec $(command -v sshd) -D -e -f /run/sshd.conf" \

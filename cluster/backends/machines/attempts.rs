@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use super::overlay::{Endpoint, Overlay};
 use crate::agent;
 use crate::agent::links::{Links, NodeLink, NodeLinks};
 use crate::backends::local::attempts::{Attempt, WALL_CLOCK, in_sandbox};
@@ -19,6 +20,8 @@ pub const CUT_LINKS: &str = "cut-links";
 pub const SLOW_LINKS: &str = "slow-links";
 /// The name of the capability to set the clock of a machine.
 pub const MACHINE_CLOCK: &str = "machine-clock";
+/// The name of the capability to give nodes that share a host their own addresses.
+pub const NODE_NETWORKS: &str = "node-networks";
 
 pub(super) const ATTEMPTS: &[Attempt] = &[
     Attempt {
@@ -35,6 +38,13 @@ pub(super) const ATTEMPTS: &[Attempt] = &[
         // Debian's kernels for clouds come without it.
         remedy: || as_root("apt install iproute2 linux-image-amd64 && modprobe sch_netem"),
         attempt: || in_sandbox(|| harm(LinkPolicy::CLEAR, SLOW)),
+    },
+    Attempt {
+        name: NODE_NETWORKS,
+        optional: true,
+        tried: "created a network namespace with a VXLAN device",
+        remedy: || as_root("apt install iproute2 && modprobe -a bridge vxlan"),
+        attempt: || in_sandbox(isolate),
     },
     WALL_CLOCK,
     Attempt {
@@ -57,6 +67,15 @@ const SLOW: LinkPolicy = LinkPolicy {
     ..LinkPolicy::CLEAR
 };
 
+fn isolate() -> Step<String> {
+    let endpoint = Endpoint {
+        host: Ipv4Addr::LOCALHOST.into(),
+        is_isolated: true,
+    };
+    Overlay::new(vec![endpoint; 2], "probe").join(0)?;
+    Ok("done".to_owned())
+}
+
 /// Does to a link what a fault would do.
 fn harm(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
     let (own, other) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
@@ -67,11 +86,13 @@ fn harm(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
     let link = NodeLink {
         index: 0,
         addr,
+        device: None,
         from: vec![from],
         to,
     };
     let links = NodeLinks {
         spared: BTreeSet::from([22]),
+        tunnel_port: None,
         links: vec![link],
     };
     let changed = Links::default().apply(own.into(), &links);

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 
+use super::overlay::{Overlay, UDP_PORT};
 use crate::agent::links::{LinkUpdate, NodeLink, NodeLinks};
 use crate::backend::Fabric;
 use crate::clock::monotonic_ns;
@@ -21,19 +22,21 @@ pub(super) struct Machines {
     nodes: Vec<Node>,
     /// The ports by which they are commanded, which no fault may touch.
     spared: BTreeSet<u16>,
+    overlay: Overlay,
     generation: AtomicU64,
 }
 
 impl Machines {
-    pub(super) fn new(nodes: &[Node], spared: BTreeSet<u16>) -> Machines {
+    pub(super) fn new(nodes: &[Node], spared: BTreeSet<u16>, overlay: Overlay) -> Machines {
         Machines {
             nodes: nodes.to_vec(),
             spared,
+            overlay,
             generation: AtomicU64::new(0),
         }
     }
 
-    /// Refuses what nobody could tell apart: all nodes of one machine have its address.
+    /// Refuses different policies for nodes that share an address because they are not isolated.
     fn is_possible(&self, matrix: &LinkMatrix) -> Result<(), Error> {
         let n = self.nodes.len();
         let mut known = HashMap::new();
@@ -63,10 +66,17 @@ impl Fabric for Machines {
             let links = others.map(|other| NodeLink {
                 index: other.index(),
                 addr: other.addr(),
+                device: self
+                    .overlay
+                    .tunnel(node.index(), other.index())
+                    .map(str::to_owned),
                 from: matrix.policies(other.index(), node.index()).collect(),
                 to: *matrix.at(node.index(), other.index()),
             });
+            let carries_tunnels =
+                self.overlay.is_used() && !self.overlay.endpoint(node.index()).is_isolated;
             let links = NodeLinks {
+                tunnel_port: carries_tunnels.then_some(UDP_PORT),
                 spared: self.spared.clone(),
                 links: links.collect(),
             };

@@ -2,7 +2,10 @@
 //!
 //! ```text
 //! session.rs    SSH session: host key verification, authentication, one channel
+//! host.rs       checks a host and copies the executable to it
 //! place.rs      remote setup before the agent runs, and cleanup afterwards
+//! overlay.rs    separate addresses for nodes that share a host
+//! logs.rs       logs that survive a lost connection
 //! links.rs      network faults between hosts
 //! attempts.rs   capability probes
 //! ```
@@ -12,7 +15,10 @@
 //! seconds.
 
 mod attempts;
+mod host;
 mod links;
+mod logs;
+mod overlay;
 pub(crate) mod place;
 #[cfg(feature = "ssh")]
 mod session;
@@ -25,21 +31,21 @@ use std::fs::File;
 use std::net::{IpAddr, Shutdown};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use nix::time::{ClockId, clock_gettime};
-use sha2::{Digest, Sha256};
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{JoinHandle, spawn_blocking};
 
-pub use self::attempts::{CUT_LINKS, MACHINE_CLOCK, SLOW_LINKS};
+pub use self::attempts::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
+use self::host::{PreparedHost, Program, prepare};
 use self::links::Machines as Links;
-use self::place::{HOME, NODE, NodeConfig, SHARED};
-use self::session::{Channel, Login, SshError};
+use self::overlay::{Endpoint, Overlay};
+use self::place::{NODE, NodeConfig, SHARED};
+use self::session::{Channel, Login};
 use super::local::attempts::{Capability, PROBE};
 use super::local::to_tokio;
 use super::{archive, own_program, said};
@@ -53,51 +59,15 @@ use crate::spec::{ClusterSpec, Machine};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// How far apart wall clocks may be before a test, in seconds. The faults of clocks are for schism
-/// to make.
-const CLOCK_OFF_MAX_S: i64 = 10;
+/// By default, sshd starts dropping connections when ten are unauthenticated.
+const CONCURRENT_LOGINS: usize = 8;
 
-/// This program, as it is copied.
-struct Program {
-    bytes: Vec<u8>,
-    /// Its path on every machine.
-    path: String,
-}
-
-impl Program {
-    /// The given one or the running one, also if its file was replaced since.
-    async fn read(exe: Option<&Path>) -> Result<Arc<Program>, Error> {
-        let exe = exe.unwrap_or(Path::new("/proc/self/exe")).to_owned();
-        let program = blocking(move || Program::read_file(&exe)).await;
-        Ok(Arc::new(
-            program.map_err(Error::io("read the schism executable"))?,
-        ))
-    }
-
-    fn read_file(exe: &Path) -> std::io::Result<Program> {
-        let bytes = std::fs::read(exe)?;
-        let digest = Sha256::digest(&bytes);
-        let digest: String = digest[..8]
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
-        let path = format!("{HOME}/{digest}/schism");
-        Ok(Program { bytes, path })
-    }
-}
-
-/// A connected host that has the schism executable.
-struct PreparedHost {
-    login: Login,
-    /// What comes before each command that needs to be root.
-    sudo: &'static str,
-    addr: IpAddr,
-    /// The port of its sshd, by which it is commanded.
-    port: u16,
-}
-
-/// Makes a cluster of these machines.
-pub(crate) async fn create(spec: &ClusterSpec, machines: &[Machine]) -> Result<Cluster, Error> {
+/// Makes a cluster of these machines. The `isolated` nodes get their own network namespaces.
+pub(crate) async fn create(
+    spec: &ClusterSpec,
+    machines: &[Machine],
+    isolated: &[String],
+) -> Result<Cluster, Error> {
     if machines.len() != spec.nodes.len() {
         let (machines, nodes) = (machines.len(), spec.nodes.len());
         return Err(Error::Spec(format!(
@@ -113,27 +83,38 @@ pub(crate) async fn create(spec: &ClusterSpec, machines: &[Machine]) -> Result<C
     let controller = &controller();
     let nodes = spec.nodes.iter().cloned();
     let places: Vec<(String, Machine)> = nodes.zip(machines.iter().cloned()).collect();
-    let ready = places.iter().map(async |(node, machine)| {
-        let (program, to, controller) = (program.clone(), machine.clone(), controller.clone());
-        let ready = blocking(move || reach(&to, &program, &controller)).await;
-        ready.map_err(|why| unusable(node, machine, why))
-    });
-    let ready = on_all(join_all(ready).await)?;
+    let ready = connect_all(&places, &program, controller).await?;
+    let endpoints = ready
+        .iter()
+        .zip(&spec.nodes)
+        .map(|((_, host), node)| Endpoint {
+            host: host.addr,
+            is_isolated: isolated.contains(node),
+        });
+    let overlay = Overlay::new(endpoints.collect(), controller);
+    if overlay.is_used()
+        && let Some(at) = ready.iter().position(|(_, host)| host.addr.is_ipv6())
+    {
+        let why = "isolating nodes that share a host needs IPv4: set `address`, or list one host per node";
+        return Err(unusable(&spec.nodes[at], &machines[at], why));
+    }
     let mut all = Machines {
         exe,
         exe_there: program.path.clone().into(),
-        spared: ready.iter().map(|ready| ready.port).collect(),
+        dir: spec.dir.clone(),
+        spared: ready.iter().map(|(_, host)| host.port).collect(),
+        overlay: overlay.clone(),
+        mirrors: OnceLock::new(),
         channels: Vec::new(),
         ended: Vec::new(),
     };
-    let addrs: Vec<IpAddr> = ready.iter().map(|ready| ready.addr).collect();
-    let agents = start(spec, &program, ready, &places, controller).await?;
+    let agents = start(spec, &program, ready, &places, controller, &overlay).await?;
     let mut made = Vec::new();
-    for ((login, channel), (node, addr)) in agents.into_iter().zip(spec.nodes.iter().zip(addrs)) {
-        made.push(all.connect(login, channel, node, addr, &spec.dir)?);
+    for (at, (login, channel)) in agents.into_iter().enumerate() {
+        made.push(all.connect(login, channel, &spec.nodes[at], overlay.addr(at), &spec.dir)?);
     }
     let cluster = Cluster::assemble(Box::new(all), made).await;
-    cluster.map_err(|error| {
+    let cluster = cluster.map_err(|error| {
         let place = |name: &str| places.iter().find(|(node, _)| node == name);
         if let Error::Closed(name) = &error
             && let Some((node, machine)) = place(name)
@@ -146,25 +127,70 @@ pub(crate) async fn create(spec: &ClusterSpec, machines: &[Machine]) -> Result<C
             );
         }
         error
-    })
+    })?;
+    overlay.verify(cluster.nodes()).await?;
+    Ok(cluster)
+}
+
+/// Opens a session for each node. Each host is prepared once, through the session of its first node.
+async fn connect_all(
+    places: &[(String, Machine)],
+    program: &Arc<Program>,
+    controller: &str,
+) -> Result<Vec<(Login, PreparedHost)>, Error> {
+    let first_on = |at: usize| {
+        (0..at)
+            .find(|&other| places[other].1 == places[at].1)
+            .unwrap_or(at)
+    };
+    let permits = Semaphore::new(CONCURRENT_LOGINS);
+    let sessions = (0..places.len()).map(async |at| {
+        let _permit = permits.acquire().await;
+        let (program, controller) = (Arc::clone(program), controller.to_owned());
+        let (to, is_first) = (places[at].1.clone(), first_on(at) == at);
+        blocking(move || {
+            let login = Login::to(&to).map_err(|error| error.to_string())?;
+            let host = is_first.then(|| prepare(&login, &to, &program, &controller));
+            Ok::<_, String>((login, host.transpose()?))
+        })
+        .await
+    });
+    let (mut hosts, mut results) = (vec![None; places.len()], Vec::new());
+    for (at, session) in join_all(sessions).await.into_iter().enumerate() {
+        match session {
+            Ok((login, host)) => {
+                hosts[at] = host;
+                results.extend(hosts[first_on(at)].map(|host| Ok((login, host))));
+            }
+            // The host's first node has reported it.
+            Err(_) if first_on(at) != at && hosts[first_on(at)].is_none() => {}
+            Err(why) => results.push(Err(unusable(&places[at].0, &places[at].1, why))),
+        }
+    }
+    on_all(results)
 }
 
 /// Starts an agent on each machine, with its channel as standard input and output.
 async fn start(
     spec: &ClusterSpec,
     program: &Program,
-    ready: Vec<PreparedHost>,
+    ready: Vec<(Login, PreparedHost)>,
     places: &[(String, Machine)],
     controller: &str,
+    overlay: &Overlay,
 ) -> Result<Vec<(Login, Channel)>, Error> {
     let archive = archive(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let archive = Arc::new(archive);
-    let addrs = ready.iter().map(|ready| ready.addr);
+    let addrs = (0..places.len()).map(|index| overlay.addr(index));
     let hosts: Vec<_> = spec.nodes.iter().cloned().zip(addrs).collect();
-    let started = ready.into_iter().zip(places).map(async |(ready, at)| {
+    let started = ready.into_iter().enumerate();
+    let started = started.map(async |(index, (login, ready))| {
+        let at = &places[index];
         let place = NodeConfig {
             node: at.0.clone(),
-            addr: ready.addr,
+            addr: overlay.addr(index),
+            index,
+            overlay: overlay.clone(),
             hosts: hosts.clone(),
             controller: controller.to_owned(),
             controllers_boot: boot(),
@@ -173,8 +199,8 @@ async fn start(
         let command = format!("{}{} {}", ready.sudo, program.path, place::SUBCOMMAND);
         let archive = Arc::clone(&archive);
         let started = blocking(move || {
-            let started = ready.login.start(&command, &[&place.to_bytes(), &archive]);
-            started.map(|channel| (ready.login, channel))
+            let started = login.start(&command, &[&place.to_bytes(), &archive]);
+            started.map(|channel| (login, channel))
         });
         started.await.map_err(|why| unusable(&at.0, &at.1, why))
     });
@@ -190,7 +216,8 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
     let looks = machines.iter().map(async |machine| {
         let (program, to) = (Arc::clone(&program), machine.clone());
         let found = blocking(move || {
-            let ready = reach(&to, &program, &controller())?;
+            let login = Login::to(&to).map_err(|error| error.to_string())?;
+            let ready = prepare(&login, &to, &program, &controller())?;
             let command = format!(
                 "{}{} {} {PROBE} {}",
                 ready.sudo,
@@ -198,7 +225,7 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
                 place::SUBCOMMAND,
                 boot()
             );
-            let said = ready.login.run(&command, &[]);
+            let said = login.run(&command, &[]);
             let (_, said) = said.map_err(|trouble| trouble.to_string())?;
             let line = said.lines().last().unwrap_or_default();
             serde_json::from_str(line)
@@ -258,100 +285,17 @@ fn controller() -> String {
     format!("process {pid} on {host} (cluster {cluster}, started at tick {began})")
 }
 
-/// Logs in on a machine, brings the program there if it does not have it, and looks whether its
-/// clock is right.
-fn reach(machine: &Machine, program: &Program, controller: &str) -> Result<PreparedHost, String> {
-    let login = Login::to(machine).map_err(|trouble| trouble.to_string())?;
-    let failed = |trouble: SshError| trouble.to_string();
-    let path = &program.path;
-    // In one command, since the shell of a user may take its time to start, and whatever it says
-    // first.
-    let look = format!(
-        "/bin/sh -c 'sudo=; [ $(id -u) = 0 ] || sudo=\"sudo -n\"; $sudo true && root=yes || root=no; echo; \
-         echo schism $(date +%s) $(uname -m) $root $(test -x {path} && echo has || echo lacks) $SSH_CONNECTION $sudo'"
-    );
-    let (_, said) = login.run(&look, &[]).map_err(failed)?;
-    let (before, line) = said.rsplit_once("schism ").unwrap_or((&said, ""));
-    let words: Vec<&str> = line.split(' ').collect();
-    let [time, arch, is_root, has, _, _, addr, port, ref sudo @ ..] = words[..] else {
-        return Err(format!("unexpected output from the remote shell: {said}"));
-    };
-    if arch != std::env::consts::ARCH {
-        let ours = std::env::consts::ARCH;
-        return Err(format!(
-            "the host is {arch}, but schism was built for {ours}: use a build for {arch}"
-        ));
-    }
-    let ahead = |time: &str| time.parse().unwrap_or(0) - wall_clock_s();
-    let mut ahead_s = ahead(time);
-    if is_root == "no" {
-        return Err(format!(
-            "cannot become root without a password: {}\n  add this line to \
-             /etc/sudoers.d/schism: `USER ALL=(root) NOPASSWD: ALL`, or set `user` to root",
-            before.trim()
-        ));
-    }
-    let sudo = if sudo.is_empty() { "" } else { "sudo -n " };
-    if has == "lacks" {
-        let folder = path.trim_end_matches("/schism");
-        let put = format!(
-            "{sudo}/bin/sh -c 'umask 022 && mkdir -p {folder} && cat >{path}.$$ && chmod 755 {path}.$$ && \
-             mv {path}.$$ {path} || {{ cat >/dev/null; rm -f {path}.$$; exit 1; }}'"
-        );
-        // What is not read would be waited for.
-        let (is_there, said) = login.run(&put, &program.bytes).map_err(failed)?;
-        if !is_there {
-            let mb = program.bytes.len() >> 20;
-            return Err(format!(
-                "cannot copy the schism executable ({mb} MiB) to {folder}: {said}"
-            ));
-        }
-    }
-    if ahead_s.abs() > CLOCK_OFF_MAX_S {
-        // It may be we who set it, and were killed.
-        let recover = format!(
-            "/bin/sh -c '{sudo}{path} {} {} \"{controller}\" && echo && date +%s'",
-            place::SUBCOMMAND,
-            place::RECOVER
-        );
-        let (is_right, said) = login.run(&recover, &[]).map_err(failed)?;
-        if !is_right {
-            return Err(format!(
-                "its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {said}"
-            ));
-        }
-        ahead_s = ahead(said.lines().last().unwrap_or_default());
-    }
-    if ahead_s.abs() > CLOCK_OFF_MAX_S {
-        return Err(format!(
-            "its wall clock is {ahead_s} s ahead of this host's (behind if negative)\n  enable NTP on both: \
-             `timedatectl set-ntp true`"
-        ));
-    }
-    let (Ok(own), Ok(port)) = (addr.parse(), port.parse()) else {
-        return Err(format!(
-            "cannot parse the address and port in $SSH_CONNECTION: {said}"
-        ));
-    };
-    Ok(PreparedHost {
-        login,
-        sudo,
-        addr: machine.address.unwrap_or(own),
-        port,
-    })
-}
-
-fn wall_clock_s() -> i64 {
-    let now = clock_gettime(ClockId::CLOCK_REALTIME);
-    now.map_or(0, |now| now.tv_sec())
-}
-
 #[derive(Debug)]
 struct Machines {
     /// This program, here and there.
     exe: PathBuf,
     exe_there: PathBuf,
+    /// Where the nodes' files are copied to.
+    dir: PathBuf,
     spared: BTreeSet<u16>,
+    overlay: Overlay,
+    /// The task that copies each node's logs.
+    mirrors: OnceLock<Vec<(Node, JoinHandle<()>)>>,
     /// Our ends of all channels once more: shutting them down is what ends the agents.
     channels: Vec<StdUnixStream>,
     /// Said when a machine is clean.
@@ -377,6 +321,11 @@ impl Machines {
                 use std::io::Write;
                 // That the channel is closed says the rest.
                 let _ = writeln!(log, "connection closed: {trouble}");
+                let _ = writeln!(
+                    log,
+                    "the host retains the complete logs in {}",
+                    logs::RETAINED
+                );
             }
             let _ = end.send(());
         };
@@ -394,6 +343,9 @@ impl Machines {
     }
 
     fn close(&self) {
+        for (_, mirror) in self.mirrors.get().into_iter().flatten() {
+            mirror.abort();
+        }
         for channel in &self.channels {
             // Already closed when its other end was first.
             let _ = channel.shutdown(Shutdown::Both);
@@ -404,7 +356,16 @@ impl Machines {
 #[async_trait]
 impl Nodes for Machines {
     fn fabric(&self, nodes: &[Node]) -> Arc<dyn Fabric> {
-        Arc::new(Links::new(nodes, self.spared.clone()))
+        Arc::new(Links::new(nodes, self.spared.clone(), self.overlay.clone()))
+    }
+
+    fn started(&self, nodes: &[Node]) {
+        let mirror = |node: &Node| {
+            let task = logs::mirror(node.clone(), self.dir.join(node.name()));
+            (node.clone(), tokio::spawn(task))
+        };
+        self.mirrors
+            .get_or_init(|| nodes.iter().map(mirror).collect());
     }
 
     fn seen(&self, path: &Path) -> PathBuf {
@@ -415,6 +376,14 @@ impl Nodes for Machines {
     }
 
     async fn destroy(&mut self) -> Result<(), Error> {
+        let mirrors = self.mirrors.take().unwrap_or_default().into_iter();
+        join_all(mirrors.map(|(node, mirror)| async move {
+            // Nothing may write to the copies once their secrets are redacted.
+            mirror.abort();
+            let _ = mirror.await;
+            logs::release(&node).await;
+        }))
+        .await;
         self.close();
         let all_ended = async {
             for ended in &mut self.ended {

@@ -20,6 +20,8 @@ use nix::unistd::{dup2_stdin, dup2_stdout, execv};
 use serde::{Deserialize, Serialize};
 
 use super::attempts::ATTEMPTS;
+use super::logs;
+use super::overlay::{self, Overlay};
 use crate::agent::links;
 use crate::agent::{self, Machine};
 use crate::backends::local::attempts::{PROBE, probe};
@@ -51,6 +53,10 @@ pub(super) struct NodeConfig {
     pub node: String,
     /// Its address in the test network.
     pub addr: IpAddr,
+    /// Its index in the cluster.
+    pub index: usize,
+    /// How the nodes are connected.
+    pub overlay: Overlay,
     /// The names and addresses of all nodes.
     pub hosts: Vec<(String, IpAddr)>,
     /// Who commands it: a machine obeys one at a time.
@@ -113,25 +119,33 @@ fn run() -> Step<()> {
     let mut archive = vec![0; place.archive_bytes];
     step("read the shared files", input.read_exact(&mut archive))?;
     let _lock = take_machine(&place.controller)?;
-    step("remove other versions of schism", forget_others())?;
+    let host = place.overlay.endpoint(place.index).host;
     step(
-        &format!(
-            "use the address {}, which must belong to the host: set `address`",
-            place.addr
-        ),
-        UdpSocket::bind((place.addr, 0)),
+        &format!("use the address {host}, which must belong to the host: set `address`"),
+        UdpSocket::bind((host, 0)),
     )?;
     // What a killed one may have left.
-    step("clear network faults", links::clear())?;
     step("reset the system clock", agent::recover())?;
     let dir = Path::new(HOME).join("run").join(&place.node);
+    let retain_logs = || {
+        step(
+            "retain the logs",
+            logs::retain(&place.node, &dir.join("node")),
+        )
+    };
+    retain_logs()?;
     let _ = fs::remove_dir_all(&dir);
     let made = run_in(&dir, &place, &archive);
     // What the node had is gone with it, and so is what it did to the machine.
-    let cleared = step("clear network faults", links::clear());
+    let cleared = restore_network();
     let righted = step("reset the system clock", agent::recover());
+    retain_logs()?;
     step("remove the files", fs::remove_dir_all(&dir))?;
     made.and(cleared).and(righted)
+}
+
+fn restore_network() -> Step<()> {
+    step("clear network faults", links::clear()).and(overlay::leave())
 }
 
 /// Makes this machine the controller's for as long as the answer lives, or says whose it is. One
@@ -161,6 +175,9 @@ fn try_machine(controller: &str) -> Step<File> {
     if file.try_lock().is_ok() {
         step("write the lock", file.set_len(0))?;
         step("write the lock", file.write_all(controller.as_bytes()))?;
+        // The host's other nodes wait for the lock, so this removes only leftovers.
+        step("remove other versions of schism", forget_others())?;
+        restore_network()?;
     }
     step("take the lock", file.lock_shared())?;
     let holder = step("read the lock", fs::read_to_string(&path))?;
@@ -193,7 +210,16 @@ fn run_in(dir: &Path, place: &NodeConfig, archive: &[u8]) -> Step<()> {
     for (name, addr) in &place.hosts {
         names.push_str(&format!("{addr} {name}\n"));
     }
+    if place.overlay.endpoint(place.index).is_isolated {
+        // No name server can be reached to resolve the host's name.
+        let name = step("read the host name", nix::unistd::gethostname())?;
+        let name = name.to_string_lossy();
+        if name != "localhost" && place.hosts.iter().all(|(node, _)| *node != name) {
+            names.push_str(&format!("{} {name}\n", place.addr));
+        }
+    }
     step("write the nodes' hosts file", fs::write(&hosts, names))?;
+    place.overlay.join(place.index)?;
 
     let namespaces = (libc::CLONE_NEWPID | libc::CLONE_NEWNS) as u64;
     let Some(agent) = step("create namespaces", fork_into(namespaces))? else {
@@ -256,6 +282,8 @@ mod tests {
         let place = NodeConfig {
             node: "n1".to_owned(),
             addr: [10, 0, 0, 1].into(),
+            index: 0,
+            overlay: Overlay::new(Vec::new(), "somebody"),
             hosts: vec![("n1".to_owned(), [10, 0, 0, 1].into())],
             controller: "somebody".to_owned(),
             controllers_boot: "some-boot".to_owned(),

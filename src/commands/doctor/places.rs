@@ -64,6 +64,11 @@ impl BackendStatus {
             }
         };
         place.can = preflight::of(tried);
+        let mut failed = tried.iter().filter(|one| !one.works);
+        if let Some(lack) = failed.find(|one| one.name == cluster::NODE_NETWORKS) {
+            place.found += &format!("network faults need one host per node: {}", lack.found);
+            place.remedies.extend(lack.remedy.clone());
+        }
         let remedies = lacks.into_iter().filter_map(|lack| lack.remedy.clone());
         remedies.fold(place, BackendStatus::remedy)
     }

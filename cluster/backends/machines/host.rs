@@ -1,0 +1,162 @@
+//! Prepares an SSH host: checks its architecture, root access and clock, and copies schism to it.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use nix::time::{ClockId, clock_gettime};
+use sha2::{Digest, Sha256};
+use tokio::sync::OnceCell;
+
+use super::blocking;
+use super::place::{self, HOME};
+use super::session::{Login, SshError};
+use crate::error::Error;
+use crate::spec::Machine;
+
+/// How far apart wall clocks may be before a test, in seconds. The faults of clocks are for schism
+/// to make.
+const CLOCK_OFF_MAX_S: i64 = 10;
+
+/// This program, as it is copied.
+pub(super) struct Program {
+    source: PathBuf,
+    /// Its path on every machine.
+    pub path: String,
+}
+
+impl Program {
+    /// The given one or the running one, also if its file was replaced since.
+    pub(super) async fn read(exe: Option<&Path>) -> Result<Arc<Program>, Error> {
+        static RUNNING: OnceCell<Arc<Program>> = OnceCell::const_new();
+        let read = |exe: PathBuf| blocking(move || Program::read_file(exe).map(Arc::new));
+        let program = match exe {
+            Some(exe) => read(exe.to_owned()).await,
+            None => RUNNING
+                .get_or_try_init(|| read("/proc/self/exe".into()))
+                .await
+                .cloned(),
+        };
+        program.map_err(Error::io("read the schism executable"))
+    }
+
+    fn read_file(source: PathBuf) -> std::io::Result<Program> {
+        let mut file = BufReader::with_capacity(256 << 10, File::open(&source)?);
+        let mut digest = Sha256::new();
+        while !file.fill_buf()?.is_empty() {
+            digest.update(file.buffer());
+            file.consume(file.buffer().len());
+        }
+        let digest = digest.finalize();
+        let digest: String = digest[..8]
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let path = format!("{HOME}/{digest}/schism");
+        Ok(Program { source, path })
+    }
+}
+
+/// A host that has the schism executable.
+#[derive(Clone, Copy)]
+pub(super) struct PreparedHost {
+    /// What comes before each command that needs to be root.
+    pub sudo: &'static str,
+    pub addr: IpAddr,
+    /// The port of its sshd, by which it is commanded.
+    pub port: u16,
+}
+
+/// Copies the program to a host that lacks it, and checks the host's clock.
+pub(super) fn prepare(
+    login: &Login,
+    machine: &Machine,
+    program: &Program,
+    controller: &str,
+) -> Result<PreparedHost, String> {
+    let failed = |trouble: SshError| trouble.to_string();
+    let path = &program.path;
+    // In one command, since the shell of a user may take its time to start, and whatever it says
+    // first.
+    let look = format!(
+        "/bin/sh -c 'sudo=; [ $(id -u) = 0 ] || sudo=\"sudo -n\"; $sudo true && root=yes || root=no; echo; \
+         echo schism $(date +%s) $(uname -m) $root $(test -x {path} && echo has || echo lacks) $SSH_CONNECTION $sudo'"
+    );
+    let (_, said) = login.run(&look, &[]).map_err(failed)?;
+    let (before, line) = said.rsplit_once("schism ").unwrap_or((&said, ""));
+    let words: Vec<&str> = line.split(' ').collect();
+    let [time, arch, is_root, has, _, _, addr, port, ref sudo @ ..] = words[..] else {
+        return Err(format!("unexpected output from the remote shell: {said}"));
+    };
+    if arch != std::env::consts::ARCH {
+        let ours = std::env::consts::ARCH;
+        return Err(format!(
+            "the host is {arch}, but schism was built for {ours}: use a build for {arch}"
+        ));
+    }
+    let ahead = |time: &str| time.parse().unwrap_or(0) - wall_clock_s();
+    let mut ahead_s = ahead(time);
+    if is_root == "no" {
+        return Err(format!(
+            "cannot become root without a password: {}\n  add this line to \
+             /etc/sudoers.d/schism: `USER ALL=(root) NOPASSWD: ALL`, or set `user` to root",
+            before.trim()
+        ));
+    }
+    let sudo = if sudo.is_empty() { "" } else { "sudo -n " };
+    if has == "lacks" {
+        let folder = path.trim_end_matches("/schism");
+        let put = format!(
+            "{sudo}/bin/sh -c 'umask 022 && mkdir -p {folder} && cat >{path}.$$ && chmod 755 {path}.$$ && \
+             mv {path}.$$ {path} || {{ cat >/dev/null; rm -f {path}.$$; exit 1; }}'"
+        );
+        let bytes = std::fs::read(&program.source);
+        let bytes = bytes.map_err(|error| format!("cannot read the schism executable: {error}"))?;
+        // What is not read would be waited for.
+        let (is_there, said) = login.run(&put, &bytes).map_err(failed)?;
+        if !is_there {
+            let mb = bytes.len() >> 20;
+            return Err(format!(
+                "cannot copy the schism executable ({mb} MiB) to {folder}: {said}"
+            ));
+        }
+    }
+    if ahead_s.abs() > CLOCK_OFF_MAX_S {
+        // It may be we who set it, and were killed.
+        let recover = format!(
+            "/bin/sh -c '{sudo}{path} {} {} \"{controller}\" && echo && date +%s'",
+            place::SUBCOMMAND,
+            place::RECOVER
+        );
+        let (is_right, said) = login.run(&recover, &[]).map_err(failed)?;
+        if !is_right {
+            return Err(format!(
+                "its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {said}"
+            ));
+        }
+        ahead_s = ahead(said.lines().last().unwrap_or_default());
+    }
+    if ahead_s.abs() > CLOCK_OFF_MAX_S {
+        return Err(format!(
+            "its wall clock is {ahead_s} s ahead of this host's (behind if negative)\n  enable NTP on both: \
+             `timedatectl set-ntp true`"
+        ));
+    }
+    let (Ok(own), Ok(port)) = (addr.parse(), port.parse()) else {
+        return Err(format!(
+            "cannot parse the address and port in $SSH_CONNECTION: {said}"
+        ));
+    };
+    Ok(PreparedHost {
+        sudo,
+        addr: machine.address.unwrap_or(own),
+        port,
+    })
+}
+
+fn wall_clock_s() -> i64 {
+    let now = clock_gettime(ClockId::CLOCK_REALTIME);
+    now.map_or(0, |now| now.tv_sec())
+}

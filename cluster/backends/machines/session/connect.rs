@@ -1,0 +1,190 @@
+//! Opens a session: directly, through jump hosts, or through a `ProxyCommand`.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::Child;
+use std::time::Duration;
+
+use ssh2::{MethodType, Session};
+use tempfile::NamedTempFile;
+
+use super::auth::authenticate;
+use super::config::Target;
+use super::host_keys::KnownKeys;
+use super::{Login, SshError, command};
+use crate::backends::said;
+
+/// The default of `ConnectTimeout`, in seconds.
+const CONNECT_WITHIN_S: u64 = 10;
+/// How long a host may take for one response, in milliseconds.
+const ANSWER_WITHIN_MS: u32 = 30_000;
+/// A longer chain of jump hosts is taken for a loop.
+const JUMPS_MAX: usize = 8;
+
+/// A running `ProxyCommand`, which is killed on drop.
+pub(super) struct Proxy {
+    process: Child,
+    stderr: NamedTempFile,
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Logs in on a host that is `depth` jumps before the final one.
+pub(super) fn log_in(to: &Target, depth: usize) -> Result<Login, SshError> {
+    let mut session = Session::new()?;
+    session.set_timeout(ANSWER_WITHIN_MS);
+    let known = KnownKeys::read(&session, to);
+    choose_algorithms(&session, to, &known)?;
+    let (socket, proxy) = match (to.jump()?, to.get("ProxyCommand")) {
+        (Some(jump), _) => (through_jump(to, &jump, depth)?, None),
+        (None, Some(line)) => {
+            through_command(to, line).map(|(socket, proxy)| (socket, Some(proxy)))?
+        }
+        (None, None) => (direct(to).map_err(|error| unreachable(to, &error))?, None),
+    };
+    session.set_tcp_stream(socket.try_clone()?);
+    if let Err(error) = session.handshake() {
+        let mut why = error.message().to_owned();
+        if session.banner().is_some() {
+            why += "; the host may require KexAlgorithms, HostKeyAlgorithms, Ciphers or MACs that schism does not support";
+        }
+        if let Some(proxy) = &proxy {
+            why += &format!(" (through ProxyCommand){}", said(proxy.stderr.path()));
+        }
+        return Err(unreachable(to, &why));
+    }
+    known.verify(&session)?;
+    authenticate(&session, to)?;
+    Ok(Login {
+        session,
+        socket,
+        _proxy: proxy,
+    })
+}
+
+fn choose_algorithms(
+    session: &Session,
+    to: &Target,
+    known: &KnownKeys<'_>,
+) -> Result<(), SshError> {
+    for (option, method) in [
+        ("KexAlgorithms", MethodType::Kex),
+        ("HostKeyAlgorithms", MethodType::HostKey),
+        ("Ciphers", MethodType::CryptCs),
+        ("Ciphers", MethodType::CryptSc),
+        ("MACs", MethodType::MacCs),
+        ("MACs", MethodType::MacSc),
+    ] {
+        let Some(allowed) = to.get(option) else {
+            continue;
+        };
+        let mut supported = session.supported_algs(method)?;
+        supported.retain(|name| {
+            !["-cert-", "ext-info", "kex-strict"]
+                .iter()
+                .any(|part| name.contains(part))
+        });
+        let mut usable: Vec<&str> = allowed
+            .split(',')
+            .filter(|name| supported.contains(name))
+            .collect();
+        if usable.is_empty() {
+            return Err(SshError::Config(format!(
+                "schism does not support `{option} {allowed}`; add one of {}",
+                supported.join(", ")
+            )));
+        }
+        // Known host keys go first. ChaCha20 goes last, because libssh2 does not accelerate it.
+        usable.sort_by_key(|name| (!known.has(name), name.starts_with("chacha20")));
+        session.method_pref(method, &usable.join(","))?;
+    }
+    Ok(())
+}
+
+fn unreachable(to: &Target, why: &dyn std::fmt::Display) -> SshError {
+    SshError::Login(format!(
+        "cannot connect to {to}: {why}\n  check that the host is up and sshd is listening: `ssh {}` must work{}",
+        to.ssh_args(),
+        to.unsupported(&["BindAddress", "BindInterface"])
+    ))
+}
+
+fn direct(to: &Target) -> io::Result<OwnedFd> {
+    let seconds = to
+        .get("ConnectTimeout")
+        .and_then(|value| value.parse().ok());
+    let within = Duration::from_secs(seconds.filter(|&s| s > 0).unwrap_or(CONNECT_WITHIN_S));
+    let is_allowed = |addr: &SocketAddr| match to.get("AddressFamily") {
+        Some("inet") => addr.is_ipv4(),
+        Some("inet6") => addr.is_ipv6(),
+        _ => true,
+    };
+    let mut failure = io::Error::other("the host name resolves to no address");
+    for addr in (to.host.as_str(), to.port)
+        .to_socket_addrs()?
+        .filter(is_allowed)
+    {
+        match TcpStream::connect_timeout(&addr, within) {
+            Ok(socket) => {
+                socket.set_nodelay(true)?;
+                return Ok(socket.into());
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// A socket to a thread that forwards through a session with the jump host.
+fn through_jump(to: &Target, jump: &Target, depth: usize) -> Result<OwnedFd, SshError> {
+    if depth == JUMPS_MAX {
+        return Err(SshError::Config(format!(
+            "ProxyJump loops at {jump}; set `ProxyJump none` for the first jump host"
+        )));
+    }
+    let login = log_in(jump, depth + 1)?;
+    let channel = login.session.channel_direct_tcpip(&to.host, to.port, None);
+    let mut channel = channel.map_err(|error| unreachable(to, &format!("{jump}: {error}")))?;
+    let (ours, theirs) = UnixStream::pair()?;
+    let carry = move || {
+        // The inner session reports the failure.
+        let _ = login.carry(&mut channel, &ours, &mut io::sink(), false);
+    };
+    std::thread::Builder::new()
+        .name("ssh-jump".to_owned())
+        .spawn(carry)?;
+    Ok(theirs.into())
+}
+
+fn through_command(to: &Target, line: &str) -> Result<(OwnedFd, Proxy), SshError> {
+    if to.get("ProxyUseFdpass").is_some() {
+        let why = "schism does not support ProxyUseFdpass; use a ProxyCommand that relays standard input and output";
+        return Err(SshError::Config(why.to_owned()));
+    }
+    let (ours, theirs) = UnixStream::pair()?;
+    let stderr = NamedTempFile::new()?;
+    let shell = std::env::var("SHELL")
+        .ok()
+        .filter(|shell| !shell.is_empty());
+    let process = command(shell.as_deref().unwrap_or("/bin/sh"))
+        .args(["-c", &format!("exec {}", to.expand("ProxyCommand", line)?)])
+        .stdin(OwnedFd::from(theirs.try_clone()?))
+        .stdout(OwnedFd::from(theirs))
+        .stderr(stderr.reopen()?)
+        // The connection must survive Ctrl-C, to heal faults and copy logs.
+        .process_group(0)
+        .spawn()
+        .map_err(|error| {
+            unreachable(to, &format!("cannot run $SHELL for ProxyCommand: {error}"))
+        })?;
+    Ok((ours.into(), Proxy { process, stderr }))
+}

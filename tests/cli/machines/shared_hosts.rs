@@ -1,0 +1,164 @@
+//! Network faults between nodes that share hosts, and lost connections.
+
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use nix::sched::{CloneFlags, setns};
+use nix::sys::signal::Signal;
+
+use super::{Lab, lab, signal, until_verified};
+use crate::lifecycle::{pause, result};
+use crate::support::{Ran, results};
+
+const CUTS: &str = r#"
+name = "t"
+[[cell]]
+id = "a"
+system = "conclave"
+workload = "lock"
+workload-params = { clients = 3 }
+time-limit = "60s"
+faults = [
+    { at = "100ms", fault = "cut", target = "n1-n2,c1-n1,c2>n3,c3-vault", for = "50s" },
+    { at = "200ms", fault = "cut", target = "c3-n2,n1-n3", for = "50s", params = { port = "7100" } },
+]
+"#;
+
+/// The network namespace and the address of a running node.
+fn locate(lab: &Lab, node: &str) -> (String, String) {
+    let processes = fs::read_dir(format!("/proc/{}/root/proc", lab.first_process()));
+    let found = processes.unwrap().flatten().find_map(|process| {
+        let line = fs::read_to_string(process.path().join("cmdline")).ok()?;
+        let rest = line.strip_prefix(&format!("schism\0agent\0{node}\0"))?;
+        let namespace = format!("{}/ns/net", process.path().display());
+        Some((namespace, rest.split('\0').next()?.to_owned()))
+    });
+    found.unwrap()
+}
+
+fn connects(namespace: String, to: &str) -> JoinHandle<bool> {
+    let to: SocketAddr = to.parse().unwrap();
+    thread::spawn(move || {
+        setns(fs::File::open(namespace).unwrap(), CloneFlags::CLONE_NEWNET).unwrap();
+        TcpStream::connect_timeout(&to, Duration::from_secs(2)).is_ok()
+    })
+}
+
+/// Connects from every node to every port of the test, and lists the attempts that fail.
+fn blocked(lab: &Lab) -> Vec<String> {
+    let ports = ["n1", "n2", "n3"].map(|node| [(node, 7100), (node, 7101)]);
+    let mut attempts = Vec::new();
+    for from in ["n1", "n2", "n3", "c1", "c2", "c3", "vault"] {
+        for (to, port) in ports.into_iter().flatten().chain([("vault", 7200)]) {
+            let addr = format!("{}:{port}", locate(lab, to).1);
+            attempts.push((
+                format!("{from}>{to}:{port}"),
+                connects(locate(lab, from).0, &addr),
+            ));
+        }
+    }
+    let failed =
+        |(link, attempt): (_, JoinHandle<bool>)| (!attempt.join().unwrap()).then_some(link);
+    attempts.into_iter().filter_map(failed).collect()
+}
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn cuts_block_exactly_their_links_and_ports() {
+    let lab = lab();
+    // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
+    for hosts in [3, 4] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut controller =
+            until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
+        let blocked = blocked(&lab).join(" ");
+        let _other_server = lab.listen(1, 9000);
+        let other_traffic_passes = connects(lab.network(2), "10.77.0.1:9000").join().unwrap();
+        signal(
+            &controller,
+            if hosts == 3 {
+                Signal::SIGINT
+            } else {
+                Signal::SIGKILL
+            },
+        );
+        controller.wait().unwrap();
+        assert_eq!(
+            blocked,
+            "n1>n2:7100 n1>n2:7101 n1>n3:7100 n2>n1:7100 n2>n1:7101 n3>n1:7100 \
+             c1>n1:7100 c1>n1:7101 c2>n3:7100 c2>n3:7101 c3>n2:7100 c3>vault:7200",
+            "{hosts} hosts"
+        );
+        assert_eq!(other_traffic_passes, hosts == 3);
+        lab.clean_after();
+    }
+}
+
+const PARTITION: &str = r#"
+name = "t"
+[[cell]]
+id = "a"
+system = "conclave"
+workload = "register"
+time-limit = "4s"
+faults = [{ at = "500ms", fault = "cut", target = "partial", for = "2s" }]
+checker-params = { max_terms = 9 }
+"#;
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn three_hosts_run_a_partition_unless_a_firewall_blocks_the_tunnel() {
+    let lab = lab();
+    let run = |dir: &Path| Ran::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
+    lab.on(1, "rm -rf /run/m1/logs");
+    let ran = run(tempfile::tempdir().unwrap().path());
+    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    lab.on(1, "test ! -e /run/m1/logs");
+
+    let dir = tempfile::tempdir().unwrap();
+    drop_input(&lab, 2, "udp dport 7789");
+    let ran = run(dir.path());
+    lab.on(2, "nft delete table inet firewall");
+    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
+    let error = result(&results(dir.path(), "t").join("a"))["harness"].to_string();
+    assert!(
+        error.contains("on 10.77.0.2: no packet") && error.contains("allow UDP port 7789"),
+        "{error}"
+    );
+    lab.clean_after();
+}
+
+fn drop_input(lab: &Lab, host: u32, packets: &str) {
+    let chain = format!("type filter hook input priority 0; {packets} drop;");
+    lab.on(
+        host,
+        &format!("nft 'table inet firewall {{ chain input {{ {chain} }}; }}'"),
+    );
+}
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn logs_survive_a_lost_connection() {
+    let (lab, dir) = (lab(), tempfile::tempdir().unwrap());
+    let mut controller = until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
+    let copy = results(dir.path(), "t").join("a/nodes/n1/conclave.log");
+    let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));
+    lab.on(1, "echo before the loss >>/run/m1/run/n1/node/conclave.log");
+    for _ in (0..600).take_while(|_| !is_copied()) {
+        pause();
+    }
+    drop_input(&lab, 1, "tcp dport 22");
+    lab.on(1, "echo after the loss >>/run/m1/run/n1/node/conclave.log");
+    let status = controller.wait().unwrap();
+    lab.on(1, "nft delete table inet firewall");
+    lab.clean_after();
+    assert_eq!(status.code(), Some(4));
+    assert!(is_copied());
+    assert!(
+        lab.on(1, "cat /run/m1/logs/n1/conclave.log")
+            .contains("after the loss")
+    );
+}

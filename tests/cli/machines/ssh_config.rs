@@ -1,0 +1,107 @@
+//! Where `ssh HOST` works, schism works or names the option that it does not support.
+
+use std::fs;
+
+use super::{Lab, done, lab};
+use crate::support::{Ran, program};
+
+/// Runs `doctor` for the host `db`, in a new home directory. `setup` is a script that runs in its
+/// `.ssh`, with the lab's keys in `$LAB`. `config` precedes a block that describes `db`.
+fn doctor(lab: &Lab, config: &str, setup: &str) -> Ran {
+    let home = tempfile::tempdir().unwrap();
+    let ssh = home.path().join(".ssh");
+    fs::create_dir(&ssh).unwrap();
+    let config = config.replace("DIR", ssh.to_str().unwrap());
+    fs::write(
+        ssh.join("config"),
+        config + "\nHost db\nHostName 10.77.0.1\nUser ada\n",
+    )
+    .unwrap();
+    fs::write(ssh.join("m.toml"), "[[machine]]\nhost = 'db'").unwrap();
+    let script = format!(
+        "cp \"$LAB/key\" id_ed25519; cp \"$LAB/.ssh/known_hosts\" .; KEY=$(cat \"$LAB/host.pub\")\n\
+         {setup}\n\"$LAB/schism\" doctor --machines m.toml 2>&1"
+    );
+    let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
+    let mut command = program(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
+    command.env("HOME", home.path()).env("LAB", &lab.home);
+    Ran::of(&command.env_remove("SSH_AUTH_SOCK").output().unwrap())
+}
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn supported_options_take_effect() {
+    let lab = lab();
+    for (config, setup) in [
+        (
+            "AddKeysToAgent confirm\nForwardAgent DIR/agent\nConnectTimeout 10s",
+            "ssh-keygen -Hf known_hosts",
+        ),
+        (
+            "Include DIR/more",
+            "mv id_ed25519 ada-key; printf 'Match host x\\nUser eve\\nMatch host db\\nIdentityFile ~/.ssh/%%r-key\\n' >more",
+        ),
+        (
+            "HostName 10.77.0.99\nHostKeyAlias db.lab\nUserKnownHostsFile \"DIR/lab hosts\"\n\
+             ProxyCommand ssh -F none -i DIR/id_ed25519 -o UserKnownHostsFile=DIR/known_hosts -W 10.77.0.1:%p %r@10.77.0.2",
+            "echo \"*.lab $KEY\" >'lab hosts'",
+        ),
+        (
+            "IdentityAgent DIR/agent\nIdentitiesOnly yes\nIdentityFile ${LAB}/key.pub",
+            "eval $(ssh-agent -s -a \"$PWD/agent\"); trap 'kill $SSH_AGENT_PID' EXIT; ssh-add id_ed25519; unset SSH_AUTH_SOCK",
+        ),
+        (
+            "CertificateFile DIR/user-cert.pub",
+            "cp \"$LAB/other\" id_ed25519; cp \"$LAB/other.pub\" user.pub; ssh-keygen -s \"$LAB/key\" -I test -n ada user.pub",
+        ),
+        (
+            "StrictHostKeyChecking accept-new",
+            "rm known_hosts; trap 'ssh-keygen -F 10.77.0.1 -f known_hosts || exit 9' EXIT",
+        ),
+    ] {
+        let ran = doctor(&lab, config, setup);
+        assert_eq!(ran.code, 0, "{config}\n{}{}", ran.stdout, ran.stderr);
+    }
+}
+
+#[test]
+#[ignore = "needs root, sshd and nftables: ./test all"]
+fn revoked_keys_and_unsupported_options_are_named() {
+    let lab = lab();
+    done(&lab.home, "ssh-keygen", &["-kf", "krl", "host.pub"]);
+    for (config, setup, expected) in [
+        ("", "echo \"@revoked * $KEY\" >>known_hosts", "is revoked"),
+        ("RevokedHostKeys DIR/krl", "cp \"$LAB/krl\" .", "is revoked"),
+        (
+            "",
+            "echo \"@cert-authority 10.77.* $KEY\" >known_hosts",
+            "@cert-authority",
+        ),
+        (
+            "KnownHostsCommand /bin/cat DIR/moved",
+            "mv known_hosts moved",
+            "KnownHostsCommand",
+        ),
+        (
+            "PKCS11Provider DIR/token.so",
+            "rm id_ed25519",
+            "PKCS11Provider",
+        ),
+        (
+            "ProxyCommand true\nProxyUseFdpass yes",
+            "",
+            "ProxyUseFdpass",
+        ),
+        ("ProxyCommand echo token-expired >&2", "", "token-expired"),
+        ("MACs umac-64@openssh.com", "", "`MACs"),
+        ("Prot 22", "", "line 1"),
+    ] {
+        let ran = doctor(&lab, config, setup);
+        assert!(
+            ran.code != 0 && ran.stdout.contains(expected),
+            "{expected}\n{}{}",
+            ran.stdout,
+            ran.stderr
+        );
+    }
+}
