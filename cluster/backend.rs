@@ -25,6 +25,11 @@ pub(crate) trait Nodes: Debug + Send + Sync {
         path.to_owned()
     }
 
+    /// The image of the nodes, if they are containers.
+    fn image(&self) -> Option<&crate::Image> {
+        None
+    }
+
     /// Takes everything down and waits until it is gone.
     async fn destroy(&mut self) -> Result<(), Error>;
 }

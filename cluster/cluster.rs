@@ -86,6 +86,12 @@ impl Cluster {
         &self.guests
     }
 
+    /// The image of the nodes, if they are containers.
+    #[must_use]
+    pub fn image(&self) -> Option<&crate::Image> {
+        self.made.image()
+    }
+
     /// The network between the nodes.
     #[must_use]
     pub fn network(&self) -> &Network {

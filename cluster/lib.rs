@@ -40,7 +40,7 @@ mod vitals;
 use std::process::ExitCode;
 
 pub use agent::actions;
-pub use backends::containers::{images, sweep};
+pub use backends::containers::{ContainerLauncher, Image, images, sweep};
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
@@ -68,6 +68,7 @@ pub use rhythm::{BEAT, Rhythm};
 pub use spec::{Backend, ClusterSpec, Engine, Machine, Role};
 pub use vitals::{Gap, Vitals};
 
+use backends::containers::init;
 use backends::local::sandbox;
 use backends::machines::place;
 use backends::vm::guest;
@@ -81,6 +82,7 @@ pub fn dispatch() -> Option<ExitCode> {
     match std::env::args().nth(1).as_deref() {
         Some(sandbox::SUBCOMMAND) => Some(sandbox::main()),
         Some(agent::SUBCOMMAND) => Some(agent::main()),
+        Some(name @ (init::NODE | init::SHELL | init::HOST_SHELL)) => Some(init::main(name)),
         Some(attach::SUBCOMMAND) => Some(attach::main()),
         Some(place::SUBCOMMAND) => Some(place::main()),
         Some(guest::SUBCOMMAND) => Some(guest::main()),

@@ -76,10 +76,10 @@ fn facts(out: &mut String, run: &RunResult) {
         ("took", text::span_ms(run.duration_ms)),
         ("run", run.id.clone()),
     ];
-    let host = run.environment.get(HOST);
-    let host = host.map(|host| (HOST, host.clone()));
+    let facts = ["image", "image-id", HOST].into_iter();
+    let facts = facts.filter_map(|name| Some((name, run.environment.get(name)?.clone())));
     line(out, format_args!("| | |\n|---|---|"));
-    for (name, value) in rows.into_iter().chain(host) {
+    for (name, value) in rows.into_iter().chain(facts) {
         line(out, format_args!("| {name} | {} |", cell(&value)));
     }
     if let Some(expect) = &run.expect {

@@ -1,12 +1,13 @@
 //! Maps backend names and images, as users write them, to cluster backends.
 
-use std::path::{Path, PathBuf};
+mod probe;
+
+use std::path::PathBuf;
 
 use cluster::{Backend, Engine, GuestImage};
 use systems::System;
-use systems::secrets::Secrets;
 
-use crate::run::own_executable;
+pub use self::probe::{client_line, client_uses_host, look};
 use crate::suite::Cell;
 
 /// Namespaces of this machine.
@@ -102,19 +103,4 @@ pub async fn have_images(cells: &[Cell]) -> Result<(), cluster::Error> {
         }
     }
     Ok(())
-}
-
-/// The program that runs a line of shell as on a node, in this folder and with these secrets.
-pub fn shell(backend: &Backend, dir: &Path, secrets: &Secrets) -> Vec<String> {
-    match backend {
-        // The controller's copy stands for those on the machines.
-        Backend::Local | Backend::Machines(_) | Backend::Guests(_) => {
-            systems::look::here(dir, secrets)
-        }
-        Backend::Containers(engine) => {
-            let exe = own_executable().unwrap_or_default();
-            let variables = secrets.env().iter().map(|(name, _)| name.as_str());
-            engine.shell(dir, &[Path::new(&exe)], variables)
-        }
-    }
 }

@@ -452,6 +452,8 @@ pub struct BenchArgs {
 pub enum BenchWhat {
     /// Cluster startup and teardown time, added latency, throughput, and time to partition.
     Cluster,
+    /// Time from starting `schism run` to the first successful operation on conclave.
+    Startup(crate::bench::startup::StartupArgs),
     /// Operations per second, from generator to recorded completion.
     Drive {
         /// Seconds that each measurement takes.
@@ -497,6 +499,10 @@ pub enum ImageWhat {
         /// The backend to build for: docker, podman or vm.
         #[arg(long, default_value = "docker", value_name = "NAME")]
         backend: String,
+        /// The Debian release, such as trixie; it becomes the image's tag. By default this host's,
+        /// or stable.
+        #[arg(long, value_name = "CODENAME")]
+        release: Option<String>,
     },
 }
 
@@ -525,6 +531,12 @@ pub struct ClientTestArgs {
     /// Test a client command against mock servers only, without starting a node.
     #[arg(long)]
     pub protocol_only: bool,
+    /// The backend to run on: local, docker, podman or vm.
+    #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::backends))]
+    pub backend: Option<String>,
+    /// The container or VM image for the nodes.
+    #[arg(long, value_name = "NAME")]
+    pub image: Option<String>,
     /// Only these workloads; by default all that the client supports, or lock and register for a
     /// command.
     #[arg(long, value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]

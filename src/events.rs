@@ -67,6 +67,8 @@ pub enum CellEvent {
     },
     /// Its time limit was derived again, in nanoseconds.
     TimeLimit(u64),
+    /// It runs differently from what the user may expect.
+    Warning(String),
     /// A stage of it begins.
     Stage(&'static str),
     /// Its clients are driven.

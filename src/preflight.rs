@@ -4,7 +4,6 @@
 pub mod actions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::time::Duration;
 
 use cluster::{Backend, CUT_LINKS, MACHINE_CLOCK, Machine, NODE_NETWORKS, SLOW_LINKS, WALL_CLOCKS};
@@ -12,7 +11,6 @@ use nemeses::{Capabilities, Capability, Fault};
 use params::Params;
 use systems::System;
 use systems::look::{LookError, SystemInfo};
-use systems::secrets::Secrets;
 
 use crate::run::observe::STATUS;
 use crate::run::own_executable;
@@ -232,9 +230,7 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
                 seen.clone()
             } else {
                 let within = Duration::from_nanos(cell.start_within);
-                let shell =
-                    |dir: &Path, secrets: &Secrets| backend::shell(&cell.backend, dir, secrets);
-                let seen = match system.look(&params, &exe, within, &shell).await {
+                let seen = match backend::look(&cell.backend, system, &params, &exe, within).await {
                     Ok(seen) => Some(seen),
                     Err(error) => {
                         let why = system.secrets().hide(error.to_string());

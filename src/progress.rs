@@ -115,6 +115,7 @@ impl Progress {
                     cell.time_limit = *time_limit;
                 }
             }
+            CellEvent::Warning(text) => self.line(&format!("warning: {id}: {text}")),
             CellEvent::Stage(stage) => match self.running.get(id).map(|cell| &cell.bar) {
                 Some(Some(bar)) => bar.set_message(*stage),
                 // One line a step: only those that take time.

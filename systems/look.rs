@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use params::Params;
 use serde_json::Map;
+use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::process::Command;
 
@@ -14,6 +15,9 @@ use crate::child::{Child, Errors};
 use crate::protocol::{ClientHello, Hello, NodeAddr, PROTOCOL};
 use crate::secrets::{SecretError, Secrets};
 use crate::{FolderError, System};
+
+/// How long a client gets to exit at the end of its input.
+const EXIT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Why a system cannot be tested here.
 #[derive(Debug, thiserror::Error)]
@@ -99,22 +103,47 @@ impl System {
         within: Duration,
         shell: Shell<'_>,
     ) -> Result<SystemInfo, LookError> {
+        let version = self
+            .probe_version(self.version_line(params, schism)?, within, shell)
+            .await?;
+        let client = self
+            .probe_client(&self.client_line(params, schism)?, within, shell)
+            .await?;
+        Ok(SystemInfo { version, client })
+    }
+
+    /// A temporary copy of its directory, and the command of a shell in it.
+    async fn copy_with_shell(&self, shell: Shell<'_>) -> Result<(TempDir, Vec<String>), LookError> {
         let secrets = self.ask_secrets().await?;
         let copy = tempfile::tempdir().map_err(LookError::Temporary)?;
-        let shell = shell(copy.path(), secrets);
         self.folder().write_to(copy.path())?;
-        let version = match self.version_line(params, schism)? {
-            None => "unknown".to_owned(),
-            Some(line) => self.version(line, copy.path(), within, &shell).await?,
-        };
+        let shell = shell(copy.path(), secrets);
+        Ok((copy, shell))
+    }
+
+    /// Starts a client command and returns its handshake.
+    ///
+    /// # Errors
+    /// [`LookError::Client`] if the handshake fails.
+    pub async fn probe_client(
+        &self,
+        line: &str,
+        within: Duration,
+        shell: Shell<'_>,
+    ) -> Result<ClientHello, LookError> {
+        let (copy, shell) = self.copy_with_shell(shell).await?;
         let failed = |error| LookError::Client {
             error,
             install: self.install(),
         };
-        let line = self.client_line(params, schism)?;
-        let (child, _events) =
-            Child::start(&shell, &line, copy.path(), secrets.env(), Errors::Kept)
-                .map_err(failed)?;
+        let (child, mut events) = Child::start(
+            &shell,
+            line,
+            copy.path(),
+            self.secrets().env(),
+            Errors::Kept,
+        )
+        .map_err(failed)?;
         // Not the system's port: a server that we did not start may listen there.
         let reserved = closed_port().ok();
         let port = reserved.as_ref().map_or(0, |(_, port)| *port);
@@ -132,17 +161,27 @@ impl System {
             vault: None,
         };
         let greeted = child.greet(&hello, within).await;
-        let client = greeted.map_err(failed)?;
-        Ok(SystemInfo { version, client })
+        drop(child);
+        // Files that a container wrote can be deleted only after it has exited.
+        let exited = async { while events.recv().await.is_some() {} };
+        let _ = tokio::time::timeout(EXIT_WITHIN, exited).await;
+        greeted.map_err(failed)
     }
 
-    async fn version(
+    /// Runs a version command and returns the version; `unknown` without a command.
+    ///
+    /// # Errors
+    /// [`LookError::Version`] if it prints none.
+    pub async fn probe_version(
         &self,
-        line: String,
-        dir: &Path,
+        line: Option<String>,
         within: Duration,
-        shell: &[String],
+        shell: Shell<'_>,
     ) -> Result<String, LookError> {
+        let Some(line) = line else {
+            return Ok("unknown".to_owned());
+        };
+        let (copy, shell) = self.copy_with_shell(shell).await?;
         #[expect(
             clippy::disallowed_methods,
             reason = "it asks the installed program for its version and runs on no node"
@@ -151,7 +190,7 @@ impl System {
             .args(&shell[1..])
             .args(["-c", &line])
             .envs(self.secrets().env().iter().cloned())
-            .current_dir(dir)
+            .current_dir(copy.path())
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();

@@ -5,6 +5,8 @@ set -euo pipefail
 
 if ! docker version >/dev/null 2>&1; then
     dir="$(mktemp -d)"
+    # One test uses the socket as a member of its group.
+    chmod 711 "$dir"
     export DOCKER_HOST="unix://$dir/socket"
     # The daemon's mounts disappear with its mount namespace.
     unshare --mount dockerd --host "$DOCKER_HOST" --data-root "$dir/data" --exec-root "$dir/run" --pidfile "$dir/pid" \

@@ -16,7 +16,7 @@ mod measure;
 mod probe;
 mod pulse;
 mod service;
-mod shim;
+pub(crate) mod shim;
 mod skews;
 pub(crate) mod stdio;
 mod tree;

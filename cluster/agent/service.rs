@@ -334,7 +334,8 @@ impl KillEvidence {
 type Ends = Option<(OwnedFd, OwnedFd)>;
 
 fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess, Ends), Refusal> {
-    let program = Program::new(&spec.argv, &spec.env)?;
+    let mut program = Program::new(&spec.argv, &spec.env)?;
+    program.is_harness = piped;
     files::make_parents(log)?;
     let log: OwnedFd = OpenOptions::new()
         .append(true)

@@ -24,16 +24,19 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::unistd::{AccessFlags, access, pipe2};
 
+use crate::backends::containers::init::{Container, Identity};
 use crate::error::{Refusal, RefusalKind};
 
 /// Variables that are the same for every program, whoever starts the test.
-const FIXED: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
+pub(crate) const FIXED: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
 
 /// A program that is ready to be executed; nothing needs to be allocated after the fork.
 pub(super) struct Program {
     path: CString,
     argv: Vec<CString>,
     envp: Vec<CString>,
+    /// Whether it belongs to the harness, like a client, and so stays root in a container.
+    pub is_harness: bool,
 }
 
 impl Program {
@@ -47,6 +50,8 @@ impl Program {
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
         let fixed = FIXED.iter().map(|&(name, value)| (name, value.into()));
         let mut variables: BTreeMap<&str, OsString> = own.chain(fixed).collect();
+        let image = Container::current().into_iter().flat_map(Container::env);
+        variables.extend(image.map(|(name, value)| (name, value.into())));
         variables.extend(
             env.iter()
                 .map(|(name, value)| (name.as_str(), value.into())),
@@ -55,6 +60,7 @@ impl Program {
             .into_iter()
             .map(|(name, value)| [name.as_bytes(), value.as_bytes()].join(&b'='));
         Ok(Self {
+            is_harness: false,
             path: find(name)?,
             argv: argv
                 .iter()
@@ -107,6 +113,13 @@ pub(super) struct ServiceProcess {
 
 /// Forks the shim and the service below it; returns when the service was executed.
 pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, Refusal> {
+    let identity = Container::current().map(|container| match program.is_harness {
+        true => Ok(Identity::Harness),
+        false => container.prepare_service(),
+    });
+    let identity = identity
+        .transpose()
+        .map_err(Refusal::io("give the node's files to the image's USER"))?;
     let pipe =
         || pipe2(OFlag::O_CLOEXEC).map_err(|error| Refusal::io("create a pipe")(error.into()));
     let (status, status_out) = pipe()?;
@@ -119,6 +132,7 @@ pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, 
             .collect()
     };
     let exec = Exec {
+        identity,
         path: &program.path,
         argv: &pointers(&program.argv),
         envp: &pointers(&program.envp),
@@ -161,6 +175,7 @@ pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, 
 
 /// Everything the shim and the service need, all of it allocated before the fork.
 struct Exec<'a> {
+    identity: Option<Identity<'a>>,
     path: &'a CStr,
     argv: &'a [*const libc::c_char],
     envp: &'a [*const libc::c_char],
@@ -242,7 +257,12 @@ unsafe fn become_service(exec: &Exec<'_>) -> ! {
         let mut none: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&raw mut none);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const none, ptr::null_mut());
-        libc::execve(exec.path.as_ptr(), exec.argv.as_ptr(), exec.envp.as_ptr());
+        if exec
+            .identity
+            .is_none_or(|identity| identity.assume().is_ok())
+        {
+            libc::execve(exec.path.as_ptr(), exec.argv.as_ptr(), exec.envp.as_ptr());
+        }
         let errno = *libc::__errno_location();
         libc::write(FAILURE_FD, (&raw const errno).cast(), 4);
         libc::_exit(127)

@@ -3,6 +3,7 @@
 mod drive;
 pub mod echo;
 mod emulation;
+pub mod startup;
 
 use report::result::Exit;
 
@@ -22,16 +23,24 @@ pub enum BenchError {
     /// The client program and the harness misunderstood each other.
     #[error("echo client: {0}")]
     Client(String),
+    /// `schism run` refused the arguments.
+    #[error("{0}")]
+    Usage(String),
 }
 
 /// Measures what was asked for and prints it.
 pub async fn bench(args: BenchArgs) -> Exit {
     let result = match args.what {
         BenchWhat::Cluster => emulation::measure().await,
+        BenchWhat::Startup(args) => startup::measure(&args).await,
         BenchWhat::Drive { seconds } => drive::measure(seconds).await,
     };
     match result {
         Ok(()) => Exit::Passed,
+        Err(BenchError::Usage(why)) => {
+            output::error(why);
+            Exit::Usage
+        }
         Err(why) => {
             output::error(why);
             Exit::Harness

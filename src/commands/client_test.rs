@@ -10,9 +10,8 @@ mod session;
 use std::error::Error;
 use std::time::Duration;
 
-use cluster::{Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
+use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
 use report::result::Exit;
-use systems::look::here;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL};
 use tempfile::TempDir;
 
@@ -25,7 +24,7 @@ use crate::run::deploy::{self, Layout, Observers};
 use crate::run::error::StageError;
 use crate::run::own_executable;
 use crate::suite::{self, Cell, VAULT};
-use crate::{interrupt, output};
+use crate::{backend, interrupt, output};
 
 /// How long an operation may take, and how much longer an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -58,12 +57,12 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
         if let Some(command) = &command {
             return command.test(&cell).await;
         }
+        backend::have_images(std::slice::from_ref(&cell)).await?;
         // What is not installed says so here; a node that does not start tells less.
-        let exe = own_executable()?;
-        let seen = cell
-            .system
-            .look(&cell.system_params, &exe, BACK_WITHIN, &here);
-        seen.await?;
+        if !matches!(cell.backend, Backend::Guests(_)) {
+            let (params, exe) = (&cell.system_params, own_executable()?);
+            backend::look(&cell.backend, &cell.system, params, &exe, BACK_WITHIN).await?;
+        }
         test(&cell, &args.workload, None).await.map_err(Box::from)
     };
     let tested: Result<Vec<Check>, Box<dyn Error>> = tokio::select! {
@@ -143,7 +142,30 @@ fn cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         output::remark(suite::render(&error, false));
         Exit::Usage
     })?;
-    Ok(suite.cells.into_iter().next().expect("it has a cell"))
+    let mut cell = suite.cells.into_iter().next().expect("it has a cell");
+    cell.backend = select_backend(args, &cell).map_err(|error| {
+        output::error(error);
+        Exit::Usage
+    })?;
+    Ok(cell)
+}
+
+fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String> {
+    let image = args.image.as_deref();
+    let Some(name) = args.backend.as_deref().or(image.map(backend::for_image)) else {
+        return Ok(cell.backend.clone());
+    };
+    if name == backend::SSH {
+        return Err("`client-test` does not run on SSH hosts: use `--backend local`, `docker`, `podman` or `vm`".to_owned());
+    }
+    if image.is_some() && !backend::uses_image(name) {
+        return Err(format!(
+            "the backend {name} cannot run `--image`: use `--backend docker`, `podman` or `vm`"
+        ));
+    }
+    backend::backend(name, image, &cell.system).ok_or_else(|| {
+        params::Error::unknown("backend", name, backend::BACKENDS.iter().copied()).to_string()
+    })
 }
 
 /// A running server node and a client node.

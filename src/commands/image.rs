@@ -2,7 +2,8 @@
 //! registry.
 
 use std::fs;
-use std::path::Path;
+use std::io::Seek;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use cluster::GuestImage;
@@ -38,7 +39,19 @@ enum ImageError {
 
 /// Makes an image.
 pub async fn image(args: ImageArgs) -> Exit {
-    let ImageWhat::Build { system, backend } = args.what;
+    let ImageWhat::Build {
+        system,
+        backend,
+        release,
+    } = args.what;
+    let is_codename =
+        |name: &&String| !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase());
+    if let Some(name) = release.as_ref().filter(|name| !is_codename(name)) {
+        output::error(format_args!(
+            "--release: expected a Debian codename such as bookworm or trixie, found `{name}`"
+        ));
+        return Exit::Usage;
+    }
     let found = match super::is_folder(&system) {
         true => System::load(Path::new(&system)).map_err(|error| suite::render(&error, false)),
         false => systems::find(&system).ok_or_else(|| {
@@ -53,21 +66,34 @@ pub async fn image(args: ImageArgs) -> Exit {
             return Exit::Usage;
         }
     };
-    let guests = (backend == VM).then(|| guest_image_of(&system));
+    let suffix = |separator: char| {
+        release
+            .as_ref()
+            .map(|name| format!("{separator}{name}"))
+            .unwrap_or_default()
+    };
+    let guests = (backend == VM).then(|| {
+        let mut image = guest_image_of(&system);
+        image.folder.as_mut_os_string().push(suffix('-'));
+        image
+    });
     let name = match &guests {
         Some(image) => image.folder.display().to_string(),
-        None => image_of(&system),
+        None => image_of(&system) + &suffix(':'),
     };
+    let release = release
+        .or_else(host_release)
+        .unwrap_or_else(|| "stable".to_owned());
     let packages = match system.packages() {
         [] => String::new(),
         packages => format!(" with {}", packages.join(", ")),
     };
     output::remark(format_args!(
-        "{name}: Debian{packages}; this takes about a minute"
+        "{name}: Debian {release}{packages}; this takes about a minute"
     ));
     let built = match &guests {
-        Some(image) => build_guests(image, system.packages()).await,
-        None => build(&name, system.packages(), &backend).await,
+        Some(image) => build_guests(image, &release, system.packages()).await,
+        None => build(&name, &release, system.packages(), &backend).await,
     };
     match built {
         Ok(()) => {
@@ -97,7 +123,11 @@ mke2fs -q -F -t ext4 -O ^has_journal -d "$bare" "$SCHISM_IMAGE/disk.img" 16G
 "#;
 
 /// Makes the disk and the kernel of virtual machines.
-async fn build_guests(image: &GuestImage, packages: &[String]) -> Result<(), ImageError> {
+async fn build_guests(
+    image: &GuestImage,
+    release: &str,
+    packages: &[String],
+) -> Result<(), ImageError> {
     if !nix::unistd::geteuid().is_root() {
         return Err(ImageError::NotRoot);
     }
@@ -109,7 +139,8 @@ async fn build_guests(image: &GuestImage, packages: &[String]) -> Result<(), Ima
     let mut make = maker(&packages).await;
     make.arg("--format=null")
         .arg(format!("--customize-hook={MAKE_DISK}"));
-    make.args([release().as_str(), "-"]).args(sources());
+    make.args([release, "-"])
+        .args(sources(release, new.path()).map_err(failed)?);
     // The kernel's package would make an initial file system, which nobody needs.
     make.env("INITRD", "No").env("SCHISM_IMAGE", new.path());
     make.stdin(Stdio::null()).stdout(Stdio::null());
@@ -147,22 +178,35 @@ async fn finish(program: &str, mut child: Child) -> Result<(), ImageError> {
     }
 }
 
-async fn build(image: &str, packages: &[String], engine: &str) -> Result<(), ImageError> {
+async fn build(
+    image: &str,
+    release: &str,
+    packages: &[String],
+    engine: &str,
+) -> Result<(), ImageError> {
+    let mut version = command(engine);
+    finish(
+        engine,
+        start(engine, version.arg("version").stdout(Stdio::null()), "")?,
+    )
+    .await?;
+    let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
+    let dir = tempfile::tempdir().map_err(failed)?;
+    // With a pipe, a failed build would replace the image with an empty one.
+    let mut archive = tempfile::tempfile().map_err(failed)?;
     let mut make = maker(packages).await;
-    make.args([release().as_str(), "-"]).args(sources());
-    make.stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut make = start(MAKER, &mut make, MAKER_HINT)?;
-    let files = make
-        .stdout
-        .take()
-        .and_then(|files| files.into_owned_fd().ok());
+    make.args([release, "-"])
+        .args(sources(release, dir.path()).map_err(failed)?);
+    make.stdin(Stdio::null())
+        .stdout(archive.try_clone().map_err(failed)?);
+    finish(MAKER, start(MAKER, &mut make, MAKER_HINT)?).await?;
+    archive.rewind().map_err(failed)?;
     let mut import = command(engine);
-    import.args(["import", "-", image]);
-    import.stdout(Stdio::null());
-    import.stdin(files.map_or_else(Stdio::null, Stdio::from));
-    let import = start(engine, &mut import, "")?;
-    finish(MAKER, make).await?;
-    finish(engine, import).await
+    import
+        .args(["import", "-", image])
+        .stdin(archive)
+        .stdout(Stdio::null());
+    finish(engine, start(engine, &mut import, "")?).await
 }
 
 #[expect(
@@ -195,29 +239,37 @@ async fn apt_options() -> Vec<String> {
     set.map(str::to_owned).collect()
 }
 
-/// The release of Debian that this machine runs, so that its own programs run in the image; else
-/// the newest.
-fn release() -> String {
+/// The codename of this host's release, if it runs Debian.
+fn host_release() -> Option<String> {
     let about = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let value = |name: &str| {
         let mut lines = about.lines();
         lines.find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
     };
     match (value("ID"), value("VERSION_CODENAME")) {
-        (Some("debian"), Some(release)) => release.to_owned(),
-        _ => "stable".to_owned(),
+        (Some("debian"), Some(release)) => Some(release.to_owned()),
+        _ => None,
     }
 }
 
-/// Where this machine gets packages from, if it is Debian.
-fn sources() -> Vec<String> {
+/// Writes a Debian host's package sources into `dir`, adapted to a release.
+fn sources(release: &str, dir: &Path) -> std::io::Result<Option<PathBuf>> {
     let known = [
-        "/etc/apt/sources.list.d/debian.sources",
-        "/etc/apt/sources.list",
+        ("/etc/apt/sources.list.d", "debian.sources"),
+        ("/etc/apt", "sources.list"),
     ];
-    let is_debian = release() != "stable";
-    let there = known
-        .into_iter()
-        .filter(|path| is_debian && fs::metadata(path).is_ok());
-    there.take(1).map(str::to_owned).collect()
+    let found = known.into_iter().find_map(|(parent, name)| {
+        Some((name, fs::read_to_string(Path::new(parent).join(name)).ok()?))
+    });
+    let (Some(own), Some((name, text))) = (host_release(), found) else {
+        return Ok(None);
+    };
+    // Sources that say `stable` would give the host's release, and unstable has no update suites.
+    let suite = format!(" {own}");
+    if release != own && (!text.contains(&suite) || matches!(release, "sid" | "unstable")) {
+        return Ok(None);
+    }
+    let path = dir.join(name);
+    fs::write(&path, text.replace(&suite, &format!(" {release}")))?;
+    Ok(Some(path))
 }

@@ -131,7 +131,8 @@ impl Run {
     fn environment(&self) -> BTreeMap<String, String> {
         let comfort = self.comfort.as_ref();
         let comfort = comfort.map(|comfort| (report::result::HOST.to_owned(), comfort.describe()));
-        environment::describe().into_iter().chain(comfort).collect()
+        let facts = environment::describe().into_iter().chain(comfort);
+        facts.chain(self.image.clone()).collect()
     }
 
     /// Writes the plan as it was drawn, with whom it hit, and gives its text.

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::Cluster;
+use cluster::{Cluster, ContainerLauncher, Image, ShellCommand};
 
 use super::{Run, deploy};
+use crate::backend;
+use crate::events::CellEvent;
 
 /// Some programs load a virtual machine first.
 const WITHIN: Duration = Duration::from_secs(20);
@@ -18,11 +20,63 @@ const DIGESTS: &str = r#"
 exes=$(readlink /proc/[0-9]*/exe)
 jars=$(readlink /proc/[0-9]*/fd/* | grep '\.jar$')
 printf '%s\n' "$exes" "$jars" | sort -u |
-    grep -v -E '^$|/(schism|sh|dash|bash|busybox|readlink)$| \(deleted\)$' |
+    grep -v -E '^$|^/\.schism/|/(schism|sh|dash|bash|busybox|readlink)$| \(deleted\)$' |
     while read -r file; do sha256sum "$file"; done"#;
 
 impl Run {
+    /// Records the image of a cluster of containers, for the result's environment.
+    pub(super) fn identify_image(&mut self, cluster: &Cluster) {
+        let Some(image) = cluster.image() else { return };
+        let user = if image.user.is_empty() {
+            "root"
+        } else {
+            &image.user
+        };
+        let runtime = match backend::client_uses_host(&self.cell.system, cluster) {
+            true => "host",
+            false => "image",
+        };
+        let facts = [
+            ("image", image.name.as_str()),
+            ("image-id", &image.id),
+            ("image-user", user),
+            ("client-runtime", runtime),
+        ];
+        self.image = facts
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        let digest = image.id.trim_start_matches("sha256:").to_owned();
+        self.programs.insert("container image".to_owned(), digest);
+    }
+
+    /// Notes the settings of the image that the start script bypasses.
+    async fn note_unused_settings(&mut self, cluster: &Cluster) {
+        let settings = cluster.image().map(entrypoint_settings).unwrap_or_default();
+        let first = self
+            .layout
+            .servers
+            .first()
+            .and_then(|name| cluster.node(name));
+        let Some(node) = first.filter(|_| !settings.is_empty()) else {
+            return;
+        };
+        let used = node.run(ShellCommand {
+            script: format!("test -e {}", ContainerLauncher::ENTRYPOINT_MARKER),
+            env: Vec::new(),
+            timeout: WITHIN,
+        });
+        if !used.await.is_ok_and(|output| output.succeeded()) {
+            let note = format!(
+                "the start script bypasses the image's {}; to start the image as the engine does, use `exec entrypoint ARGS`",
+                settings.join(", ")
+            );
+            self.events.emit(CellEvent::Warning(note.clone()));
+            self.notes.push(note);
+        }
+    }
+
     pub(super) async fn identify(&mut self, cluster: &Cluster) {
+        self.note_unused_settings(cluster).await;
         let exe = deploy::executable_on(cluster).unwrap_or_default();
         let line = self
             .cell
@@ -35,7 +89,7 @@ impl Run {
         if let Some(version) = systems::look::version_in(version) {
             self.version = version;
         }
-        self.programs = digests_in(programs);
+        self.programs.extend(digests_in(programs));
     }
 
     /// What a line of shell prints on the first server; nothing if it takes too long.
@@ -58,6 +112,17 @@ impl Run {
         let said = tokio::time::timeout(WITHIN, said).await;
         said.unwrap_or_default()
     }
+}
+
+/// The settings of an image that take effect only through `entrypoint`.
+fn entrypoint_settings(image: &Image) -> Vec<String> {
+    let commands = [("ENTRYPOINT", &image.entrypoint), ("CMD", &image.cmd)].into_iter();
+    commands
+        .filter(|(_, words)| !words.is_empty())
+        .map(|(name, words)| format!("{name} {words:?}"))
+        .chain((image.workdir != "/").then(|| format!("WORKDIR {}", image.workdir)))
+        .chain(image.non_shell_env().map(|(name, _)| format!("ENV {name}")))
+        .collect()
 }
 
 /// The digests that `sha256sum` printed, by the names of the files.

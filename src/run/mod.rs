@@ -141,6 +141,8 @@ struct Run {
     version: String,
     /// The digests of the system's programs, by their names.
     programs: BTreeMap<String, String>,
+    /// Facts about the container image, by name.
+    image: BTreeMap<String, String>,
     /// Who renews leases, where the clients say so.
     renews: Option<Renews>,
     started: chrono::DateTime<chrono::Utc>,
@@ -181,6 +183,7 @@ impl Run {
             listener: None,
             version: "unknown".to_owned(),
             programs: BTreeMap::new(),
+            image: BTreeMap::new(),
             renews: None,
             started: results::wall_clock(),
             clock_zero: None,
@@ -227,6 +230,7 @@ impl Run {
             Err(_) => return self.failed("cluster", format!("startup timed out after {within:?}")),
         };
         self.done("cluster");
+        self.identify_image(&cluster);
         self.nodes = self.layout.describe(&self.cell, &cluster);
         deploy::locate(&self.cell, &self.dir, &cluster);
         let exits = exits::watch_exits(&cluster);

@@ -1,5 +1,9 @@
 //! The Docker backend, with a locally built image.
 
+mod engine;
+mod fixtures;
+mod images;
+
 use std::sync::LazyLock;
 
 use crate::lifecycle::Running;

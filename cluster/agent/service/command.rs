@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::{Service, Services, decode_exit};
 use crate::agent::blocking::blocking;
 use crate::agent::shim::{self, Program, Stdio};
+use crate::backends::containers::init::Container;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::{CommandOutput, ShellCommand};
@@ -26,6 +27,9 @@ impl Services {
         command: &ShellCommand,
     ) -> Result<CommandOutput, Refusal> {
         let failed = || Refusal::io("run a command");
+        if let Some(container) = Container::current() {
+            container.prepare_hook(&command.script).map_err(failed())?;
+        }
         // Files, because a background process would keep a pipe open.
         let stdout = tempfile::tempfile_in(dir).map_err(failed())?;
         let stderr = tempfile::tempfile_in(dir).map_err(failed())?;

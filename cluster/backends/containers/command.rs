@@ -2,25 +2,39 @@
 
 use std::fs::File;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::time::ClockId;
+use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
+use super::engine::{is_podman, require_local};
 use crate::agent::{boot, started};
+use crate::clock::read_ns;
 use crate::error::Error;
 
-/// Whose containers they are: a process, and the boot of the machine that it runs on.
-const CONTROLLER: &str = "schism.controller";
-const BOOT: &str = "schism.boot";
+/// The labels of a container: its controller's process, the boot and the namespaces in which that
+/// identifies a process, and the time of creation in seconds.
+const LABELS: [&str; 4] = [
+    "schism.controller",
+    "schism.boot",
+    "schism.namespaces",
+    "schism.created",
+];
+/// No controller takes this long to start a container that it has created.
+const ABANDONED_AFTER_S: i64 = 3600;
 
-/// Who makes containers.
+/// The owner of one cluster's containers.
+#[derive(Debug)]
 pub(super) struct Controller {
-    /// Its process id and when it was started, which no other process shares.
+    /// Its process id and start time.
     process: String,
-    boot: String,
     cluster: u64,
 }
 
@@ -30,7 +44,6 @@ impl Controller {
         let pid = std::process::id();
         Controller {
             process: format!("{pid}.{}", started(pid as i32).unwrap_or_default()),
-            boot: boot(),
             cluster: CLUSTERS.fetch_add(1, Ordering::Relaxed),
         }
     }
@@ -40,51 +53,123 @@ impl Controller {
         format!("schism-{}-{}-{node}", self.process, self.cluster)
     }
 
-    /// What each container is run with: it goes when its first process ends, and takes everything
-    /// along.
-    pub(super) fn run_args(&self, name: &str, host: &str) -> Vec<String> {
-        let labels = [(CONTROLLER, &self.process), (BOOT, &self.boot)];
-        let mut args = ["run", "--rm", "--interactive", "--log-driver", "none"]
-            .map(str::to_owned)
-            .to_vec();
-        args.extend(["--name".to_owned(), name.to_owned()]);
-        args.extend(["--hostname".to_owned(), host.to_owned()]);
-        for (label, value) in labels {
-            args.extend(["--label".to_owned(), format!("{label}={value}")]);
-        }
-        // Clocks are moved by looking into processes, and some services make namespaces.
-        args.extend(["--security-opt", "seccomp=unconfined"].map(str::to_owned));
+    /// The arguments for every container. It is removed when its first process exits.
+    pub(super) fn run_args(&self, node: &str) -> Vec<String> {
+        let fixed = [
+            "run",
+            "--rm",
+            "--interactive",
+            "--log-driver=none",
+            "--network=none",
+            // Clock faults use ptrace, and some services create namespaces.
+            "--security-opt=seccomp=unconfined",
+            // SELinux would deny access to the mounts, and the host's files must not be relabeled.
+            "--security-opt=label=disable",
+        ];
+        let mut args = fixed.map(str::to_owned).to_vec();
+        args.push(format!("--name={}", self.container(node)));
+        args.push(format!("--hostname={node}"));
+        let values = [
+            self.process.clone(),
+            boot(),
+            namespaces(),
+            now_s().to_string(),
+        ];
+        args.extend(
+            LABELS
+                .iter()
+                .zip(values)
+                .map(|(label, value)| format!("--label={label}={value}")),
+        );
         args
     }
 }
 
-/// Removes containers whose controller is gone.
+/// The namespaces that process ids and start times are relative to.
+fn namespaces() -> String {
+    let inode =
+        |kind| std::fs::metadata(format!("/proc/self/ns/{kind}")).map_or(0, |file| file.ino());
+    format!("{}.{}", inode("pid"), inode("time"))
+}
+
+fn now_s() -> i64 {
+    read_ns(ClockId::CLOCK_REALTIME) / 1_000_000_000
+}
+
+/// The option that mounts a path of this host. Unlike `--volume`, it never creates the source.
+pub(super) fn bind(source: &Path, target: &Path) -> String {
+    let csv_field = |key: &str, path: &Path| {
+        let field = format!("{key}={}", path.display());
+        match field.contains([',', '"', '\n']) {
+            true => format!("\"{}\"", field.replace('"', "\"\"")),
+            false => field,
+        }
+    };
+    format!(
+        "--mount=type=bind,{},{}",
+        csv_field("source", source),
+        csv_field("target", target)
+    )
+}
+
+/// Removes containers whose controller is known to be gone, and returns their ids.
 ///
 /// # Errors
-/// [`Error::Engine`] if the engine cannot be asked.
+/// [`Error::Engine`] if the engine is down or remote, or cannot remove one.
 pub async fn sweep(engine: &str) -> Result<Vec<String>, Error> {
-    let format = format!("{{{{.ID}}}} {{{{.Label \"{CONTROLLER}\"}}}} {{{{.Label \"{BOOT}\"}}}}");
-    let filter = format!("label={CONTROLLER}");
-    let args = ["ps", "--all", "--filter", &filter, "--format", &format];
-    let listed = run(engine, &args).await?;
+    require_local(engine).await?;
+    remove_orphans(engine).await
+}
+
+pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
+    let label = |name: &str| match is_podman(engine) {
+        true => format!("|{{{{index .Labels \"{name}\"}}}}"),
+        false => format!("|{{{{.Label \"{name}\"}}}}"),
+    };
+    let format = format!("{{{{.ID}}}}|{{{{.Status}}}}{}", LABELS.map(label).concat());
+    let filter = format!("label={}", LABELS[0]);
+    let listed = run(
+        engine,
+        &["ps", "--all", "--filter", &filter, "--format", &format],
+    )
+    .await?;
     let mut removed = Vec::new();
-    let here = boot();
-    for line in listed.lines() {
-        let mut words = line.split_whitespace();
-        let (Some(id), Some(controller)) = (words.next(), words.next()) else {
-            continue;
-        };
-        let lives = controller.split_once('.').is_some_and(|(pid, began)| {
-            let now = pid.parse().ok().and_then(started);
-            now.is_some_and(|now| now.to_string() == began)
-        });
-        if lives && words.next() == Some(&here) {
-            continue;
+    for id in listed.lines().filter_map(orphan_id) {
+        match run(engine, &["rm", "--force", "--volumes", id]).await {
+            Ok(_) => removed.push(id.to_owned()),
+            Err(error) => {
+                // The engine or another controller may be removing it too.
+                let state = run(engine, &["inspect", "--format", "{{.State.Status}}", id]).await;
+                if state.is_ok_and(|state| state.trim() != "removing") {
+                    return Err(error);
+                }
+            }
         }
-        run(engine, &["rm", "--force", "--volumes", id]).await?;
-        removed.push(id.to_owned());
     }
     Ok(removed)
+}
+
+/// The id in a line of the container list, if no controller can still be using that container.
+fn orphan_id(line: &str) -> Option<&str> {
+    let fields: Vec<&str> = line.split('|').collect();
+    let [id, status, process, its_boot, its_namespaces, created] = fields[..] else {
+        return None;
+    };
+    if its_boot != boot() || its_namespaces != namespaces() {
+        // Its controller cannot be seen from here.
+        let is_old = created
+            .parse()
+            .is_ok_and(|created: i64| created < now_s() - ABANDONED_AFTER_S);
+        return (status.starts_with("Exited") || (status == "Created" && is_old)).then_some(id);
+    }
+    let (pid, began) = process.split_once('.')?;
+    let pid = pid.parse().ok()?;
+    let is_gone = match started(pid) {
+        Some(start) => start.to_string() != began,
+        // /proc may hide the processes of other users.
+        None => kill(Pid::from_raw(pid), None) == Err(Errno::ESRCH),
+    };
+    is_gone.then_some(id)
 }
 
 /// The images that an engine has of which the name begins so.
@@ -92,11 +177,16 @@ pub async fn sweep(engine: &str) -> Result<Vec<String>, Error> {
 /// # Errors
 /// [`Error::Engine`] if the engine cannot be asked.
 pub async fn images(engine: &str, begin: &str) -> Result<Vec<String>, Error> {
-    let listed = run(engine, &["images", "--format", "{{.Repository}}"]).await?;
+    require_local(engine).await?;
+    let listed = run(engine, &["images", "--format", "{{.Repository}}:{{.Tag}}"]).await?;
     // Podman says where an image is from.
     let names = listed
         .lines()
-        .map(|line| line.trim_start_matches("localhost/"));
+        .filter(|line| !line.ends_with(":<none>"))
+        .map(|line| {
+            line.trim_start_matches("localhost/")
+                .trim_end_matches(":latest")
+        });
     let names = names.filter(|name| name.starts_with(begin));
     Ok(names.map(str::to_owned).collect())
 }

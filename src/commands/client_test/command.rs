@@ -58,6 +58,12 @@ impl ClientCommand {
         if !(has_command_options || is_executable || std::env::args_os().any(|arg| arg == "--")) {
             return Ok(None);
         }
+        if args.backend.is_some() || args.image.is_some() {
+            return Err(
+                "a client command runs on this host: --backend and --image apply only to a system"
+                    .into(),
+            );
+        }
         let known = || workloads::driven().map(|workload| workload.name());
         let mut workloads = Vec::new();
         for name in &args.workload {

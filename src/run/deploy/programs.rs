@@ -87,6 +87,7 @@ pub fn client(
     cluster: &Cluster,
 ) -> Result<String, StageError> {
     let line = system.client_line(params, &executable_on(cluster)?)?;
+    let line = crate::backend::client_line(system, cluster, line);
     Ok(in_folder(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,

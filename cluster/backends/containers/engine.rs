@@ -1,0 +1,198 @@
+//! Checks that an engine runs its containers on this host, and reads the configuration of an image.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::command::{Controller, bind, run};
+use crate::error::Error;
+use crate::spec::Engine;
+
+/// A container image, as the engine describes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Image {
+    /// The name that it was asked for by.
+    pub name: String,
+    /// Its id: `sha256:` and a digest.
+    pub id: String,
+    /// `USER`; empty if it is not set.
+    pub user: String,
+    /// `ENV`.
+    pub env: Vec<(String, String)>,
+    /// `WORKDIR`; `/` if it is not set.
+    pub workdir: String,
+    /// `ENTRYPOINT`.
+    pub entrypoint: Vec<String>,
+    /// `CMD`.
+    pub cmd: Vec<String>,
+}
+
+impl Image {
+    /// The variables that a shell may not pass on because of their names, such as `node.name`.
+    pub fn non_shell_env(&self) -> impl Iterator<Item = &(String, String)> {
+        self.env.iter().filter(|(name, _)| {
+            name.starts_with(|c: char| c.is_ascii_digit())
+                || name.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        })
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct InspectOutput {
+    id: String,
+    config: Option<ImageConfig>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ImageConfig {
+    user: Option<String>,
+    env: Option<Vec<String>>,
+    working_dir: Option<String>,
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+}
+
+impl Engine {
+    /// Finds the image, and pulls it if necessary.
+    ///
+    /// # Errors
+    /// As [`Engine::inspect`].
+    pub async fn have_image(&self) -> Result<(), Error> {
+        self.inspect().await.map(drop)
+    }
+
+    /// Describes the image, and pulls it if necessary.
+    ///
+    /// # Errors
+    /// [`Error::Engine`] if the engine is down or remote, [`Error::Image`] if there is no image.
+    pub async fn inspect(&self) -> Result<Image, Error> {
+        require_local(&self.command).await?;
+        let (command, name) = (&self.command, self.image.as_str());
+        let inspect = ["image", "inspect", "--", name];
+        let json = match run(command, &inspect).await {
+            Ok(json) => json,
+            Err(_) => {
+                let pulled = run(command, &["pull", "--quiet", "--", name]).await;
+                pulled.map_err(|error| Error::Image {
+                    image: name.to_owned(),
+                    why: error.to_string(),
+                })?;
+                run(command, &inspect).await?
+            }
+        };
+        let [output]: [InspectOutput; 1] =
+            serde_json::from_str(&json).map_err(|error| Error::Engine {
+                command: format!("{command} image inspect"),
+                why: format!("unexpected output: {error}"),
+            })?;
+        let config = output.config.unwrap_or_default();
+        let env = config
+            .env
+            .iter()
+            .flatten()
+            .filter_map(|entry| entry.split_once('='));
+        let workdir = config.working_dir.filter(|dir| !dir.is_empty());
+        Ok(Image {
+            name: name.to_owned(),
+            // Podman omits the algorithm.
+            id: format!("sha256:{}", output.id.trim_start_matches("sha256:")),
+            user: config.user.unwrap_or_default(),
+            env: env
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            workdir: workdir.unwrap_or_else(|| "/".to_owned()),
+            entrypoint: config.entrypoint.unwrap_or_default(),
+            cmd: config.cmd.unwrap_or_default(),
+        })
+    }
+
+    /// The command that runs the image's own `/bin/sh` in a new container: in this directory, with
+    /// these files of this host and these variables of the caller.
+    #[deprecated(note = "use `ContainerLauncher::shell`, which needs no shell in the image")]
+    pub fn shell<'a>(
+        &self,
+        dir: &Path,
+        shared: &[&Path],
+        variables: impl Iterator<Item = &'a str>,
+    ) -> Vec<String> {
+        let mut args = vec![self.command.clone()];
+        args.extend(Controller::this().run_args("shell"));
+        args.extend(shared.iter().chain([&dir]).map(|path| bind(path, path)));
+        args.extend(variables.map(|name| format!("--env={name}")));
+        args.push(format!("--workdir={}", dir.display()));
+        args.extend(["--entrypoint=/bin/sh", &self.image].map(str::to_owned));
+        args
+    }
+}
+
+pub(super) fn is_podman(engine: &str) -> bool {
+    Path::new(engine).ends_with("podman")
+}
+
+/// Refuses an engine on another host or in a virtual machine. A remote address is not contacted.
+pub(super) async fn require_local(engine: &str) -> Result<(), Error> {
+    if let Some(endpoint) = endpoint(engine).await.filter(|url| !is_local(url)) {
+        return Err(remote(engine, &format!("its address is {endpoint}")));
+    }
+    let ask_podman = ["info", "--format", "{{.Host.Kernel}}"];
+    let kernel = if is_podman(engine) {
+        run(engine, &ask_podman).await?
+    } else {
+        match run(
+            engine,
+            &["version", "--format", "{{.Server.KernelVersion}}"],
+        )
+        .await
+        {
+            Ok(kernel) => kernel,
+            // Not every compatible engine has this field.
+            Err(_) => return run(engine, &["version"]).await.map(drop),
+        }
+    };
+    let own = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    match (kernel.trim(), own.trim()) {
+        (kernel, own) if kernel == own || kernel.is_empty() || own.is_empty() => Ok(()),
+        (kernel, own) => Err(remote(
+            engine,
+            &format!("its kernel is {kernel}, and this host's is {own}"),
+        )),
+    }
+}
+
+/// The error for an engine that does not share this host's files and processes.
+pub(super) fn remote(engine: &str, evidence: &str) -> Error {
+    Error::Engine {
+        command: engine.to_owned(),
+        why: format!(
+            "remote engines are not supported: {evidence}\n  \
+             select a local engine, run schism on the engine's host, or use `--machines`"
+        ),
+    }
+}
+
+async fn endpoint(engine: &str) -> Option<String> {
+    if is_podman(engine) {
+        return std::env::var("CONTAINER_HOST").ok();
+    }
+    // The current context reflects DOCKER_HOST and DOCKER_CONTEXT.
+    let args = [
+        "context",
+        "inspect",
+        "--format",
+        "{{.Endpoints.docker.Host}}",
+    ];
+    Some(run(engine, &args).await.ok()?.trim().to_owned())
+}
+
+fn is_local(endpoint: &str) -> bool {
+    let local = [
+        "unix:",
+        "tcp://localhost:",
+        "tcp://127.0.0.1:",
+        "tcp://[::1]:",
+    ];
+    endpoint.is_empty() || local.iter().any(|prefix| endpoint.starts_with(prefix))
+}

@@ -1,0 +1,107 @@
+//! The host view: a root directory with the host's programs and the node's own files, devices and
+//! processes. Clients run in it when the image lacks their runtime.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{chroot, symlink};
+use std::path::{Path, PathBuf};
+
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::statvfs::{FsFlags, statvfs};
+
+use super::Config;
+use super::tools::{EXECUTABLE, HOST_VIEW, create_parent, in_host_view};
+use crate::ContainerLauncher;
+
+const NONE: Option<&str> = None;
+
+/// Adds the node's part to what the engine has mounted.
+pub(super) fn complete(config: &Config) -> io::Result<()> {
+    // Engines may leave the submounts of a read-only mount writable.
+    for path in mounts_below(Path::new(HOST_VIEW))? {
+        // What root cannot reach needs no protection.
+        let flags = statvfs(&path).map_or(FsFlags::ST_RDONLY, |stat| stat.flags());
+        if !flags.contains(FsFlags::ST_RDONLY) {
+            let kept = flags & (FsFlags::ST_NOSUID | FsFlags::ST_NODEV | FsFlags::ST_NOEXEC);
+            let read_only = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+            mount(
+                NONE,
+                &path,
+                NONE,
+                read_only | MsFlags::from_bits_truncate(kept.bits()),
+                NONE,
+            )?;
+        }
+    }
+    for (link, target) in &config.host.links {
+        let link = in_host_view(link);
+        create_parent(&link)?;
+        symlink(target, link)?;
+    }
+    for dir in [Path::new("/tmp"), &config.host.home] {
+        // It may be in a read-only mount; few clients need either.
+        let _ = fs::create_dir_all(in_host_view(dir));
+    }
+    let system = ["/proc", "/dev", "/sys", "/etc/hosts"].map(Path::new);
+    for path in system
+        .into_iter()
+        .filter(|path| path.exists())
+        .chain(config.writable())
+    {
+        bind(path, path)?;
+    }
+    bind(Path::new(EXECUTABLE), Path::new(ContainerLauncher::SCHISM))
+}
+
+/// Makes the view the root of this process, with the same working directory.
+pub(super) fn enter() -> io::Result<()> {
+    let dir = std::env::current_dir()?;
+    chroot(HOST_VIEW)?;
+    std::env::set_current_dir(dir)
+}
+
+/// Aborts and detaches the disk layer, which exposes the files under it.
+pub(super) fn unmount_below(dir: &Path) -> io::Result<()> {
+    for path in mounts_below(dir)? {
+        umount2(&path, MntFlags::MNT_FORCE | MntFlags::MNT_DETACH)
+            .or_else(|_| umount2(&path, MntFlags::MNT_DETACH))?;
+    }
+    Ok(())
+}
+
+fn bind(source: &Path, path_in_view: &Path) -> io::Result<()> {
+    let target = in_host_view(path_in_view);
+    if source.is_dir() {
+        fs::create_dir_all(&target)?;
+    } else if !target.exists() {
+        create_parent(&target)?;
+        File::create(&target)?;
+    }
+    Ok(mount(
+        Some(source),
+        &target,
+        NONE,
+        MsFlags::MS_BIND | MsFlags::MS_REC,
+        NONE,
+    )?)
+}
+
+fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let escapes = [
+        ("\\040", " "),
+        ("\\011", "\t"),
+        ("\\012", "\n"),
+        ("\\134", "\\"),
+    ];
+    let unescape = |path: &str| {
+        escapes
+            .iter()
+            .fold(path.to_owned(), |path, (from, to)| path.replace(from, to))
+    };
+    Ok(String::from_utf8_lossy(&fs::read("/proc/self/mounts")?)
+        .lines()
+        .filter_map(|line| line.split(' ').nth(1))
+        .map(|path| PathBuf::from(unescape(path)))
+        .filter(|path| path.starts_with(dir) && path != dir)
+        .collect())
+}

@@ -1,0 +1,88 @@
+//! Gives the mounted directories to the image's user while a container runs, and afterwards back to
+//! the controller's user, who must be able to redact and delete them.
+
+use std::fs::{self, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::Path;
+
+use super::Config;
+use super::user::User;
+
+/// The controller's user and group, as the container sees them.
+#[derive(Clone, Copy)]
+pub(super) struct Owner {
+    uid: u32,
+    gid: u32,
+}
+
+impl Owner {
+    pub(super) fn of(dir: &Path) -> io::Result<Owner> {
+        let metadata = fs::metadata(dir)?;
+        Ok(Owner {
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+        })
+    }
+}
+
+/// Lets every user pass through the image's directories above the mounts, such as `/root`.
+pub(super) fn open_parents(config: &Config) -> io::Result<()> {
+    let parents = config.writable().flat_map(Path::ancestors);
+    for parent in parents.filter(|parent| !config.writable().any(|mount| parent.starts_with(mount)))
+    {
+        let mode = fs::metadata(parent)?.mode();
+        if mode & 0o111 != 0o111 {
+            fs::set_permissions(parent, Permissions::from_mode(mode | 0o111))?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the user what the controller and the agent have created.
+pub(super) fn lend(config: &Config, owner: Owner, user: &User) -> io::Result<()> {
+    // Root needs no shared file, but may enter a user namespace in which only it is mapped.
+    for dir in config
+        .writable()
+        .filter(|dir| user.uid != 0 || *dir == config.dir)
+    {
+        let device = fs::metadata(dir)?.dev();
+        walk(dir, &|path, file| {
+            let is_new = file.uid() != user.uid && [0, owner.uid].contains(&file.uid());
+            // A service that starts as root manages the owners of its files itself.
+            if is_new && (user.uid != 0 || path == dir) {
+                lchown(path, Some(user.uid), Some(user.gid))?;
+            }
+            // A disk layer that is in use may be stalled by a fault.
+            Ok(user.uid != 0 && (is_new || file.dev() == device))
+        })?;
+    }
+    Ok(())
+}
+
+/// Returns all files to the controller's user.
+pub(super) fn restore(config: &Config, owner: Owner) -> io::Result<()> {
+    config.writable().try_for_each(|dir| {
+        walk(dir, &|path, file| {
+            if file.uid() != owner.uid {
+                lchown(path, Some(owner.uid), Some(owner.gid))?;
+            }
+            Ok(true)
+        })
+    })
+}
+
+/// Visits a tree without following links. `visit` says whether to enter a directory.
+fn walk(path: &Path, visit: &dyn Fn(&Path, &Metadata) -> io::Result<bool>) -> io::Result<()> {
+    let walked = fs::symlink_metadata(path).and_then(|file| {
+        if visit(path, &file)? && file.is_dir() {
+            fs::read_dir(path)?.try_for_each(|entry| walk(&entry?.path(), visit))?;
+        }
+        Ok(())
+    });
+    match walked {
+        // A running service has removed it.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        walked => walked,
+    }
+}

@@ -1,0 +1,170 @@
+//! Installs schism, a shell, utilities and `entrypoint` in a container. The host's programs run
+//! through the host's dynamic loader, so they need no library of the image.
+//!
+//! ```text
+//! /.schism/host/          the host view
+//! /.schism/bin/NAME       a script that runs a host program; last in PATH
+//! /.schism/loader/NAME    a link to the loader, which gives the process its name
+//! /.schism/programs/NAME  a link to the program, which gives it its argv[0]
+//! /.schism/entry/         `entrypoint`; first in PATH
+//! ```
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::sync::Once;
+
+use super::super::engine::Image;
+use super::super::host::HostFiles;
+use super::Config;
+use crate::ContainerLauncher;
+
+/// Whether this program needs no loader.
+pub(crate) const IS_STATIC: bool = cfg!(target_feature = "crt-static");
+/// Where this program is mounted.
+pub(crate) const EXECUTABLE: &str = "/.schism/schism";
+pub(super) const HOST_VIEW: &str = "/.schism/host";
+const BIN: &str = "/.schism/bin";
+const LOADER: &str = "/.schism/loader";
+const PROGRAMS: &str = "/.schism/programs";
+const ENTRY: &str = "/.schism/entry";
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// A link to the directory of the host's C library.
+const LIB: &str = "/.schism/lib";
+/// The interpreter of the scripts. Starting the host's shell takes three arguments, and a `#!` line
+/// has room for one. This file contains `#!LOADER --library-path`; the kernel appends the file's own
+/// path, which the loader reads as a list that starts with [`LIB`].
+const INTERPRETER: &str = "/.schism/lib:/.load";
+
+/// Where a container sees a path of the host.
+pub(crate) fn in_host_view(path: &Path) -> PathBuf {
+    Path::new(HOST_VIEW).join(path.strip_prefix("/").unwrap_or(path))
+}
+
+/// The loader's search path for the host's programs.
+pub(in super::super) fn library_path(host: &HostFiles) -> String {
+    let dirs = host
+        .libraries
+        .iter()
+        .map(|dir| in_host_view(dir).display().to_string());
+    dirs.collect::<Vec<_>>().join(":")
+}
+
+/// `PATH` in a container.
+pub(crate) fn search_path(image: &Image) -> String {
+    let own = image.env.iter().rfind(|(name, _)| name == "PATH");
+    format!(
+        "{ENTRY}:{}:{BIN}",
+        own.map_or(DEFAULT_PATH, |(_, path)| path)
+    )
+}
+
+pub(super) fn install(Config { host, image, .. }: &Config) -> io::Result<()> {
+    for dir in [BIN, LOADER, PROGRAMS] {
+        fs::create_dir_all(dir)?;
+    }
+    symlink(in_host_view(&host.libraries[0]), LIB)?;
+    write_executable(INTERPRETER, &format!("#!{LOADER}/sh --library-path\n"))?;
+    for (name, path) in &host.tools {
+        install_program(host, name, &in_host_view(path))?;
+    }
+    if IS_STATIC {
+        symlink(EXECUTABLE, ContainerLauncher::SCHISM)?;
+    } else {
+        install_program(host, "schism", Path::new(EXECUTABLE))?;
+    }
+    link_if_missing("sh", "/bin/sh")?;
+    fs::create_dir_all(&image.workdir)?;
+    let state = Path::new(ContainerLauncher::ENTRYPOINT_MARKER).with_file_name("");
+    fs::create_dir_all(&state)?;
+    fs::set_permissions(state, Permissions::from_mode(0o777))?;
+    // The image's own shell, if it has one, is compatible with its LD_PRELOAD.
+    write_executable(
+        &format!("{ENTRY}/entrypoint"),
+        &format!("#!/bin/sh\n{}", entrypoint(image)),
+    )
+}
+
+pub(super) fn install_python(host: &HostFiles) -> io::Result<()> {
+    static INSTALL: Once = Once::new();
+    let mut result = Ok(());
+    if let Some(python) = &host.python {
+        INSTALL.call_once(|| {
+            result = install_program(host, "python3", &in_host_view(python))
+                .and_then(|()| link_if_missing("python3", "/usr/bin/python3"));
+        });
+    }
+    result
+}
+
+fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<()> {
+    symlink(in_host_view(&host.loader), format!("{LOADER}/{name}"))?;
+    symlink(program, format!("{PROGRAMS}/{name}"))?;
+    let libraries = quote(&library_path(host));
+    let script = format!(
+        "#!{INTERPRETER} {PROGRAMS}/sh\n\
+         exec {LOADER}/{name} --library-path {libraries} {PROGRAMS}/{name} \"$@\"\n"
+    );
+    write_executable(&format!("{BIN}/{name}"), &script)
+}
+
+/// The script that does what the engine does with the arguments of `run`.
+fn entrypoint(image: &Image) -> String {
+    let words = |words: &[String]| {
+        words
+            .iter()
+            .map(|word| quote(word))
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let mut env: Vec<String> = image
+        .non_shell_env()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    if !env.is_empty() {
+        env.insert(0, "env".to_owned());
+    }
+    format!(
+        r#"[ $# -gt 0 ] || set -- {cmd}
+set -- {entrypoint} "$@"
+[ $# -gt 0 ] || {{ echo 'entrypoint: the image has no ENTRYPOINT or CMD: name the program to run' >&2; exit 127; }}
+[ -e {marker} ] || : >{marker}
+case $PATH in *{ENTRY}:*) PATH=${{PATH%%{ENTRY}:*}}${{PATH#*{ENTRY}:}} ;; esac
+cd {workdir} && exec {env} "$@"
+"#,
+        cmd = words(&image.cmd),
+        entrypoint = words(&image.entrypoint),
+        marker = ContainerLauncher::ENTRYPOINT_MARKER,
+        workdir = quote(&image.workdir),
+        env = words(&env),
+    )
+}
+
+fn link_if_missing(name: &str, path: &str) -> io::Result<()> {
+    let path = Path::new(path);
+    if path.exists() {
+        return Ok(());
+    }
+    if path.is_symlink() {
+        // The image was stripped of the link's target.
+        fs::remove_file(path)?;
+    }
+    create_parent(path)?;
+    symlink(format!("{BIN}/{name}"), path)
+}
+
+fn write_executable(path: &str, content: &str) -> io::Result<()> {
+    create_parent(Path::new(path))?;
+    fs::write(path, content)?;
+    fs::set_permissions(path, Permissions::from_mode(0o755))
+}
+
+pub(super) fn create_parent(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)
+}
+
+fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}

@@ -1,0 +1,142 @@
+//! Builds the `run` command lines for nodes, one-off shells and the switch.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::command::{Controller, bind};
+use super::engine::Image;
+use super::host::HostFiles;
+use super::init::{self, Config, tools};
+use crate::backends::own_program;
+use crate::emulation::attach;
+use crate::error::Error;
+use crate::spec::Engine;
+
+/// Starts containers in which schism and shell scripts work, whatever the image contains.
+#[derive(Debug)]
+pub struct ContainerLauncher {
+    pub(super) engine: String,
+    pub(super) image: Image,
+    pub(super) exe: PathBuf,
+    host: HostFiles,
+}
+
+impl ContainerLauncher {
+    /// The path of schism in a container.
+    pub const SCHISM: &str = "/.schism/bin/schism";
+    /// The command that runs a script, given as its argument, with the host's programs.
+    pub const HOST_SHELL: [&str; 2] = [Self::SCHISM, init::HOST_SHELL];
+    /// The file that exists once `entrypoint` has run in a container.
+    pub const ENTRYPOINT_MARKER: &str = "/.schism/state/entrypoint";
+
+    /// Resolves the image. `exe` is as in [`ClusterSpec`](crate::ClusterSpec).
+    ///
+    /// # Errors
+    /// As [`Engine::inspect`].
+    pub async fn new(engine: &Engine, exe: Option<PathBuf>) -> Result<Self, Error> {
+        let (image, host) = tokio::try_join!(engine.inspect(), HostFiles::find())?;
+        let exe = exe.map_or_else(own_program, Ok);
+        Ok(Self {
+            engine: engine.command.clone(),
+            image,
+            exe: exe.map_err(Error::io("find the schism executable"))?,
+            host,
+        })
+    }
+
+    /// The command that runs a shell in a new container, in this directory and with these variables
+    /// of the caller. The shell's arguments follow it. The container exits after `within` at the
+    /// latest, also if the caller has died.
+    pub fn shell<'a>(
+        &self,
+        dir: &Path,
+        within: Duration,
+        variables: impl Iterator<Item = &'a str>,
+    ) -> Vec<String> {
+        let mut args = vec![self.engine.clone()];
+        args.extend(Controller::this().run_args("shell"));
+        args.extend(self.init_options(dir, &[]));
+        args.extend(variables.map(|name| format!("--env={name}")));
+        args.extend(self.schism(init::SHELL));
+        args.push(within.as_millis().to_string());
+        args
+    }
+
+    /// The options of a container whose first process is [`init`].
+    pub(super) fn init_options(&self, dir: &Path, shared: &[PathBuf]) -> Vec<String> {
+        let config = Config {
+            image: self.image.clone(),
+            host: self.host.clone(),
+            dir: dir.to_owned(),
+            shared: shared.to_vec(),
+        };
+        let json = serde_json::to_string(&config).unwrap_or_default();
+        let mut args: Vec<String> = config.writable().map(|path| bind(path, path)).collect();
+        args.extend([
+            format!("--workdir={}", dir.display()),
+            format!("--env={}={json}", init::CONFIG_VARIABLE),
+            format!("--env=PATH={}", tools::search_path(&self.image)),
+            "--cap-add=SYS_CHROOT".to_owned(),
+            "--init=false".to_owned(),
+        ]);
+        args
+    }
+
+    /// The engine's arguments for a switch in a container.
+    pub(super) fn switch(&self, controller: &Controller) -> Vec<String> {
+        let mut args = controller.run_args("switch");
+        let options = [
+            "--pid=host",
+            "--cap-add=NET_ADMIN",
+            "--cap-add=NET_RAW",
+            "--cap-add=SYS_NICE",
+            // It disables IPv6 on its devices through /proc/sys.
+            "--security-opt=systempaths=unconfined",
+        ];
+        args.extend(options.map(str::to_owned));
+        args.extend(self.schism(attach::SUBCOMMAND));
+        args
+    }
+
+    /// The end of a command line that runs a subcommand of schism as root.
+    pub(super) fn schism(&self, subcommand: &str) -> Vec<String> {
+        let options = [
+            "--user=0:0",
+            "--no-healthcheck",
+            // Creating files in the image's layer is slow with some storage drivers.
+            "--tmpfs=/.schism:exec,mode=755",
+            // The image's libraries may not fit the host's C library. Services get the value back.
+            "--env=LD_PRELOAD=",
+            // For clock faults and connection resets in the processes of other users.
+            "--cap-add=SYS_PTRACE",
+            // For mounts: the host view and the disk layer.
+            "--cap-add=SYS_ADMIN",
+            "--security-opt=apparmor=unconfined",
+        ];
+        let mut args = options.map(str::to_owned).to_vec();
+        let mounts = self
+            .host
+            .mounts
+            .iter()
+            .map(|path| bind(path, &tools::in_host_view(path)));
+        let exe = bind(&self.exe, Path::new(tools::EXECUTABLE));
+        args.extend(mounts.chain([exe]).map(|mount| mount + ",readonly"));
+        let mut command = vec![tools::EXECUTABLE.to_owned(), subcommand.to_owned()];
+        if !tools::IS_STATIC {
+            let loader = tools::in_host_view(&self.host.loader).display().to_string();
+            command.splice(
+                ..0,
+                [
+                    loader,
+                    "--library-path".to_owned(),
+                    tools::library_path(&self.host),
+                ],
+            );
+        }
+        args.push(format!("--entrypoint={}", command.remove(0)));
+        // A tag may move to another image while the nodes start.
+        args.push(self.image.id.clone());
+        args.extend(command);
+        args
+    }
+}

@@ -1,0 +1,146 @@
+//! Queries a system's version and client on its backend, and decides whether the client runs with
+//! the programs of a container image or with those of the host.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cluster::{Backend, Cluster, ContainerLauncher, Engine};
+use params::Params;
+use systems::System;
+use systems::look::{LookError, SystemInfo, here};
+use systems::secrets::Secrets;
+use systems::transport::TransportError;
+
+/// The probe results: each image, with the digest of a system whose client does not start in it.
+fn host_clients() -> MutexGuard<'static, BTreeSet<(String, String)>> {
+    static RESULTS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
+    RESULTS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether [`look`] found that a system's client needs the host's programs in this cluster.
+pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
+    cluster.image().is_some_and(|image| {
+        host_clients().contains(&(image.name.clone(), system.folder().digest()))
+    })
+}
+
+/// Adapts the command of a system's client to a cluster.
+pub fn client_line(system: &System, cluster: &Cluster, line: String) -> String {
+    match client_uses_host(system, cluster) {
+        true => in_host_view(&line),
+        false => line,
+    }
+}
+
+fn in_host_view(line: &str) -> String {
+    format!(
+        "exec {} {}",
+        ContainerLauncher::HOST_SHELL.join(" "),
+        systems::quote(line)
+    )
+}
+
+/// Finds a system's version and its client's capabilities. `exe` is the running executable.
+///
+/// # Errors
+/// What is missing, and where to add it.
+pub async fn look(
+    backend: &Backend,
+    system: &System,
+    params: &Params,
+    exe: &str,
+    within: Duration,
+) -> Result<SystemInfo, LookError> {
+    let Backend::Containers(engine) = backend else {
+        return system.look(params, exe, within, &here).await;
+    };
+    let version_line = system.version_line(params, ContainerLauncher::SCHISM)?;
+    let client_line = system.client_line(params, ContainerLauncher::SCHISM)?;
+    if version_line
+        .iter()
+        .chain([&client_line])
+        .all(|line| runs_only_schism(line))
+    {
+        return system.look(params, exe, within, &here).await;
+    }
+    let launcher = ContainerLauncher::new(engine, None).await;
+    let launcher = launcher.map_err(|error| client_error(error.to_string()))?;
+    let shell = |dir: &Path, secrets: &Secrets| {
+        launcher.shell(
+            dir,
+            within,
+            secrets.env().iter().map(|(name, _)| name.as_str()),
+        )
+    };
+    let (version, client) = tokio::join!(
+        system.probe_version(version_line, within, &shell),
+        system.probe_client(&client_line, within, &shell),
+    );
+    let version = version.map_err(|error| with_image_remedy(error, engine))?;
+    let in_image = match client {
+        Err(LookError::Client { error, .. }) => error,
+        client => {
+            return Ok(SystemInfo {
+                version,
+                client: client?,
+            });
+        }
+    };
+    // A slow host must not change which client library is tested.
+    if in_image
+        .to_string()
+        .contains(&TransportError::HandshakeTimeout(within).to_string())
+    {
+        return Err(client_error(format!(
+            "in the image {}: {in_image}",
+            engine.image
+        )));
+    }
+    let client = match system
+        .probe_client(&in_host_view(&client_line), within, &shell)
+        .await
+    {
+        Err(LookError::Client { error: on_host, .. }) => {
+            return Err(client_error(format!(
+                "it starts neither in the image {} nor with this host's programs; add what it needs to either\n\
+                 in the image: {in_image}\non this host: {on_host}",
+                engine.image
+            )));
+        }
+        client => client?,
+    };
+    host_clients().insert((engine.image.clone(), system.folder().digest()));
+    Ok(SystemInfo { version, client })
+}
+
+/// Such a command gives the same answer in every image, so it needs no container.
+fn runs_only_schism(line: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -".contains(c);
+    line.strip_prefix(ContainerLauncher::SCHISM)
+        .is_some_and(|args| args.chars().all(is_plain))
+}
+
+fn client_error(message: String) -> LookError {
+    LookError::Client {
+        error: systems::Error::Client(message),
+        install: String::new(),
+    }
+}
+
+/// Replaces the advice to install packages on this host.
+fn with_image_remedy(error: LookError, engine: &Engine) -> LookError {
+    let LookError::Version { line, said, .. } = error else {
+        return error;
+    };
+    LookError::Version {
+        line,
+        said: format!(
+            "{said}\n  it ran in the image {}: choose another with `--image`, correct the program's path \
+             in the system's parameters or definition, or run `schism image build`",
+            engine.image
+        ),
+        install: String::new(),
+    }
+}

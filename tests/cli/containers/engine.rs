@@ -1,0 +1,192 @@
+//! The use of the engine: remote engines, cleanup, image builds and the startup benchmark.
+
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::Path;
+
+use super::fixtures::{TestImage, write_executable};
+use super::{containers, docker};
+use crate::lifecycle::{Running, pause};
+use crate::support::{Ran, command, program, schism};
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    for _ in (0..1200).take_while(|_| !condition()) {
+        pause();
+    }
+    assert!(condition(), "timed out waiting until {what}");
+}
+
+fn long_run(image: &TestImage) -> String {
+    format!(
+        "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nworkload-params = {{ clients = 1 }}\n\
+         nodes = 1\nsystem = 'conclave'\ntime-limit = '2m'\nimage = '{}'",
+        image.name
+    )
+}
+
+/// Writes a mock program, and returns a `PATH` that finds it first.
+fn mock(dir: &Path, name: &str, script: &str) -> String {
+    write_executable(
+        &dir.join("bin").join(name),
+        format!("#!/bin/sh\n{script}\n"),
+    );
+    format!("{}/bin:{}", dir.display(), std::env::var("PATH").unwrap())
+}
+
+#[test]
+#[ignore = "needs Docker: ./test all"]
+fn a_controller_that_is_killed_during_creation_leaves_no_container() {
+    let (image, dir) = (TestImage::empty(), tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("s.toml"), long_run(&image)).unwrap();
+    // The controller asks for process ids when the containers run and have no network yet.
+    let script = "PATH=${PATH#*:}\ncase $* in *State.Pid*) kill -KILL $PPID ;; *) exec docker \"$@\" ;; esac";
+    let mut run = command(dir.path(), &["run", "s.toml"]);
+    let mut run = run
+        .env("PATH", mock(dir.path(), "docker", script))
+        .spawn()
+        .unwrap();
+    assert_eq!(run.wait().unwrap().code(), None);
+    wait_until("the containers are gone", || {
+        containers(run.id()).is_empty()
+    });
+}
+
+#[test]
+#[ignore = "needs root and Docker: ./test all"]
+fn cleanup_removes_only_the_containers_of_dead_controllers() {
+    let image = TestImage::empty();
+    let mut running = Running::up_to("running workload", &long_run(&image));
+    let live = containers(running.pid());
+    let first = live.lines().next().unwrap();
+    let inspect = |format| docker(&["inspect", "--format", format, first]).unwrap();
+    let security = inspect("{{.HostConfig.SecurityOpt}}");
+    // The same process id with another start time is a controller that has exited.
+    let labels =
+        inspect("{{range $name, $value := .Config.Labels}}--label={{$name}}={{$value}} {{end}}");
+    let dead = format!("--label=schism.controller={}.0", running.pid());
+    let create = ["create"]
+        .into_iter()
+        .chain(labels.split_whitespace())
+        .chain([&dead, &image.name, "none"]);
+    let orphan = docker(&create.collect::<Vec<_>>()).unwrap();
+
+    let elsewhere = [
+        "--pid",
+        "--fork",
+        "--mount-proc",
+        env!("CARGO_BIN_EXE_schism"),
+        "clean",
+    ];
+    let elsewhere = Ran::of(
+        &program(Path::new("/"), "unshare", &elsewhere)
+            .output()
+            .unwrap(),
+    );
+    let here = schism(Path::new("/"), &["clean"]);
+    let remaining = containers(running.pid());
+    running.kill();
+    assert_eq!(
+        (elsewhere.code, here.code),
+        (0, 0),
+        "{}{}",
+        elsewhere.stderr,
+        here.stderr
+    );
+    assert_eq!(remaining, live);
+    wait_until("the orphan is gone", || {
+        docker(&["inspect", orphan.trim()]).is_none()
+    });
+    assert!(security.contains("label=disable"), "{security}");
+    wait_until("the containers are gone", || {
+        containers(running.pid()).is_empty()
+    });
+}
+
+#[test]
+#[ignore = "needs Docker: ./test all"]
+fn a_remote_engine_is_refused_and_not_contacted() {
+    let (engine, dir) = (
+        TcpListener::bind("127.0.0.2:0").unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    engine.set_nonblocking(true).unwrap();
+    for args in [&["clean"][..], &["run", "first", "--backend", "docker"]] {
+        let mut command = command(dir.path(), args);
+        command.env(
+            "DOCKER_HOST",
+            format!("tcp://{}", engine.local_addr().unwrap()),
+        );
+        let ran = Ran::of(&command.output().unwrap());
+        assert_eq!(ran.code, 4);
+        assert!(
+            ran.stderr.contains("remote engines are not supported"),
+            "{}",
+            ran.stderr
+        );
+    }
+    assert_eq!(engine.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn an_engine_in_a_virtual_machine_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = mock(
+        dir.path(),
+        "docker",
+        "[ $1 != version ] || echo 6.6.0-guest",
+    );
+    let ran = Ran::of(
+        &command(dir.path(), &["clean"])
+            .env("PATH", path)
+            .output()
+            .unwrap(),
+    );
+    assert_eq!(ran.code, 4);
+    assert!(
+        ran.stderr.contains("its kernel is 6.6.0-guest"),
+        "{}",
+        ran.stderr
+    );
+}
+
+#[test]
+fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    mock(
+        dir.path(),
+        "mmdebstrap",
+        "case $* in *' trixie -'*) echo files ;; *) exit 1 ;; esac",
+    );
+    let path = mock(
+        dir.path(),
+        "docker",
+        "[ $1 != import ] || echo $3 $(cat) >>imported",
+    );
+    for (release, code) in [("trixie", 0), ("misspelled", 4), ("13", 2)] {
+        let mut build = command(
+            dir.path(),
+            &["image", "build", "etcd", "--release", release],
+        );
+        let ran = Ran::of(&build.env("PATH", &path).output().unwrap());
+        assert_eq!(ran.code, code, "{}", ran.stderr);
+    }
+    let imported = std::fs::read_to_string(dir.path().join("imported")).unwrap();
+    assert_eq!(imported, "schism/etcd:trixie files\n");
+}
+
+#[test]
+#[ignore = "needs Docker: ./test all"]
+fn the_startup_benchmark_runs_on_the_given_image() {
+    let image = TestImage::empty();
+    let ran = schism(
+        Path::new("/"),
+        &["bench", "startup", "--repeat=1", "--image", &image.name],
+    );
+    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    for line in [
+        "run 1 on docker, 6 nodes",
+        "time to first operation: median",
+    ] {
+        assert!(ran.stdout.contains(line), "{}", ran.stdout);
+    }
+}
