@@ -27,6 +27,11 @@ pub struct ServiceSpec {
     pub log: String,
 }
 
+impl ServiceSpec {
+    /// The name of the program that reports an application's events. It gets the tools of a hook.
+    pub const EVENT_SOURCE: &str = "schism-events";
+}
+
 /// A shell script to run to its end in a node's directory. It stops at the first failing command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShellCommand {

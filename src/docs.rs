@@ -48,6 +48,31 @@ pub static PAGES: &[Page] = &[
         text: Text::Written(include_str!("../docs/backends.md")),
     },
     Page {
+        topic: "containers",
+        about: "test the image that you deploy",
+        text: Text::Written(include_str!("../docs/containers.md")),
+    },
+    Page {
+        topic: "ssh",
+        about: "run on existing hosts",
+        text: Text::Written(include_str!("../docs/ssh.md")),
+    },
+    Page {
+        topic: "attach",
+        about: "test a cluster that is already running",
+        text: Text::Written(include_str!("../docs/attach.md")),
+    },
+    Page {
+        topic: "commands",
+        about: "run without a suite, keep a cluster up, copy a system",
+        text: Text::Written(include_str!("../docs/commands.md")),
+    },
+    Page {
+        topic: "custom-checkers",
+        about: "check a property of your own",
+        text: Text::Written(include_str!("../docs/custom-checkers.md")),
+    },
+    Page {
         topic: "nights",
         about: "nightly runs, shards and trends",
         text: Text::Written(include_str!("../docs/nights.md")),

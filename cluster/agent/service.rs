@@ -336,6 +336,13 @@ type Ends = Option<(OwnedFd, OwnedFd)>;
 fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess, Ends), Refusal> {
     let mut program = Program::new(&spec.argv, &spec.env)?;
     program.is_harness = piped;
+    if let Some(container) = crate::backends::containers::init::Container::current()
+        && spec.name == ServiceSpec::EVENT_SOURCE
+    {
+        container
+            .prepare_hook(&spec.argv.join(" "))
+            .map_err(Refusal::io("prepare the event source"))?;
+    }
     files::make_parents(log)?;
     let log: OwnedFd = OpenOptions::new()
         .append(true)

@@ -88,6 +88,7 @@ fn an_image_that_is_nowhere_is_named_with_a_remedy() {
     assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
     for says in [
         "cannot find or pull image `schism/nowhere:1`",
+        "never pulled",
         "schism image build",
     ] {
         assert!(ran.stderr.contains(says), "{}", ran.stderr);

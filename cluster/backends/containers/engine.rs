@@ -74,6 +74,13 @@ impl Engine {
         let inspect = ["image", "inspect", "--", name];
         let json = match run(command, &inspect).await {
             Ok(json) => json,
+            // Whoever owns this name in a registry is not the source of `schism image build`.
+            Err(_) if name.starts_with("schism/") => {
+                return Err(Error::Image {
+                    image: name.to_owned(),
+                    why: "images named schism/... are built locally and never pulled".to_owned(),
+                });
+            }
             Err(_) => {
                 let pulled = run(command, &["pull", "--quiet", "--", name]).await;
                 pulled.map_err(|error| Error::Image {

@@ -16,7 +16,7 @@ use crate::suite::Cell;
 /// The program that says which version runs.
 pub const VERSION: &str = "version";
 /// The command of `[events]`.
-pub const EVENTS: &str = "schism-events";
+pub const EVENTS: &str = ServiceSpec::EVENT_SOURCE;
 /// What runs on a server and is no part of the system.
 pub const HELPERS: [&str; 3] = [OBSERVER, VERSION, EVENTS];
 
