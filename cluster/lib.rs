@@ -15,6 +15,7 @@
 //! Code that runs on nodes is in `agent/`, and the local backend is in `backends/local/`.
 
 mod agent;
+pub mod attachment;
 mod backend;
 mod backends;
 mod channel;
@@ -47,7 +48,7 @@ pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;
 pub use backends::vm::suspension::Guest;
-pub use backends::{create, create_for, create_isolating, own_program};
+pub use backends::{create, create_attached, create_for, create_isolating, own_program};
 pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
 pub use error::{Error, Refusal, RefusalKind};

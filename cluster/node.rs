@@ -132,7 +132,7 @@ impl Node {
         &self.inner.dir
     }
 
-    async fn ask<A: DeserializeOwned>(&self, request: Request) -> Result<A, Error> {
+    pub(crate) async fn ask<A: DeserializeOwned>(&self, request: Request) -> Result<A, Error> {
         Ok(self.inner.peer.call(request, Bytes::new()).await?.0)
     }
 

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::agent::actions::ActionCall;
 use crate::agent::links::NodeLinks;
+use crate::attachment::{Attachment, ServiceControl};
 use crate::clock::Timed;
 use crate::error::Refusal;
 
@@ -111,6 +112,11 @@ pub(crate) enum Request {
         spec: ServiceSpec,
         stream: u32,
     },
+    /// [`Inspection`](crate::attachment::Inspection).
+    Inspect(ServiceControl),
+    Attach(Attachment),
+    CheckAttached,
+    Detach,
     /// [`FreezeEvidence`](crate::FreezeEvidence).
     Freeze {
         service: String,

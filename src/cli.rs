@@ -128,6 +128,17 @@ pub struct RunArgs {
     pub if_installed: bool,
     #[command(flatten)]
     pub backend: BackendArgs,
+    /// Test the running services that this file describes, instead of starting the system.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "machines",
+        conflicts_with = "follow_up"
+    )]
+    pub attach: Option<PathBuf>,
+    /// Check the attached cluster and print the plan, without operations or faults.
+    #[arg(long, requires = "attach")]
+    pub dry_run: bool,
     /// How many cells run at once.
     #[arg(long, short)]
     pub jobs: Option<usize>,

@@ -88,7 +88,7 @@ pub fn isolated(cell: &Cell) -> Vec<String> {
     }
     let is_shared = |host: &Machine| assigned.iter().filter(|other| *other == host).count() > 1;
     let nodes = roster.names().zip(assigned);
-    let sharing = nodes.filter(|(_, host)| is_shared(host));
+    let sharing = nodes.filter(|(name, host)| is_shared(host) && !cell.is_attached(name));
     sharing.map(|(name, _)| name.to_owned()).collect()
 }
 

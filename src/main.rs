@@ -6,6 +6,7 @@
 // Both panic where the reader has gone; `output` does not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod attach;
 mod backend;
 mod batch;
 mod bench;

@@ -17,6 +17,11 @@ use serde_json::{Map, Value};
 /// The version of the protocol that this crate speaks.
 pub const PROTOCOL: u32 = 1;
 
+/// The handshake parameter that must precede every key in an attached cluster.
+pub const KEY_PREFIX: &str = "key_prefix";
+/// The function that deletes all keys under that prefix. A client that lists it honours the prefix.
+pub const DELETE_PREFIX: &str = "delete-prefix";
+
 /// How much of a bad line is quoted, in bytes.
 const QUOTED_BYTES_MAX: usize = 300;
 

@@ -6,6 +6,7 @@
 //! that it started and exits, so a dead controller leaves no faulty node behind.
 
 pub mod actions;
+pub(crate) mod attached;
 mod blocking;
 pub(crate) mod clock;
 mod files;
@@ -21,6 +22,7 @@ mod skews;
 pub(crate) mod stdio;
 mod tree;
 
+use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -141,14 +143,15 @@ fn run(
             tokio::spawn(Arc::clone(&agent).answer(message, blob));
             Ok(())
         });
-        tokio::select! {
-            reason = hear => eprintln!("agent {}: channel closed: {reason}", agent.name),
-            () = silence.too_long(), if is_far => {
-                eprintln!("agent {}: timed out waiting for the controller", agent.name);
-            }
-        }
+        let reason = tokio::select! {
+            reason = hear => format!("channel closed: {reason}"),
+            () = silence.too_long(), if is_far => "timed out waiting for the controller".to_owned(),
+        };
+        // `eprintln!` would panic if standard error was closed with the channel.
+        let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);
         agent.undo_actions().await;
         agent.services.end_all();
+        agent.release_attached().await;
         if let Err(refusal) = agent.own_clock.heal() {
             eprintln!("agent {}: {refusal}", agent.name);
         }
@@ -263,6 +266,10 @@ impl Agent {
             Request::Spawn { spec, stream } => {
                 raw(&services.start(&self.dir, spec, Some(stream)).await?)
             }
+            Request::Inspect(service) => raw(&attached::inspect(service).await?),
+            Request::Attach(attachment) => raw(&self.attach(attachment).await?),
+            Request::CheckAttached => raw(&self.check_attached()?),
+            Request::Detach => raw(&self.detach().await?),
             Request::Freeze { service } => raw(&services.freeze(&service).await?),
             Request::Thaw { service } => raw(&services.thaw(&service).await?),
             Request::Skew { service, offset_ns } => raw(&skews.skew(&service, offset_ns).await?),

@@ -135,7 +135,7 @@ fn oom_kills() -> Option<u64> {
 }
 
 /// Both files have lines of a name and a number.
-fn count_oom_kills(text: &str) -> Option<u64> {
+pub(super) fn count_oom_kills(text: &str) -> Option<u64> {
     let line = |line: &str| line.strip_prefix("oom_kill ")?.trim().parse().ok();
     text.lines().find_map(line)
 }

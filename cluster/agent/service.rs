@@ -18,6 +18,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 
+pub(super) use self::command::tail;
+use super::attached::AttachedService;
 use super::blocking::blocking;
 use super::shim::{self, Program, ServiceProcess, Stdio};
 use super::{files, freeze, tree};
@@ -39,6 +41,8 @@ pub(super) struct Service {
     shim: i32,
     gone: watch::Receiver<bool>,
     program: Option<String>,
+    /// Set for a service that schism did not start, which has no shim.
+    attached: Option<Arc<AttachedService>>,
 }
 
 enum Entry {
@@ -72,6 +76,9 @@ impl Services {
         stream: Option<u32>,
     ) -> Result<i32, Refusal> {
         let name = spec.name.clone();
+        if let Some(attached) = self.find(&name).ok().and_then(|service| service.attached) {
+            return blocking(move || attached.start()).await;
+        }
         self.settle(&name).await?;
         self.reserve(&name)?;
         // The ends exist before the answer is sent: what the client says first must find them.
@@ -95,6 +102,7 @@ impl Services {
             shim,
             gone,
             program: None,
+            attached: None,
         };
         lock(&self.table).insert(name.clone(), Entry::Started(service));
         tokio::spawn(watch_status(
@@ -157,6 +165,27 @@ impl Services {
         }
     }
 
+    /// Registers a service that is already running.
+    pub(super) fn adopt(&self, attached: Arc<AttachedService>) -> Result<(), Refusal> {
+        let name = attached.name().to_owned();
+        self.reserve(&name)?;
+        let service = Service {
+            shim: 0,
+            gone: watch::channel(false).1,
+            program: None,
+            attached: Some(attached),
+        };
+        lock(&self.table).insert(name, Entry::Started(service));
+        Ok(())
+    }
+
+    pub(super) fn attached(&self) -> Vec<Arc<AttachedService>> {
+        self.started()
+            .into_iter()
+            .filter_map(|(_, service)| service.attached)
+            .collect()
+    }
+
     /// Every service that was ever started, by name.
     pub(super) fn started(&self) -> Vec<(String, Service)> {
         let table = lock(&self.table);
@@ -169,18 +198,26 @@ impl Services {
 
     pub(super) async fn processes(&self, name: &str) -> Result<Vec<ProcessState>, Refusal> {
         let service = self.find(name)?;
-        blocking(move || service.look()).await
+        blocking(move || {
+            if let Some(attached) = &service.attached {
+                attached.refresh()?;
+            }
+            service.look()
+        })
+        .await
     }
 
     pub(super) async fn freeze(&self, name: &str) -> Result<FreezeEvidence, Refusal> {
         let service = self.find(name)?;
         let name = name.to_owned();
+        service.set_paused(true);
         blocking(move || freeze::freeze(&name, &|| service.look())).await
     }
 
     pub(super) async fn thaw(&self, name: &str) -> Result<ThawEvidence, Refusal> {
         let service = self.find(name)?;
         let name = name.to_owned();
+        service.set_paused(false);
         blocking(move || freeze::thaw(&name, &|| service.look())).await
     }
 
@@ -190,6 +227,9 @@ impl Services {
             return Err(Refusal::new(RefusalKind::BadRequest, message));
         };
         let service = self.find(name)?;
+        if let (Some(attached), None) = (service.attached.clone(), &service.program) {
+            return blocking(move || attached.kill(signal)).await;
+        }
         let target = service.clone();
         let evidence = blocking(move || target.signal(signal)).await?;
         if evidence.processes.is_empty() {
@@ -268,11 +308,15 @@ impl Services {
         }
     }
 
-    /// Thaws and kills everything; called when the controller is gone.
+    /// Thaws and kills everything that it started; called when the controller is gone.
     pub(super) fn end_all(&self) {
         let commands = std::mem::take(&mut *lock(&self.commands)).into_iter();
         let commands = commands.map(|command| ("command".to_owned(), command));
-        for (name, service) in commands.chain(self.started()) {
+        let own = self
+            .started()
+            .into_iter()
+            .filter(|(_, service)| service.attached.is_none());
+        for (name, service) in commands.chain(own) {
             let killed = service.signal(Signal::SIGKILL);
             let thawed = freeze::thaw(&name, &|| service.look());
             if let Some(refusal) = killed.err().or(thawed.err()) {
@@ -288,14 +332,29 @@ impl Service {
         if *self.gone.borrow() {
             return Ok(Vec::new());
         }
-        let mut all = tree::descendants(self.shim).map_err(Refusal::io("read /proc"))?;
+        let mut all = match &self.attached {
+            Some(attached) => attached.look()?,
+            None => tree::descendants(self.shim).map_err(Refusal::io("read /proc"))?,
+        };
         if let Some(program) = &self.program {
             all.retain(|process| process.runs(program));
         }
         Ok(all)
     }
 
+    fn set_paused(&self, paused: bool) {
+        if let Some(attached) = &self.attached {
+            attached.set_paused(paused);
+        }
+    }
+
     fn signal(&self, signal: Signal) -> Result<KillEvidence, Refusal> {
+        if self.attached.is_some() {
+            return Err(Refusal::new(
+                RefusalKind::Unsupported,
+                "an attached service can only be killed as a whole",
+            ));
+        }
         let asked_ns = monotonic_ns();
         let processes = self.look()?;
         for process in &processes {

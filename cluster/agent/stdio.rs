@@ -4,7 +4,7 @@
 //! In a virtual machine, the channel is a character device connected to the host (`Port`).
 
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::{SFlag, fstat};
-use nix::unistd::{dup, dup2_stdin, dup2_stdout, read, write};
+use nix::unistd::{dup2_stdin, dup2_stdout, read, write};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
@@ -25,7 +25,8 @@ use super::{Read, Write};
 /// Takes over standard input and output, so that nothing else gets in between: two pipes from a
 /// container engine, a socket from others.
 pub(super) fn take_over() -> io::Result<(Read, Write)> {
-    let (input, output) = (dup(io::stdin())?, dup(io::stdout())?);
+    let input = io::stdin().as_fd().try_clone_to_owned()?;
+    let output = io::stdout().as_fd().try_clone_to_owned()?;
     dup2_stdin(std::fs::File::open("/dev/null")?)?;
     dup2_stdout(io::stderr())?;
     let half = |fd: OwnedFd| {

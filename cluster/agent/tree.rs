@@ -46,6 +46,13 @@ pub(super) fn exists(process: &ProcessState) -> bool {
     read_stat(process.pid).is_some_and(|stat| stat.process.start_time == process.start_time)
 }
 
+/// The process with this id, unless all of its threads have exited.
+pub(super) fn living(pid: i32) -> Option<ProcessState> {
+    let is_alive = |state| !matches!(state, 'Z' | 'X');
+    let process = read_stat(pid)?.process;
+    (is_alive(process.state) || thread_states(pid).into_iter().any(is_alive)).then_some(process)
+}
+
 /// When a process was started, if it exists.
 pub(super) fn started(pid: i32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.process.start_time)

@@ -48,8 +48,26 @@ pub async fn create_isolating(
     match &spec.backend {
         Backend::Local => local::create(spec).await,
         Backend::Containers(engine) => containers::create(spec, engine, actions).await,
-        Backend::Machines(machines) => machines::create(spec, machines, isolated).await,
+        Backend::Machines(machines) => machines::create(spec, machines, isolated, &[]).await,
         Backend::Guests(image) => vm::create(spec, image).await,
+    }
+}
+
+/// Makes a cluster on SSH hosts whose `attached` nodes can [attach](crate::Node::attach) to running
+/// services. Every host must have the [marker](crate::attachment::MARKER). `isolated` is as for
+/// [`create_isolating`], and must not include an attached node.
+///
+/// # Errors
+/// As [`create`].
+pub async fn create_attached(
+    spec: &ClusterSpec,
+    isolated: &[String],
+    attached: &[String],
+) -> Result<Cluster, Error> {
+    spec.check()?;
+    match &spec.backend {
+        Backend::Machines(machines) => machines::create(spec, machines, isolated, attached).await,
+        _ => Err(Error::Spec("attaching needs SSH hosts".to_owned())),
     }
 }
 

@@ -30,6 +30,8 @@ pub(super) struct Selection<'a> {
     pub backend: Option<&'a str>,
     /// The file of the machines that nodes are, if they are machines.
     pub machines: Option<&'a Path>,
+    /// The file that describes running services on those machines.
+    pub attach: Option<&'a Path>,
     /// Their image, if not as the suite says.
     pub image: Option<&'a str>,
     /// Whether cells are left out whose system is not installed.
@@ -64,6 +66,9 @@ pub(super) async fn load(
 /// Assigns the cells to their backend, whose images must exist.
 pub(super) async fn on_backend(suite: &mut Suite, wanted: &Selection<'_>) -> Result<(), Exit> {
     place(suite, wanted)?;
+    if let Some((file, machines)) = wanted.attach.zip(wanted.machines) {
+        crate::attach::prepare(suite, file, machines).await?;
+    }
     backend::have_images(&suite.cells).await.map_err(|error| {
         output::error(error);
         Exit::Harness

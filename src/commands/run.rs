@@ -36,6 +36,9 @@ pub async fn run(args: RunArgs) -> Exit {
         Ok(suite) => suite,
         Err(exit) => return exit,
     };
+    if args.dry_run {
+        return crate::attach::dry_run(&suite, args.seed);
+    }
     suite.identity.run_id = args.run_id;
     let options = Options {
         results: args.results,
@@ -78,6 +81,7 @@ async fn suite_of(
 ) -> Result<Suite, Exit> {
     let wanted = Selection {
         cells: &args.cell,
+        attach: args.attach.as_deref(),
         if_installed: args.if_installed,
         ..Selection::on(&args.backend)
     };

@@ -97,6 +97,9 @@ pub enum StageError {
         /// What the system said.
         error: io::Error,
     },
+    /// An attached cluster is unhealthy, or something else controls its services.
+    #[error("{0}")]
+    Attached(String),
     /// The nemesis cannot begin.
     #[error(transparent)]
     Nemesis(#[from] nemeses::Error),

@@ -198,6 +198,7 @@ pub fn watch_losses(cluster: &Cluster) -> oneshot::Receiver<String> {
 
 pub(super) fn describe_exit(exit: &Exit) -> String {
     match exit {
+        &cluster::attachment::UNKNOWN_EXIT => "unknown status".to_owned(),
         Exit::Code(code) => format!("exit status {code}"),
         Exit::Signal(signal) => format!("signal {signal}"),
     }

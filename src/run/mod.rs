@@ -9,6 +9,7 @@
 //! always healed and the cluster is always destroyed. The history is checked even if the harness
 //! failed, because a violation takes precedence over a harness failure.
 
+mod attached;
 pub mod clients;
 mod conclude;
 pub mod deploy;
@@ -197,6 +198,9 @@ impl Run {
                 return self.failed("system", error.to_string());
             }
         }
+        if let Err(why) = self.check_health().await {
+            return self.failed("system", why);
+        }
         let shared = match self.copy_systems() {
             Ok(shared) => shared,
             Err(error) => return self.failed("system", error.to_string()),
@@ -222,7 +226,14 @@ impl Run {
             .map(|(_, action)| action)
             .collect();
         let isolated = crate::machines::isolated(&self.written);
-        let made = cluster::create_isolating(&spec, &actions, &isolated);
+        let made = async {
+            match self.cell.attach {
+                Some(_) => {
+                    cluster::create_attached(&spec, &isolated, &self.cell.attached_nodes()).await
+                }
+                None => cluster::create_isolating(&spec, &actions, &isolated).await,
+            }
+        };
         let made = tokio::time::timeout(within, made).await;
         let cluster = match made {
             Ok(Ok(cluster)) => cluster,
@@ -240,6 +251,7 @@ impl Run {
         if let Err((stage, why)) = up {
             self.failed(stage, why);
         }
+        self.detach(&cluster).await;
         let kept = if self.keep_data { "" } else { ".log" };
         match tokio::time::timeout(FETCH_WITHIN, cluster.fetch(kept)).await {
             Ok(Ok(())) => {}
@@ -326,6 +338,10 @@ impl Run {
         let client = client.as_str();
         let lost = exits::watch_losses(cluster);
         let hello = self.hello(cluster);
+        let hello = self
+            .attach(cluster, client, hello)
+            .await
+            .map_err(stage("system"))?;
         let within = Duration::from_nanos(self.cell.start_within);
         let up = deploy::start(
             &self.cell,
@@ -344,7 +360,10 @@ impl Run {
                 return Ok(());
             }
         };
-        self.identify(cluster).await;
+        match self.cell.attach.clone() {
+            Some(attach) => self.identify_attached(&attach, cluster).await,
+            None => self.identify(cluster).await,
+        }
         if self.cell.is_fixed_in(&self.version) {
             self.cell.expect = None;
             self.notes.push(format!(

@@ -26,6 +26,7 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
     let mut wanted: Vec<(&Node, SocketAddr)> = Vec::new();
     for node in cluster.nodes() {
         let ports: Vec<u16> = match cell.system.role_of(node.name()) {
+            _ if cell.is_attached(node.name()) => continue,
             Some(role) => role.ports.clone(),
             None if layout.clients.iter().any(|client| client == node.name()) => continue,
             None => cell.definition(node.name()).ports().collect(),

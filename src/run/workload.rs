@@ -209,9 +209,11 @@ impl Run {
             .generator(&self.cell.workload_params, &self.generator_setup());
         let lookout = FailFast::of(&self.cell, &self.history_path());
         let (mut nemesis, mut ran, mut cancel) = (None, Ok(()), self.cancel.clone());
+        let alarm = super::attached::alarm(self.cell.attach.clone(), shared.cluster);
         let enough = async {
             tokio::select! {
                 injected = self.inject_faults(shared, &mut nemesis) => ran = injected,
+                error = alarm => ran = Err(error),
                 property = lookout.sees() => self.ended_by = Some(property),
                 Some(()) = async { shared.application.as_ref()?.failed().await; Some(()) } => {}
                 Ok(node) = lost => ran = Err(self.lost(&node)),

@@ -40,6 +40,8 @@ pub struct Cell {
     pub backend: Backend,
     /// The `image` that the suite names.
     pub image: Option<String>,
+    /// The running services to test, if schism does not start the system.
+    pub attach: Option<Arc<crate::attach::Attach>>,
     /// How long the system may take to start, in nanoseconds.
     pub start_within: u64,
     /// How long operations are generated, in nanoseconds.

@@ -159,6 +159,7 @@ impl Context<'_> {
             id: id.get_ref().clone(),
             backend: self.backend(raw, &system)?,
             image: raw.image.clone().map(Spanned::into_inner),
+            attach: None,
             workload,
             workload_params,
             system,

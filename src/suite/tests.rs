@@ -107,6 +107,7 @@ fn everything(cell: &Cell) -> String {
         min_ok,
         required: _,
         image: _,
+        attach: _,
         fixed_in: _,
         schedule: _,
         checker_params,

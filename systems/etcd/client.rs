@@ -5,6 +5,7 @@
 //! resends a request. etcd's own libraries are not used because they silently retry and switch
 //! members.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,19 +14,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::gateway::{
-    Compare, DeleteRequest, Done, GrantRequest, GrantResponse, KeepAlive, LeaseRequest, MemberList,
-    Operation, PutRequest, PutResponse, RangeRequest, RangeResponse, Status, TxnRequest,
-    TxnResponse, decode, encode, read,
+    Compare, DeleteRequest, DeleteResponse, Done, GrantRequest, GrantResponse, KeepAlive,
+    LeaseRequest, MemberList, Operation, PutRequest, PutResponse, RangeRequest, RangeResponse,
+    Status, TxnRequest, TxnResponse, decode, encode, read,
 };
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
 use crate::http::Endpoint;
 use crate::leases::{Grant, Leases};
+use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
 
 /// The connections of one worker to the members.
 #[derive(Debug)]
 pub(super) struct Members {
     endpoints: Vec<Endpoint>,
     route: Route,
+    /// Precedes every key; empty unless the cluster is attached.
+    key_prefix: String,
+}
+
+/// The prefix of all keys in an attached cluster.
+pub(super) fn key_prefix(setup: &Setup) -> Option<&str> {
+    setup.params.get(KEY_PREFIX)?.as_str()
 }
 
 impl Members {
@@ -34,7 +43,13 @@ impl Members {
         Members {
             endpoints: endpoints.collect(),
             route: Route::new(setup.nodes.len(), thread),
+            key_prefix: key_prefix(setup).unwrap_or_default().to_owned(),
         }
+    }
+
+    /// The key of an operation's object.
+    fn key(&self, kind: &str, op: &Op) -> String {
+        format!("{}{kind}/{}", self.key_prefix, op.key_or(DEFAULT_KEY))
     }
 
     async fn ask<T: Serialize, R: DeserializeOwned>(
@@ -110,7 +125,7 @@ impl Leases for LeasedKeys {
             .await;
         // A lease without a key holds nothing, and ends by itself.
         let lease: GrantResponse = granted.map_err(Failure::harmless)?;
-        let key = encode(format!("{}/{}", self.prefix, op.key_or(DEFAULT_KEY)));
+        let key = encode(self.members.key(self.prefix, op));
         let free = Compare::Create {
             key: key.clone(),
             create_revision: "0".to_owned(),
@@ -187,7 +202,7 @@ impl Data {
         op_timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let range = RangeRequest {
-            key: register(op),
+            key: self.register(op),
             range_end: None,
             serializable,
         };
@@ -213,7 +228,7 @@ impl Data {
     }
 
     async fn write(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = register(op);
+        let key = self.register(op);
         if op.value.is_null() {
             let delete = DeleteRequest { key };
             let deleted = self
@@ -256,7 +271,7 @@ impl Data {
         new: &Value,
         op_timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
-        let key = register(op);
+        let key = self.register(op);
         let compare = if old.is_null() {
             let create_revision = "0".to_owned();
             let key = key.clone();
@@ -284,19 +299,17 @@ impl Data {
 
     /// An element is a key of its own, so that additions do not contend.
     async fn add(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = encode(format!("{}{}", set_prefix(op), op.value));
+        let key = encode(format!("{}{}", self.set_prefix(op), op.value));
         let put = put(key, &Value::Null);
         let PutResponse { .. } = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
         Ok(op.value.clone())
     }
 
     async fn final_read(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let prefix = set_prefix(op);
-        let mut end = prefix.clone().into_bytes();
-        *end.last_mut().expect("a prefix ends with a slash") += 1;
+        let prefix = self.set_prefix(op);
         let range = RangeRequest {
             key: encode(&prefix),
-            range_end: Some(encode(end)),
+            range_end: Some(range_end(&prefix)),
             // Of one member when it is named, to compare members with each other.
             serializable: op.node.is_some(),
         };
@@ -314,18 +327,49 @@ impl Data {
 
     /// The revision of a write of its own.
     async fn generate(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let put = put(encode("ids"), &Value::Null);
+        let put = put(
+            encode(format!("{}ids", self.members.key_prefix)),
+            &Value::Null,
+        );
         let written: PutResponse = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
         Ok(Value::from(written.header.revision))
     }
+
+    /// Deletes all keys of this run, and counts them.
+    async fn delete_prefix(
+        &mut self,
+        op: &Op,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
+        let prefix = &self.members.key_prefix;
+        if !prefix.ends_with('/') || op.value != *prefix {
+            return Err(Failure::bad_argument(
+                op,
+                "the `key_prefix` of the handshake",
+            ));
+        }
+        let range = json!({ "key": encode(prefix), "range_end": range_end(prefix) });
+        let response: DeleteResponse = self
+            .members
+            .ask(op, "/v3/kv/deleterange", &range, op_timeout)
+            .await?;
+        Ok(response.deleted.into())
+    }
+
+    fn register(&self, op: &Op) -> String {
+        encode(self.members.key("register", op))
+    }
+
+    fn set_prefix(&self, op: &Op) -> String {
+        self.members.key("set", op) + "/"
+    }
 }
 
-fn register(op: &Op) -> String {
-    encode(format!("register/{}", op.key_or(DEFAULT_KEY)))
-}
-
-fn set_prefix(op: &Op) -> String {
-    format!("set/{}/", op.key_or(DEFAULT_KEY))
+/// The first key after all those with a prefix, encoded.
+fn range_end(prefix: &str) -> String {
+    let mut end = prefix.as_bytes().to_vec();
+    *end.last_mut().expect("a prefix ends with a slash") += 1;
+    encode(end)
 }
 
 fn put(key: String, value: &Value) -> PutRequest {
@@ -354,6 +398,7 @@ impl Data {
             "cas" => self.cas(op, op_timeout).await,
             "add" => self.add(op, op_timeout).await,
             "final-read" => self.final_read(op, op_timeout).await,
+            DELETE_PREFIX => self.delete_prefix(op, op_timeout).await,
             "generate" => self.generate(op, op_timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
@@ -381,6 +426,36 @@ impl Data {
         Ok(members
             .filter_map(|member| Some((member.id, member.name?)))
             .collect())
+    }
+
+    /// Asks each node for its member id. They must be exactly the members of one cluster, or
+    /// majorities would be miscounted.
+    pub(super) async fn identify(
+        &mut self,
+        nodes: &[String],
+        op: &Op,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<BTreeMap<u64, String>, Failure> {
+        let mut ids = BTreeMap::new();
+        for (index, name) in nodes.iter().enumerate() {
+            let op = Op {
+                node: Some(index),
+                ..op.clone()
+            };
+            ids.insert(
+                self.status(&op, op_timeout).await?.header.member_id,
+                name.clone(),
+            );
+        }
+        let members = self.member_names(op, op_timeout).await?;
+        if members.len() == nodes.len() && members.iter().all(|(id, _)| ids.contains_key(id)) {
+            return Ok(ids);
+        }
+        let names: Vec<String> = members.into_iter().map(|(_, name)| name).collect();
+        Err(Failure::definite(format!(
+            "unavailable: `hosts` must list exactly the hosts of the members {}",
+            names.join(", ")
+        )))
     }
 
     /// Whether a member is well. It reads through the log for that, so that it also says that there

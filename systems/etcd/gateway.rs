@@ -33,11 +33,16 @@ pub(super) struct Header {
     /// The revision of the store when the request was carried out.
     #[serde(default, deserialize_with = "int")]
     pub(super) revision: u64,
+    /// The member that responded.
+    #[serde(default, deserialize_with = "int")]
+    pub(super) member_id: u64,
 }
 
 /// `/v3/maintenance/status`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Status {
+    #[serde(default)]
+    pub(super) header: Header,
     /// The member id of the leader; 0 if there is none.
     #[serde(default, deserialize_with = "int")]
     pub(super) leader: u64,
@@ -101,6 +106,12 @@ pub(super) struct PutResponse {
 #[derive(Debug, Serialize)]
 pub(super) struct DeleteRequest {
     pub(super) key: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct DeleteResponse {
+    #[serde(default, deserialize_with = "int")]
+    pub(super) deleted: u64,
 }
 
 /// The answer where only its being there counts.

@@ -12,7 +12,8 @@ use sha1::{Digest, Sha1};
 
 use crate::client::{Client, Failure, Node, Op, OpTimeout, Program};
 use crate::leases::Leaseholder;
-use client::{Data, LeasedKeys, Members};
+use crate::protocol::DELETE_PREFIX;
+use client::{Data, LeasedKeys, Members, key_prefix};
 
 pub(crate) use gateway::{ERRORS, ErrorClass};
 
@@ -37,6 +38,7 @@ pub(crate) static PROGRAM: Program = Program {
         "final-read",
         "generate",
         "status",
+        DELETE_PREFIX,
     ],
     client: |setup, thread| {
         let prefix = match &*setup.workload {
@@ -49,6 +51,7 @@ pub(crate) static PROGRAM: Program = Program {
             held: Leaseholder::default(),
             data: Data::new(members()),
             counts: setup.workload == "counter",
+            unidentified: key_prefix(setup).map(|_| setup.names()),
             ids: setup.nodes.iter().map(member_of).collect(),
         })
     },
@@ -63,6 +66,8 @@ struct Etcd {
     counts: bool,
     /// The members by id, with their names.
     ids: BTreeMap<u64, String>,
+    /// The nodes of an attached cluster, until they have been asked for their ids.
+    unidentified: Option<Vec<String>>,
 }
 
 #[async_trait(?Send)]
@@ -73,6 +78,10 @@ impl Client for Etcd {
                 self.held.invoke(&mut self.leases, op, op_timeout).await
             }
             "status" => {
+                if let Some(nodes) = &self.unidentified {
+                    self.ids = self.data.identify(nodes, op, op_timeout).await?;
+                    self.unidentified = None;
+                }
                 let status = self.data.status(op, op_timeout).await?;
                 // The id of a member that was added at run time cannot be derived.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
@@ -144,6 +153,7 @@ mod tests {
             held: Leaseholder::default(),
             data: Data::new(members()),
             counts: setup.workload == "counter",
+            unidentified: None,
             ids: setup.nodes.iter().map(member_of).collect(),
         };
         let said = |leader: &str| {

@@ -148,7 +148,7 @@ impl Lab {
     }
 
     /// The id of the first process in the machines' namespaces.
-    fn first_process(&self) -> String {
+    pub fn first_process(&self) -> String {
         let unshare = self.machines.id();
         let children = fs::read_to_string(format!("/proc/{unshare}/task/{unshare}/children"));
         children.unwrap().trim().to_owned()
@@ -170,7 +170,7 @@ impl Lab {
     }
 
     /// What a line of shell says on a machine.
-    fn on(&self, machine: u32, line: &str) -> String {
+    pub fn on(&self, machine: u32, line: &str) -> String {
         let first = self.first_process();
         let space = format!("m{machine}");
         let args = [

@@ -6,6 +6,10 @@ mount -t tmpfs none /run
 mkdir -p /run/sshd /run/netns
 mount -t tmpfs none /var/lib
 mkdir /var/lib/schism
+# Each machine has its own /etc/schism.
+mkdir /run/etc
+ln -s /var/lib/schism /run/etc/schism
+mount -t overlay none -o lowerdir=/run/etc:/etc /etc
 
 # Ada and Ida may become root without a password, Eve may not.
 { cat /etc/passwd; echo 'ada:*:4001:4001::/:/bin/sh'; echo 'eve:*:4002:4002::/:/bin/sh'; echo 'ida:*:4003:4003::/:/bin/sh'; } >/run/passwd
@@ -66,4 +70,5 @@ for i in 1 2 3 4 5 6; do
         2>"/run/m$i.log" &
 done
 echo ready
-exec cat >/dev/null
+# The shell remains, to collect orphans.
+cat >/dev/null

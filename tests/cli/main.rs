@@ -1,6 +1,8 @@
 //! End-to-end tests of the binary: output, files and exit codes.
 
 mod adhoc;
+#[cfg(feature = "ssh")]
+mod attach;
 mod bad_input;
 mod check;
 mod containers;

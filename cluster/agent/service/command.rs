@@ -46,6 +46,7 @@ impl Services {
             shim: process.shim,
             gone,
             program: None,
+            attached: None,
         };
         lock(&self.commands).retain(|earlier| !*earlier.gone.borrow());
         lock(&self.commands).push(service.clone());
@@ -73,7 +74,7 @@ impl Services {
     }
 }
 
-fn tail(file: &File) -> std::io::Result<String> {
+pub(in crate::agent) fn tail(file: &File) -> std::io::Result<String> {
     let len = file.metadata()?.len();
     let mut bytes = vec![0; len.min(OUTPUT_BYTES) as usize];
     file.read_exact_at(&mut bytes, len.saturating_sub(OUTPUT_BYTES))?;

@@ -67,6 +67,7 @@ pub(crate) async fn create(
     spec: &ClusterSpec,
     machines: &[Machine],
     isolated: &[String],
+    attached: &[String],
 ) -> Result<Cluster, Error> {
     if machines.len() != spec.nodes.len() {
         let (machines, nodes) = (machines.len(), spec.nodes.len());
@@ -108,7 +109,10 @@ pub(crate) async fn create(
         channels: Vec::new(),
         ended: Vec::new(),
     };
-    let agents = start(spec, &program, ready, &places, controller, &overlay).await?;
+    let agents = start(
+        spec, &program, ready, &places, controller, &overlay, attached,
+    )
+    .await?;
     let mut made = Vec::new();
     for (at, (login, channel)) in agents.into_iter().enumerate() {
         made.push(all.connect(login, channel, &spec.nodes[at], overlay.addr(at), &spec.dir)?);
@@ -178,6 +182,7 @@ async fn start(
     places: &[(String, Machine)],
     controller: &str,
     overlay: &Overlay,
+    attached: &[String],
 ) -> Result<Vec<(Login, Channel)>, Error> {
     let archive = archive(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let archive = Arc::new(archive);
@@ -195,6 +200,7 @@ async fn start(
             controller: controller.to_owned(),
             controllers_boot: boot(),
             archive_bytes: archive.len(),
+            attached: attached.to_vec(),
         };
         let command = format!("{}{} {}", ready.sudo, program.path, place::SUBCOMMAND);
         let archive = Arc::clone(&archive);

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::attempts::ATTEMPTS;
 use super::logs;
 use super::overlay::{self, Overlay};
+use crate::agent::attached::restore::{RestoreGuard, require_marker};
 use crate::agent::links;
 use crate::agent::{self, Machine};
 use crate::backends::local::attempts::{PROBE, probe};
@@ -65,6 +66,8 @@ pub(super) struct NodeConfig {
     pub controllers_boot: String,
     /// How long the archive is.
     pub archive_bytes: usize,
+    /// The nodes that attach to running services, and so stay in their host's pid namespace.
+    pub attached: Vec<String>,
 }
 
 impl NodeConfig {
@@ -118,6 +121,9 @@ fn run() -> Step<()> {
     let place = step("read the node's configuration", NodeConfig::read(&input))?;
     let mut archive = vec![0; place.archive_bytes];
     step("read the shared files", input.read_exact(&mut archive))?;
+    if !place.attached.is_empty() {
+        require_marker()?;
+    }
     let _lock = take_machine(&place.controller)?;
     let host = place.overlay.endpoint(place.index).host;
     step(
@@ -221,12 +227,15 @@ fn run_in(dir: &Path, place: &NodeConfig, archive: &[u8]) -> Step<()> {
     step("write the nodes' hosts file", fs::write(&hosts, names))?;
     place.overlay.join(place.index)?;
 
-    let namespaces = (libc::CLONE_NEWPID | libc::CLONE_NEWNS) as u64;
+    let is_attached = place.attached.contains(&place.node);
+    let pids = if is_attached { 0 } else { libc::CLONE_NEWPID };
+    let namespaces = (pids | libc::CLONE_NEWNS) as u64;
     let Some(agent) = step("create namespaces", fork_into(namespaces))? else {
         let Err(failure) = become_agent(place, &own, &shared, &hosts);
         eprintln!("{failure}");
         std::process::exit(1);
     };
+    let _restore = is_attached.then(|| RestoreGuard::new(agent)).transpose()?;
     // Only the agent may hold the channel.
     let nothing = || File::options().read(true).write(true).open("/dev/null");
     step(
@@ -288,6 +297,7 @@ mod tests {
             controller: "somebody".to_owned(),
             controllers_boot: "some-boot".to_owned(),
             archive_bytes: 4,
+            attached: Vec::new(),
         };
         let sent = [place.to_bytes(), b"rest".to_vec()].concat();
         let mut input = &sent[..];

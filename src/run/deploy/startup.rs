@@ -113,6 +113,11 @@ async fn start_services(
     let (supervisor, mut definitions) = (exits.supervisor(), Vec::new());
     for node in layout.service_nodes(cluster) {
         let definition = NodeDefinition::initial(cell, cluster, node)?;
+        supervisor.configure(definition.policies()?);
+        // Its agent restarts services with the attach file's commands, whatever the policy's script.
+        if cell.is_attached(node.name()) {
+            continue;
+        }
         for (path, content) in definition
             .services()?
             .into_iter()
@@ -122,7 +127,6 @@ async fn start_services(
                 .await
                 .map_err(StageError::node(node))?;
         }
-        supervisor.configure(definition.policies()?);
         definitions.push(definition);
     }
     start_stage(&definitions, exits, false).await?;

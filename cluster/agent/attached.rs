@@ -1,0 +1,110 @@
+//! Services that schism did not start. Their agent shares the host's pid namespace.
+//!
+//! Before the agent changes a service, it writes a restore plan. The plan is carried out when the
+//! controller detaches, or else by the agent's parent once the agent has exited (`restore.rs`).
+
+mod control;
+mod inspect;
+pub(crate) mod restore;
+mod shell;
+mod tracker;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::unistd::{getpid, getppid};
+
+use self::control::Control;
+use self::restore::{PlanFile, RestorePlan};
+use self::shell::Shell;
+pub(super) use self::tracker::AttachedService;
+use super::Agent;
+use super::blocking::blocking;
+use crate::attachment::{Attachment, Inspection, ServiceControl};
+use crate::error::{Refusal, RefusalKind};
+
+/// How long an exiting agent waits for a `start` or `stop` command.
+const RELEASE_WITHIN: Duration = Duration::from_secs(15);
+
+fn host_shell() -> Result<Shell, Refusal> {
+    if getpid().as_raw() == 1 {
+        return Err(Refusal::new(
+            RefusalKind::Unsupported,
+            "this node was not created for attaching",
+        ));
+    }
+    Shell::of(getppid())
+}
+
+pub(super) async fn inspect(service: ServiceControl) -> Result<Inspection, Refusal> {
+    blocking(move || inspect::inspect(Control::find(&host_shell()?, service)?.1)).await
+}
+
+impl Agent {
+    pub(super) async fn attach(&self, attachment: Attachment) -> Result<(), Refusal> {
+        let (wire, dir) = (Arc::clone(&self.wire), self.dir.clone());
+        let services = blocking(move || {
+            let shell = host_shell()?;
+            let found = attachment
+                .services
+                .into_iter()
+                .map(|service| Control::find(&shell, service));
+            let found: Vec<_> = found.collect::<Result<_, _>>()?;
+            let controls = found.iter().map(|(control, _)| control.clone());
+            let plan = PlanFile::of(getppid());
+            plan.write(&RestorePlan::new(
+                controls.collect(),
+                attachment.cleanup,
+                dir,
+            ))?;
+            let track = |(control, main)| {
+                AttachedService::new(
+                    control,
+                    main,
+                    shell.clone(),
+                    plan.clone(),
+                    Arc::clone(&wire),
+                )
+            };
+            Ok(found.into_iter().map(track).collect::<Vec<_>>())
+        });
+        for service in services.await? {
+            self.services.adopt(Arc::clone(&service))?;
+            tokio::spawn(service.watch());
+        }
+        Ok(())
+    }
+
+    /// Fails if a service exited or started without a fault.
+    pub(super) fn check_attached(&self) -> Result<(), Refusal> {
+        self.services
+            .attached()
+            .iter()
+            .try_for_each(|service| service.check())
+    }
+
+    pub(super) async fn detach(&self) -> Result<(), Refusal> {
+        self.release_attached().await;
+        let plan = PlanFile::of(getppid());
+        // The reaper must not take the stops of processes whose clocks are restored.
+        let waits = Arc::clone(&self.waits).lock_owned().await;
+        blocking(move || {
+            let host = host_shell()?;
+            let resumed = plan.resume(&host);
+            drop(waits);
+            resumed.and(plan.finish(&host, &Shell::of(getpid())?))
+        })
+        .await
+    }
+
+    /// Waits for running commands and allows no new ones, so that none overlaps the restoration.
+    pub(super) async fn release_attached(&self) {
+        for service in self.services.attached() {
+            let released = blocking(move || {
+                service.release();
+                Ok(())
+            });
+            let _ = tokio::time::timeout(RELEASE_WITHIN, released).await;
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Finds, stops and starts an attached service with its scripts. All functions block.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+
+use super::shell::Shell;
+use crate::agent::{freeze, tree};
+use crate::attachment::ServiceControl;
+use crate::clock::monotonic_ns;
+use crate::error::{Refusal, RefusalKind};
+use crate::evidence::ProcessState;
+use crate::protocol::{CommandOutput, ShellCommand};
+
+/// The time limit of a script, and of the wait for its effect.
+pub(super) const LIMIT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(50);
+
+/// A service that was found running.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Control {
+    scripts: ServiceControl,
+    /// The name of its main process. A stale pid file may point to any other.
+    program: String,
+}
+
+impl Control {
+    /// Finds the main process of a service, which must be running and not paused.
+    pub(super) fn find(
+        shell: &Shell,
+        scripts: ServiceControl,
+    ) -> Result<(Control, ProcessState), Refusal> {
+        let mut control = Control {
+            scripts,
+            program: String::new(),
+        };
+        let output = control.run(shell, "pid", &control.scripts.pid, LIMIT)?;
+        if output.succeeded() && output.stdout.split_whitespace().count() > 1 {
+            return Err(control.error("`pid` must print only the id of the main process"));
+        }
+        let Some(main) = printed_process(&output) else {
+            return Err(control.error(format!(
+                "not running (the pid lookup {output}); start it, or correct the attach file"
+            )));
+        };
+        let processes = family(std::slice::from_ref(&main))?;
+        if main.pid == 1
+            || processes
+                .iter()
+                .any(|process| process.pid as u32 == std::process::id())
+        {
+            return Err(control.error(format!(
+                "process {} ({}) is an ancestor of schism's agent; correct the attach file",
+                main.pid, main.command
+            )));
+        }
+        if let Some(paused) = processes.iter().find(|process| process.state == 'T') {
+            return Err(control.error(format!(
+                "it is paused; resume it with `kill -CONT {}`",
+                paused.pid
+            )));
+        }
+        control.program.clone_from(&main.command);
+        Ok((control, main))
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.scripts.name
+    }
+
+    /// The main process, if the service runs.
+    pub(super) fn main(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
+        let output = self.run(shell, "pid", &self.scripts.pid, LIMIT)?;
+        Ok(printed_process(&output).filter(|main| main.command == self.program))
+    }
+
+    /// Starts the service unless it runs, and returns its main process.
+    pub(super) fn start(&self, shell: &Shell) -> Result<ProcessState, Refusal> {
+        if let Some(main) = self.main(shell)? {
+            return Ok(main);
+        }
+        let output = self.run(shell, "start", &self.scripts.start, LIMIT)?;
+        if !output.succeeded() {
+            return Err(self.error(format!("`start` {output}")));
+        }
+        let main = poll(LIMIT, POLL, || self.main(shell).transpose());
+        main.unwrap_or_else(|| {
+            Err(self.error(format!(
+                "`pid` found no process `{}` within {LIMIT:?} after `start`",
+                self.program
+            )))
+        })
+    }
+
+    /// Runs `stop`, which may fail if the service is already down.
+    pub(super) fn stop(&self, shell: &Shell, within: Duration) -> Result<CommandOutput, Refusal> {
+        self.run(shell, "stop", &self.scripts.stop, within)
+    }
+
+    /// Kills these processes and their descendants, and waits until they are gone.
+    pub(super) fn kill(&self, roots: &[ProcessState]) -> Result<(), Refusal> {
+        // Paused first, so that none forks or reacts to the death of another.
+        let _ = freeze::freeze(self.name(), &|| family(roots));
+        let processes = family(roots)?;
+        for process in &processes {
+            freeze::send(process.pid, Signal::SIGKILL)?;
+        }
+        match exit_within(&processes, LIMIT) {
+            true => Ok(()),
+            false => Err(self.error(format!("still running {LIMIT:?} after SIGKILL"))),
+        }
+    }
+
+    pub(super) fn error(&self, what: impl std::fmt::Display) -> Refusal {
+        Refusal::new(RefusalKind::NotVerified, format!("{}: {what}", self.name()))
+    }
+
+    fn run(
+        &self,
+        shell: &Shell,
+        key: &str,
+        script: &str,
+        timeout: Duration,
+    ) -> Result<CommandOutput, Refusal> {
+        let command = ShellCommand {
+            script: script.to_owned(),
+            env: Vec::new(),
+            timeout,
+        };
+        shell
+            .run(&command)
+            .map_err(|error| self.error(format!("`{key}`: {error}")))
+    }
+}
+
+fn printed_process(output: &CommandOutput) -> Option<ProcessState> {
+    tree::living(
+        output
+            .stdout
+            .trim()
+            .parse()
+            .ok()
+            .filter(|_| output.succeeded())?,
+    )
+}
+
+/// The present state of a process, unless it has exited.
+pub(super) fn current(process: &ProcessState) -> Option<ProcessState> {
+    tree::living(process.pid).filter(|now| now.start_time == process.start_time)
+}
+
+/// Those of these processes that are alive, and their descendants.
+pub(super) fn family(roots: &[ProcessState]) -> Result<Vec<ProcessState>, Refusal> {
+    let mut all: Vec<ProcessState> = Vec::new();
+    for root in roots.iter().filter_map(current) {
+        if all.iter().all(|known| known.pid != root.pid) {
+            let descendants = tree::descendants(root.pid).map_err(Refusal::io("read /proc"))?;
+            all.push(root);
+            all.extend(descendants);
+        }
+    }
+    Ok(all)
+}
+
+/// Whether all of these processes exit in time.
+pub(super) fn exit_within(processes: &[ProcessState], within: Duration) -> bool {
+    let are_gone = || {
+        processes
+            .iter()
+            .all(|process| current(process).is_none())
+            .then_some(())
+    };
+    poll(within, Duration::from_millis(2), are_gone).is_some()
+}
+
+/// Repeats an attempt until it has a result or the time is up.
+pub(super) fn poll<T>(
+    within: Duration,
+    every: Duration,
+    mut attempt: impl FnMut() -> Option<T>,
+) -> Option<T> {
+    let until_ns = monotonic_ns() + within.as_nanos() as u64;
+    loop {
+        let result = attempt();
+        if result.is_some() || monotonic_ns() > until_ns {
+            return result;
+        }
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the agent's parent has no runtime"
+        )]
+        std::thread::sleep(every);
+    }
+}

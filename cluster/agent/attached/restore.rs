@@ -1,0 +1,244 @@
+//! Returns attached services to their prior state and removes the run's data.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, Signal};
+use nix::unistd::{Pid, getpid};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::control::{Control, LIMIT, exit_within, family, poll};
+use super::shell::Shell;
+use crate::agent::{clock, freeze, links};
+use crate::attachment::MARKER;
+use crate::emulation::step::{Step, StepError, step};
+use crate::error::{Refusal, RefusalKind};
+use crate::lock::lock;
+use crate::protocol::ShellCommand;
+
+/// In memory, because a plan contains the client's secrets.
+const PLAN_DIR: &str = "/run";
+/// Where failures go that no controller can be told about.
+const ERROR_LOG: &str = "/var/lib/schism/attach.log";
+/// The time between two cleanups, in which requests that were in flight take effect.
+const CLEANUP_EVERY: Duration = Duration::from_secs(1);
+
+/// Everything needed to restore a host without the agent's memory.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RestorePlan {
+    services: Vec<Control>,
+    /// The services that a fault has begun to stop.
+    stopping: BTreeSet<String>,
+    cleanup: ShellCommand,
+}
+
+impl RestorePlan {
+    /// `cleanup` will run in `dir`.
+    pub(super) fn new(
+        services: Vec<Control>,
+        mut cleanup: ShellCommand,
+        dir: PathBuf,
+    ) -> RestorePlan {
+        cleanup
+            .env
+            .push(("NODE_DIR".to_owned(), dir.display().to_string()));
+        cleanup.script.insert_str(0, "cd \"$NODE_DIR\"\n");
+        RestorePlan {
+            services,
+            stopping: BTreeSet::new(),
+            cleanup,
+        }
+    }
+
+    fn restart(&self, service: &Control, host: &Shell) -> Result<(), Refusal> {
+        // A service that is still shutting down would look healthy, and then stay down.
+        if self.stopping.contains(service.name()) {
+            let processes = family(service.main(host)?.as_slice())?;
+            if !processes.is_empty()
+                && (service.stop(host, LIMIT).is_err() || !exit_within(&processes, LIMIT))
+            {
+                service.kill(&processes)?;
+            }
+        }
+        service.start(host).map(drop)
+    }
+
+    fn clean_up(&self, node: &Shell) -> Result<(), Refusal> {
+        let mut last = Err(String::new());
+        let is_clean = poll(self.cleanup.timeout, CLEANUP_EVERY, || {
+            let previous = std::mem::replace(&mut last, self.delete_keys(node));
+            (previous.is_ok() && last == Ok(0)).then_some(())
+        });
+        is_clean.ok_or_else(|| {
+            let why = last
+                .err()
+                .unwrap_or_else(|| "more keep appearing".to_owned());
+            Refusal::new(
+                RefusalKind::NotVerified,
+                format!("cannot remove the run's keys: {why}"),
+            )
+        })
+    }
+
+    fn delete_keys(&self, node: &Shell) -> Result<u64, String> {
+        let output = node.run(&self.cleanup).map_err(|error| error.to_string())?;
+        let mut messages = output
+            .stdout
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let response = messages.find(|message| message["id"].is_u64());
+        let response =
+            response.ok_or_else(|| format!("the client sent no response and {output}"))?;
+        let count = response["value"].as_u64().filter(|_| response["x"] == "ok");
+        count.ok_or_else(|| format!("expected the number of deleted keys, found {response}"))
+    }
+}
+
+/// The stored plan of one node. It exists from attaching until everything is restored.
+#[derive(Clone)]
+pub(super) struct PlanFile {
+    path: PathBuf,
+    updating: Arc<Mutex<()>>,
+}
+
+impl PlanFile {
+    /// The file of the agent whose parent is `parent`.
+    pub(super) fn of(parent: Pid) -> PlanFile {
+        let started = crate::agent::started(parent.as_raw()).unwrap_or_default();
+        let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{started}.json"));
+        PlanFile {
+            path,
+            updating: Arc::default(),
+        }
+    }
+
+    pub(super) fn write(&self, plan: &RestorePlan) -> Result<(), Refusal> {
+        let write = || {
+            let mut file = tempfile::NamedTempFile::new_in(PLAN_DIR)?;
+            file.write_all(&serde_json::to_vec(plan)?)?;
+            Ok(file.into_temp_path().persist(&self.path)?)
+        };
+        write().map_err(Refusal::io(format!("write {}", self.path.display())))
+    }
+
+    fn read(&self) -> Result<Option<RestorePlan>, Refusal> {
+        match fs::read(&self.path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            plan => plan.map_err(Refusal::io(format!("read {}", self.path.display()))),
+        }
+    }
+
+    pub(super) fn set_stopping(&self, service: &str, is_stopping: bool) -> Result<(), Refusal> {
+        let _updating = lock(&self.updating);
+        let detached = || Refusal::new(RefusalKind::BadRequest, "the node is no longer attached");
+        let mut plan = self.read()?.ok_or_else(detached)?;
+        match is_stopping {
+            true => plan.stopping.insert(service.to_owned()),
+            false => plan.stopping.remove(service),
+        };
+        self.write(&plan)
+    }
+
+    /// Undoes pauses and clock skew.
+    pub(super) fn resume(&self, host: &Shell) -> Result<(), Refusal> {
+        let Some(plan) = self.read()? else {
+            return Ok(());
+        };
+        all(plan.services.iter().map(|service| {
+            let main = service.main(host)?;
+            let look = || family(main.as_slice());
+            freeze::thaw(service.name(), &look)?;
+            match clock::unskew(service.name(), &look) {
+                // A clock that cannot be changed was never skewed.
+                Err(refusal) if refusal.kind != RefusalKind::Unsupported => Err(refusal),
+                _ => Ok(()),
+            }
+        }))
+    }
+
+    /// Starts the services that are down and removes the run's keys, and then the plan.
+    pub(super) fn finish(&self, host: &Shell, node: &Shell) -> Result<(), Refusal> {
+        let Some(plan) = self.read()? else {
+            return Ok(());
+        };
+        all(plan.services.iter().map(|service| {
+            plan.restart(service, host)?;
+            self.set_stopping(service.name(), false)
+        }))?;
+        plan.clean_up(node)?;
+        fs::remove_file(&self.path).map_err(Refusal::io("remove the restore plan"))
+    }
+}
+
+/// Takes every step, and combines the errors.
+fn all(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Result<(), Refusal> {
+    let errors = steps.into_iter().filter_map(Result::err);
+    let combined =
+        errors.reduce(|first, next| Refusal::new(first.kind, format!("{first}; {next}")));
+    combined.map_or(Ok(()), Err)
+}
+
+/// Refuses a host whose administrator has not opted in.
+pub(crate) fn require_marker() -> Step<()> {
+    if Path::new(MARKER).is_file() {
+        return Ok(());
+    }
+    Err(StepError::Seen(format!(
+        "this host does not allow `--attach`; if faults are acceptable there, run on it: sudo install -D /dev/null {MARKER}"
+    )))
+}
+
+/// Held by the parent of an attached agent. Dropping it restores the host.
+pub(crate) struct RestoreGuard {
+    host: Shell,
+    node: Shell,
+}
+
+impl RestoreGuard {
+    /// `agent` must have a mount namespace of its own, whose processes will be killed.
+    pub(crate) fn new(agent: Pid) -> Step<RestoreGuard> {
+        // These end the agent when they are sent to the whole session. This process must outlive it.
+        let signals = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM]);
+        step("block signals", signals.thread_block())?;
+        Ok(RestoreGuard {
+            host: step("attach", Shell::of(getpid()))?,
+            node: step("attach", Shell::of(agent))?,
+        })
+    }
+
+    /// Does what the kernel does for a node that has a pid namespace.
+    fn kill_node(&self) {
+        poll(LIMIT, Duration::from_millis(10), || {
+            let processes = self.node.processes().unwrap_or_default();
+            for &pid in &processes {
+                let _ = freeze::send(pid, Signal::SIGKILL);
+            }
+            processes.is_empty().then_some(())
+        });
+    }
+}
+
+impl Drop for RestoreGuard {
+    fn drop(&mut self) {
+        self.kill_node();
+        // The cleanup needs a quorum. The caller clears the links again and reports a failure.
+        let _ = links::clear();
+        let plan = PlanFile::of(getpid());
+        if let Err(error) = all([plan.resume(&self.host), plan.finish(&self.host, &self.node)]) {
+            let log = File::options()
+                .append(true)
+                .create(true)
+                .mode(0o600)
+                .open(ERROR_LOG);
+            let _ = log.and_then(|mut log| writeln!(log, "{error}"));
+            let _ = fs::remove_file(&plan.path);
+        }
+        self.kill_node();
+    }
+}

@@ -1,0 +1,261 @@
+//! Follows an attached service through faults, and tells their effects from outside interference.
+
+use std::fs;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+
+use super::control::{Control, LIMIT, current, family};
+use super::restore::PlanFile;
+use super::shell::Shell;
+use crate::agent::pulse::count_oom_kills;
+use crate::attachment::UNKNOWN_EXIT;
+use crate::channel::Wire;
+use crate::clock::monotonic_ns;
+use crate::error::{Refusal, RefusalKind};
+use crate::evidence::{KillEvidence, ProcessState};
+use crate::lock::lock;
+use crate::protocol::{AgentEvent, Exit, NodeEventKind};
+
+const WATCH_EVERY: Duration = Duration::from_millis(20);
+/// The longest `grace` of any fault. A fault kills the service when its own is over.
+const GRACE_MAX: Duration = Duration::from_secs(600);
+
+/// An attached service. Methods that run its scripts block.
+pub(in crate::agent) struct AttachedService {
+    control: Control,
+    shell: Shell,
+    plan: PlanFile,
+    wire: Arc<Wire>,
+    state: Mutex<State>,
+    /// Locked while a script runs; true once no more may run.
+    is_released: Mutex<bool>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The main process, until its exit is reported.
+    main: Option<ProcessState>,
+    /// The main process, and after a signal also the children that it may orphan.
+    roots: Vec<ProcessState>,
+    /// How a fault has stopped the service, until it is started again.
+    stopped_by: Option<Signal>,
+    is_paused: bool,
+    /// The host's count when the main process was found.
+    oom_kills: Option<u64>,
+    /// Why the run cannot continue.
+    problem: Option<String>,
+}
+
+impl AttachedService {
+    pub(super) fn new(
+        control: Control,
+        main: ProcessState,
+        shell: Shell,
+        plan: PlanFile,
+        wire: Arc<Wire>,
+    ) -> Arc<Self> {
+        let service = AttachedService {
+            control,
+            shell,
+            plan,
+            wire,
+            state: Mutex::default(),
+            is_released: Mutex::default(),
+        };
+        service.track(main);
+        Arc::new(service)
+    }
+
+    pub(in crate::agent) fn name(&self) -> &str {
+        self.control.name()
+    }
+
+    /// The known processes.
+    pub(in crate::agent) fn look(&self) -> Result<Vec<ProcessState>, Refusal> {
+        let roots = lock(&self.state).roots.clone();
+        family(&roots)
+    }
+
+    /// If no known process is left, looks for one that a supervisor has started.
+    pub(in crate::agent) fn refresh(&self) -> Result<(), Refusal> {
+        if self.look()?.is_empty() {
+            let _turn = self.turn()?;
+            self.report_exit();
+            if self.look()?.is_empty()
+                && let Some(main) = self.control.main(&self.shell)?
+            {
+                self.fail("it was restarted while a fault kept it down; `stop` must also keep its supervisor from restarting it".to_owned());
+                self.track(main);
+                self.plan.set_stopping(self.name(), false)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::agent) fn start(&self) -> Result<i32, Refusal> {
+        let _turn = self.turn()?;
+        self.report_exit();
+        let main = self.control.start(&self.shell)?;
+        let pid = main.pid;
+        self.track(main);
+        self.plan.set_stopping(self.name(), false)?;
+        Ok(pid)
+    }
+
+    /// SIGKILL is sent directly and followed by `stop`. Any other signal runs `stop` in the background.
+    pub(in crate::agent) fn kill(self: Arc<Self>, signal: Signal) -> Result<KillEvidence, Refusal> {
+        let asked_ns = monotonic_ns();
+        self.report_exit();
+        let processes = self.look()?;
+        if processes.is_empty() {
+            return Err(Refusal::new(
+                RefusalKind::NotRunning,
+                format!("`{}` has no running process to signal", self.name()),
+            ));
+        }
+        self.plan.set_stopping(self.name(), true)?;
+        {
+            let mut state = lock(&self.state);
+            (state.stopped_by, state.roots) = (Some(signal), processes.clone());
+        }
+        let gone = signal == Signal::SIGKILL;
+        if gone {
+            self.control.kill(&processes)?;
+            self.report_exit();
+            let _turn = self.turn()?;
+            self.control.stop(&self.shell, LIMIT)?;
+            // The supervisor may have been faster than `stop`.
+            self.control
+                .kill(self.control.main(&self.shell)?.as_slice())?;
+        } else {
+            std::thread::spawn(move || self.stop_gracefully());
+        }
+        Ok(KillEvidence {
+            signal: signal as i32,
+            asked_ns,
+            at_ns: monotonic_ns(),
+            processes,
+            gone,
+        })
+    }
+
+    fn stop_gracefully(&self) {
+        let Ok(_turn) = self.turn() else { return };
+        if lock(&self.state).stopped_by.is_none() {
+            return;
+        }
+        match self.control.stop(&self.shell, GRACE_MAX) {
+            Ok(output) if output.succeeded() || self.look().is_ok_and(|left| left.is_empty()) => {}
+            Ok(output) => self.fail(format!("`stop` {output}")),
+            Err(refusal) => self.fail(refusal.message),
+        }
+    }
+
+    /// Called before the service is paused or resumed.
+    pub(in crate::agent) fn set_paused(&self, paused: bool) {
+        self.report_exit();
+        let mut state = lock(&self.state);
+        let was_signalled =
+            state.is_paused && state.main.as_ref().is_some_and(has_pending_termination);
+        state.is_paused = paused || was_signalled;
+    }
+
+    pub(super) fn check(&self) -> Result<(), Refusal> {
+        self.report_exit();
+        lock(&self.state)
+            .problem
+            .as_ref()
+            .map_or(Ok(()), |problem| Err(self.control.error(problem)))
+    }
+
+    pub(super) fn release(&self) {
+        *lock(&self.is_released) = true;
+    }
+
+    pub(super) async fn watch(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(WATCH_EVERY).await;
+            self.report_exit();
+        }
+    }
+
+    fn turn(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
+        let is_released = lock(&self.is_released);
+        match *is_released {
+            true => Err(self.control.error("no longer attached")),
+            false => Ok(is_released),
+        }
+    }
+
+    fn track(&self, main: ProcessState) {
+        let mut state = lock(&self.state);
+        *state = State {
+            roots: vec![main.clone()],
+            main: Some(main),
+            oom_kills: oom_kills(),
+            problem: state.problem.take(),
+            ..State::default()
+        };
+    }
+
+    fn fail(&self, problem: String) {
+        lock(&self.state).problem.get_or_insert(problem);
+    }
+
+    /// Reports an exit of the main process once. One that the host may have caused is no crash.
+    fn report_exit(&self) {
+        let mut state = lock(&self.state);
+        let Some(main) = state.main.take_if(|main| current(main).is_none()) else {
+            return;
+        };
+        let (exit, problem) = match state.stopped_by {
+            Some(signal) => (Some(Exit::Signal(signal as i32)), None),
+            None if state.problem.is_some() => (None, None),
+            None if state.is_paused => (
+                None,
+                Some(
+                    "it was terminated while paused; disable its watchdog, or pause it for less time",
+                ),
+            ),
+            None if oom_kills() != state.oom_kills => {
+                (None, Some("it exited after the host ran out of memory"))
+            }
+            None => (Some(UNKNOWN_EXIT), Some("it exited without a fault")),
+        };
+        state.problem = state.problem.take().or(problem.map(str::to_owned));
+        if let Some(exit) = exit {
+            let (service, at_ns) = (self.name().to_owned(), monotonic_ns());
+            self.wire
+                .event(&AgentEvent::Node(NodeEventKind::ServiceExit {
+                    service,
+                    pid: main.pid,
+                    exit,
+                    at_ns,
+                }));
+        }
+    }
+}
+
+fn oom_kills() -> Option<u64> {
+    count_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?)
+}
+
+/// Whether a paused process will receive a terminating signal when it resumes.
+fn has_pending_termination(process: &ProcessState) -> bool {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("ShdPnd:")?.trim(), 16).ok());
+    let signals = [
+        Signal::SIGINT,
+        Signal::SIGQUIT,
+        Signal::SIGABRT,
+        Signal::SIGKILL,
+        Signal::SIGTERM,
+    ];
+    signals
+        .into_iter()
+        .any(|signal| mask.unwrap_or(0) & (1 << (signal as i32 - 1)) != 0)
+}

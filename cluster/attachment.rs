@@ -1,0 +1,90 @@
+//! Attaching to services that already run on SSH hosts. `agent/attached.rs` is the host's side.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::evidence::ProcessState;
+use crate::node::Node;
+use crate::protocol::{Exit, Request, ShellCommand};
+
+/// A host takes part in attached runs only if this file exists.
+pub const MARKER: &str = "/etc/schism/allow-attach";
+
+/// The exit of an attached service that no fault caused. Only its parent learns the status.
+pub const UNKNOWN_EXIT: Exit = Exit::Code(-1);
+
+/// The shell scripts that control a running service. They run as root in the host's namespaces.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceControl {
+    /// The service's name in requests.
+    pub name: String,
+    /// Prints the id of its main process.
+    pub pid: String,
+    /// Starts it in the background.
+    pub start: String,
+    /// Stops it, and keeps its supervisor from restarting it.
+    pub stop: String,
+}
+
+/// A running service as its host sees it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Inspection {
+    /// Its main process.
+    pub main: ProcessState,
+    /// Whether it is in the host's network namespace.
+    pub uses_host_network: bool,
+    /// The remote addresses of its TCP connections.
+    pub peers: BTreeSet<IpAddr>,
+    /// All addresses of the host.
+    pub host_addresses: BTreeSet<IpAddr>,
+}
+
+/// What a node attaches to.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Attachment {
+    /// The services.
+    pub services: Vec<ServiceControl>,
+    /// Removes the run's data and prints a client's response, whose value counts what it removed.
+    /// It is repeated until it finds nothing, for at most its timeout.
+    pub cleanup: ShellCommand,
+}
+
+impl Node {
+    /// Finds a running service without changing it.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is not running or is paused.
+    pub async fn inspect(&self, service: ServiceControl) -> Result<Inspection, Error> {
+        self.ask(Request::Inspect(service)).await
+    }
+
+    /// Makes running services the targets of requests with their names. From now on, [`Node::start`]
+    /// runs their `start` script instead of the given program, and the host restores them when the
+    /// node ends.
+    ///
+    /// # Errors
+    /// As [`Node::inspect`].
+    pub async fn attach(&self, attachment: Attachment) -> Result<(), Error> {
+        self.ask(Request::Attach(attachment)).await
+    }
+
+    /// Checks that only faults have stopped or started the attached services.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with what happened instead.
+    pub async fn check_attached(&self) -> Result<(), Error> {
+        self.ask(Request::CheckAttached).await
+    }
+
+    /// Restores the attached services and runs the cleanup.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with what is not restored.
+    pub async fn detach(&self) -> Result<(), Error> {
+        self.ask(Request::Detach).await
+    }
+}

@@ -1,0 +1,185 @@
+//! `--attach`: runs a suite against services that are already running (`docs/attach.md`).
+//!
+//! This module reads the attach file and decides what may run. `run/attached.rs` has the stages of
+//! a run that differ.
+
+mod file;
+pub mod health;
+pub mod inspect;
+mod safety;
+mod service;
+
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use cluster::{Backend, Machine, Role};
+use params::SpecError;
+use report::result::Exit;
+use report::results::short_id;
+
+use self::file::AttachFile;
+use self::health::HealthCheck;
+pub use self::service::{Service, quote};
+use crate::suite::{self, Cell, Suite};
+use crate::{machines, output};
+
+/// The running cluster that the cells of a suite share.
+pub struct Attach {
+    /// The services of each server node.
+    pub services: BTreeMap<String, Vec<Service>>,
+    /// Each run's prefix starts with this.
+    pub key_prefix: String,
+    /// A script that prints the running version.
+    pub version: Option<String>,
+    pub health: HealthCheck,
+    /// Why no further cell may run.
+    pub halted: OnceLock<String>,
+}
+
+impl Attach {
+    /// A key prefix that no other run has.
+    pub fn fresh_prefix(&self) -> String {
+        format!("{}{}{}/", self.key_prefix, short_id(), short_id())
+    }
+}
+
+impl Cell {
+    /// Whether the services of a node were running before the cell began.
+    pub fn is_attached(&self, node: &str) -> bool {
+        self.attach
+            .as_ref()
+            .is_some_and(|attach| attach.services.contains_key(node))
+    }
+
+    /// The nodes for which [`Cell::is_attached`] holds.
+    pub fn attached_nodes(&self) -> Vec<String> {
+        self.attach
+            .iter()
+            .flat_map(|attach| attach.services.keys().cloned())
+            .collect()
+    }
+}
+
+/// Points the cells at the cluster in the attach file, and inspects it without changing it.
+///
+/// # Errors
+/// The exit code, after the reasons have been printed.
+pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
+    let invalid = |error: SpecError| {
+        output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+        Exit::Usage
+    };
+    let file = AttachFile::load(path).map_err(invalid)?;
+    let listed = machines::load(machines).map_err(invalid)?;
+    let hosts = with_roles(file.servers(&listed).map_err(invalid)?, &listed);
+    let mut is_refused = false;
+    for cell in &mut suite.cells {
+        let mut refusals = safety::refusals(cell, &file).map_err(invalid)?;
+        match machines::assign(&hosts, &cell.roster_with_spares()) {
+            Ok(assigned) => cell.backend = Backend::Machines(assigned),
+            Err(why) if refusals.is_empty() => refusals.push(why),
+            Err(_) => {}
+        }
+        for refusal in refusals {
+            output::error(format_args!("{}: {refusal}", cell.id));
+            is_refused = true;
+        }
+    }
+    if is_refused {
+        output::remark("hint: `--cell` selects cells; `schism docs attach` lists what can run");
+        return Err(Exit::Usage);
+    }
+    let Some(first) = suite.cells.first() else {
+        return Ok(());
+    };
+    let attach = Arc::new(file.resolve(first).map_err(invalid)?);
+    for cell in &mut suite.cells {
+        cell.attach = Some(Arc::clone(&attach));
+    }
+    if std::mem::take(&mut suite.follow_up) > 0 {
+        suite
+            .warnings
+            .push("`follow-up` is off with `--attach`".to_owned());
+    }
+    inspect::suite(suite, &attach).await
+}
+
+/// The servers, and the other hosts restricted to the client role.
+fn with_roles(mut servers: Vec<Machine>, listed: &[Machine]) -> Vec<Machine> {
+    let others = listed.iter().filter(|host| {
+        !servers.contains(host) && (host.roles.is_empty() || host.roles.contains(&Role::Client))
+    });
+    let clients: Vec<Machine> = others
+        .map(|host| Machine {
+            roles: vec![Role::Client],
+            ..host.clone()
+        })
+        .collect();
+    servers.extend(clients);
+    servers
+}
+
+/// The host of each node of a cell, servers first.
+fn hosts_of(cell: &Cell) -> &[Machine] {
+    match &cell.backend {
+        Backend::Machines(hosts) => hosts,
+        _ => &[],
+    }
+}
+
+/// Prints what a suite would do to the cluster.
+pub fn dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
+    let seed = seed.unwrap_or_else(suite::fresh_seed);
+    if let Some(attach) = suite.cells.first().and_then(|cell| cell.attach.as_ref()) {
+        for (node, services) in &attach.services {
+            for control in services.iter().map(Service::control) {
+                output::line(format_args!(
+                    "{node}, {}:\n  stop:  {}\n  start: {}",
+                    control.name,
+                    control.stop.trim(),
+                    control.start.trim()
+                ));
+            }
+        }
+        output::line(format_args!(
+            "keys: under {}<run>/, removed after each cell",
+            attach.key_prefix
+        ));
+    }
+    for cell in &suite.cells {
+        let seed = cell.seed.unwrap_or(seed);
+        let drawn = match cell.drawn(seed) {
+            Ok(drawn) => drawn,
+            Err(error) => {
+                output::error(format_args!("{}: {error}", cell.id));
+                return Exit::Usage;
+            }
+        };
+        let limit = params::format_ns(drawn.time_limit);
+        output::line(format_args!(
+            "{}: {} for {limit}, seed {seed}",
+            cell.id,
+            cell.workload.name()
+        ));
+        for planned in &drawn.faults {
+            let when = if planned.trigger.is_some() {
+                "on its trigger, after"
+            } else {
+                "at"
+            };
+            let lasts = planned
+                .for_ns
+                .map_or("the rest of the run".to_owned(), params::format_ns);
+            output::line(format_args!(
+                "  {when} {}: {} {} for {lasts}",
+                params::format_ns(planned.at_ns),
+                planned.fault.name(),
+                planned.target()
+            ));
+        }
+    }
+    output::line("dry run: no operation was sent and no fault injected");
+    Exit::Passed
+}

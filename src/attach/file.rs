@@ -1,0 +1,208 @@
+//! Reads and validates the attach file.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use cluster::{Machine, Role};
+use params::{Params, SpecError};
+use serde::Deserialize;
+use systems::System;
+use toml::Spanned;
+
+use super::health::HealthCheck;
+use super::service::{RawService, Service};
+use super::{Attach, hosts_of};
+use crate::suite::Cell;
+
+type Services = BTreeMap<Spanned<String>, RawService>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Settings {
+    pub system: String,
+    pub hosts: Vec<Spanned<String>>,
+    health: Spanned<String>,
+    health_every: Option<Spanned<String>>,
+    health_timeout: Option<Spanned<String>>,
+    key_prefix: Option<String>,
+    version: Option<String>,
+    #[serde(default)]
+    pub allow_faults: Vec<Spanned<String>>,
+    #[serde(default)]
+    system_params: BTreeMap<Spanned<String>, serde_json::Value>,
+    #[serde(default)]
+    services: Services,
+    #[serde(default)]
+    overrides: BTreeMap<Spanned<String>, Services>,
+}
+
+/// The settings, with their source for error messages.
+pub(super) struct AttachFile {
+    path: PathBuf,
+    source: String,
+    pub settings: Settings,
+}
+
+impl AttachFile {
+    pub(super) fn load(path: &Path) -> Result<AttachFile, SpecError> {
+        let source =
+            std::fs::read_to_string(path).map_err(|error| SpecError::unreadable(path, &error))?;
+        let settings = toml::from_str(&source).map_err(|error| {
+            SpecError::grammar(
+                &path.display().to_string(),
+                &source,
+                error.span(),
+                error.message(),
+            )
+        })?;
+        Ok(AttachFile {
+            path: path.to_owned(),
+            source,
+            settings,
+        })
+    }
+
+    pub(super) fn at(&self, span: Range<usize>, message: impl ToString) -> SpecError {
+        SpecError::at(
+            &self.path.display().to_string(),
+            &self.source,
+            span,
+            message.to_string(),
+        )
+    }
+
+    /// The listed machines that `hosts` names.
+    pub(super) fn servers(&self, listed: &[Machine]) -> Result<Vec<Machine>, SpecError> {
+        let mut servers: Vec<Machine> = Vec::new();
+        for name in &self.settings.hosts {
+            let Some(host) = listed.iter().find(|host| host.name() == name.get_ref()) else {
+                return Err(self.at(
+                    name.span(),
+                    params::Error::unknown(
+                        "host",
+                        name.get_ref(),
+                        listed.iter().map(Machine::name),
+                    ),
+                ));
+            };
+            if servers.contains(host) {
+                return Err(self.at(name.span(), "this host is listed twice"));
+            }
+            if !host.roles.is_empty() && !host.roles.contains(&Role::Server) {
+                return Err(self.at(
+                    name.span(),
+                    "this host needs the role `server` in the machines file",
+                ));
+            }
+            servers.push(host.clone());
+        }
+        match self
+            .settings
+            .overrides
+            .keys()
+            .find(|name| !self.settings.hosts.contains(name))
+        {
+            Some(name) => Err(self.at(name.span(), "this host is not in `hosts`")),
+            None => Ok(servers),
+        }
+    }
+
+    /// The parameters with which the cluster runs.
+    pub(super) fn system_params(&self, system: &System) -> Result<Params, SpecError> {
+        let (mut given, mut params) = (Vec::new(), system.defaults().clone());
+        for (name, value) in &self.settings.system_params {
+            given.push((name.get_ref().clone(), value.clone()));
+            params = system
+                .params(given.clone())
+                .map_err(|error| self.at(name.span(), error))?;
+        }
+        Ok(params)
+    }
+
+    /// The cluster, with the system and the servers of this cell.
+    pub(super) fn resolve(&self, cell: &Cell) -> Result<Attach, SpecError> {
+        let settings = &self.settings;
+        let mut services = BTreeMap::new();
+        for (node, host) in cell.roster().servers.into_iter().zip(hosts_of(cell)) {
+            services.insert(node.clone(), self.services(cell, &node, host.name())?);
+        }
+        if settings.health.get_ref().trim().is_empty() {
+            return Err(self.at(
+                settings.health.span(),
+                "`health` must be a command that fails when the run has to stop",
+            ));
+        }
+        Ok(Attach {
+            services,
+            key_prefix: settings
+                .key_prefix
+                .clone()
+                .unwrap_or_else(|| "schism/".to_owned()),
+            version: settings.version.clone(),
+            health: HealthCheck {
+                script: settings.health.get_ref().clone(),
+                dir: Path::new(".").join(self.path.parent().unwrap_or(Path::new(""))),
+                every: self.duration(settings.health_every.as_ref(), 2)?,
+                timeout: self.duration(settings.health_timeout.as_ref(), 10)?,
+            },
+            halted: OnceLock::new(),
+        })
+    }
+
+    /// Every service of the system must be named, so that schism has none to start.
+    fn services(&self, cell: &Cell, node: &str, host: &str) -> Result<Vec<Service>, SpecError> {
+        let names: Vec<&str> = cell
+            .system
+            .services_on(node)
+            .map(|(name, _)| name)
+            .collect();
+        let mut services = BTreeMap::new();
+        for (key, raw) in self
+            .settings
+            .services
+            .iter()
+            .chain(self.settings.overrides.get(host).into_iter().flatten())
+        {
+            let name = key.get_ref().as_str();
+            if !names.contains(&name) {
+                return Err(self.at(
+                    key.span(),
+                    params::Error::unknown("service", name, names.iter().copied()),
+                ));
+            }
+            services.insert(
+                name,
+                raw.resolve(name).map_err(|why| self.at(key.span(), why))?,
+            );
+        }
+        match names.iter().find(|name| !services.contains_key(*name)) {
+            Some(name) => Err(self
+                .at(
+                    0..0,
+                    format!("the service `{name}` is not defined for {host}"),
+                )
+                .help(format!(
+                    "add `[services.{name}]` with its `unit` or `container`"
+                ))),
+            None => Ok(services.into_values().collect()),
+        }
+    }
+
+    fn duration(
+        &self,
+        text: Option<&Spanned<String>>,
+        default_s: u64,
+    ) -> Result<Duration, SpecError> {
+        let Some(text) = text else {
+            return Ok(Duration::from_secs(default_s));
+        };
+        match params::parse_duration(text.get_ref()) {
+            Ok(0) => Err(self.at(text.span(), "expected a duration above zero")),
+            Ok(ns) => Ok(Duration::from_nanos(ns)),
+            Err(error) => Err(self.at(text.span(), error)),
+        }
+    }
+}

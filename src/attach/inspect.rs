@@ -1,0 +1,245 @@
+//! Read-only checks of the running cluster, before any cell runs.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use cluster::attachment::Inspection;
+use cluster::{Cluster, ClusterSpec, Node, ShellCommand};
+use nemeses::Effect;
+use report::result::Exit;
+use systems::protocol::{DELETE_PREFIX, Hello, KEY_PREFIX, NodeAddr, PROTOCOL};
+
+use super::{Attach, Service, hosts_of};
+use crate::output;
+use crate::run::clients::greet;
+use crate::run::deploy::{self, HELLO_WITHIN, Layout};
+use crate::suite::{Cell, Suite};
+
+const COMMAND_WITHIN: Duration = Duration::from_secs(20);
+
+/// An exit code and its reason.
+type InspectError = (Exit, String);
+
+fn environment(error: impl ToString) -> InspectError {
+    (Exit::Harness, error.to_string())
+}
+
+/// Checks the hosts' markers, the services, the client and the health command.
+pub(super) async fn suite(suite: &Suite, attach: &Attach) -> Result<(), Exit> {
+    // The largest cell uses every host that any cell does.
+    let Some(cell) = suite.cells.iter().max_by_key(|cell| hosts_of(cell).len()) else {
+        return Ok(());
+    };
+    let cell = &cell.instance();
+    let inspected = async {
+        cell.system.ask_secrets().await.map_err(environment)?;
+        let dir = tempfile::tempdir().map_err(environment)?;
+        let folder =
+            deploy::copy(&cell.system, &dir.path().join(cell.system_dir())).map_err(environment)?;
+        let spec = ClusterSpec {
+            nodes: Layout::new(cell).names(),
+            seed: 0,
+            dir: dir.path().join("nodes"),
+            exe: None,
+            backend: cell.backend.clone(),
+            shared: vec![folder.clone()],
+        };
+        let cluster = cluster::create_attached(&spec, &[], &cell.attached_nodes())
+            .await
+            .map_err(environment)?;
+        deploy::locate(cell, dir.path(), &cluster);
+        let checked = async {
+            check_client(cell, attach, &cluster, &folder).await?;
+            check_services(suite, cell, attach, &cluster).await
+        };
+        let checked = checked.await;
+        checked.and(cluster.destroy().await.map_err(environment))?;
+        attach.health.check().await.map_err(environment)
+    };
+    inspected.await.map_err(|(exit, why)| {
+        output::error(cell.system.secrets().hide(why));
+        exit
+    })
+}
+
+/// Requires support for key prefixes. The client is not told where the servers are, because it
+/// might write during its handshake.
+async fn check_client(
+    cell: &Cell,
+    attach: &Attach,
+    cluster: &Cluster,
+    folder: &Path,
+) -> Result<(), InspectError> {
+    let nowhere = |id: String| NodeAddr {
+        id,
+        addr: "127.0.0.1:0".to_owned(),
+    };
+    let mut hello = Hello {
+        protocol: PROTOCOL,
+        system: cell.system.name().to_owned(),
+        nodes: cell.roster().servers.into_iter().map(nowhere).collect(),
+        workload: cell.workload.name().to_owned(),
+        seed: 0,
+        params: cell.workload.header_params(&cell.workload_params),
+        vault: Layout::new(cell)
+            .vault_addr(cell, cluster)
+            .map(|addr| systems::protocol::VaultAddr { addr }),
+    };
+    hello
+        .params
+        .insert(KEY_PREFIX.to_owned(), attach.fresh_prefix().into());
+    let script =
+        deploy::client(&cell.system, &cell.system_params, folder, cluster).map_err(environment)?;
+    let (node, spec) = (
+        &cluster.nodes()[0],
+        deploy::shell("client", &script, cell.system.secrets()),
+    );
+    match greet(node, &spec, &hello, HELLO_WITHIN).await {
+        Ok(client)
+            if client
+                .hello
+                .can
+                .iter()
+                .any(|function| function == DELETE_PREFIX) =>
+        {
+            Ok(())
+        }
+        Ok(_) => Err((
+            Exit::Usage,
+            format!(
+                "the client of {} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`",
+                cell.system.name()
+            ),
+        )),
+        Err(error) => Err(environment(
+            deploy::client_failed(node, &spec.name, error).await,
+        )),
+    }
+}
+
+async fn check_services(
+    suite: &Suite,
+    cell: &Cell,
+    attach: &Attach,
+    cluster: &Cluster,
+) -> Result<(), InspectError> {
+    let effects = || {
+        suite
+            .cells
+            .iter()
+            .flat_map(Cell::possible_faults)
+            .map(|(fault, params)| fault.effect(&params))
+    };
+    let stops = effects().any(|effect| {
+        matches!(
+            effect,
+            Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
+        )
+    });
+    let mut found = Vec::new();
+    for (node, host) in cluster.nodes().iter().zip(hosts_of(cell)) {
+        let Some(services) = attach.services.get(node.name()) else {
+            continue;
+        };
+        let place = format!("{}, on {}", node.name(), host.name());
+        for service in services {
+            let checked = check_service(node, service, stops).await;
+            let seen = checked.map_err(|(exit, why)| (exit, format!("{place}: {why}")))?;
+            let place = format!("{place}: {}", service.control().name);
+            output::remark(format_args!(
+                "{place} is process {} ({})",
+                seen.main.pid, seen.main.command
+            ));
+            found.push((place, node, seen));
+        }
+        if cell.system.port() != 0 {
+            let connected = node
+                .connect(
+                    SocketAddr::new(node.addr(), cell.system.port()),
+                    COMMAND_WITHIN,
+                )
+                .await;
+            connected.map_err(|error| {
+                environment(format!(
+                    "{error}; check `address` in the machines file and `port` in system.toml"
+                ))
+            })?;
+        }
+    }
+    if effects().any(|effect| !effect.hits_programs()) {
+        check_network(&found).map_err(|why| (Exit::Usage, why))?;
+    }
+    Ok(())
+}
+
+async fn check_service(
+    node: &Node,
+    service: &Service,
+    stops: bool,
+) -> Result<Inspection, InspectError> {
+    let name = service.control().name;
+    let seen = node.inspect(service.control()).await;
+    let seen = seen.map_err(|error| {
+        error
+            .refusal()
+            .map_or_else(|| environment(&error), environment)
+    })?;
+    let log = run(node, &service.check_log).await;
+    log.map_err(|why| {
+        (
+            Exit::Usage,
+            format!("cannot read the log of {name}: {why}; set `log` to its file"),
+        )
+    })?;
+    if let Some(script) = service.check_stop.as_ref().filter(|_| stops) {
+        let remedy =
+            "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
+        run(node, script).await.map_err(|why| {
+            (
+                Exit::Usage,
+                format!("{name} must not be stopped: {why}; {remedy}"),
+            )
+        })?;
+    }
+    Ok(seen)
+}
+
+/// Network faults are verified between the hosts' test addresses. Traffic that takes another path
+/// would be unaffected, and the run would pass without having been tested.
+fn check_network(found: &[(String, &Node, Inspection)]) -> Result<(), String> {
+    for (place, _, seen) in found {
+        if !seen.uses_host_network {
+            return Err(format!(
+                "{place} has its own network namespace, which network faults do not reach: use the host's network, or remove those faults"
+            ));
+        }
+        for peer in seen.peers.difference(&seen.host_addresses) {
+            let bypassed = found.iter().find(|(_, node, other)| {
+                node.addr() != *peer && other.host_addresses.contains(peer)
+            });
+            if let Some((_, node, _)) = bypassed {
+                let (name, addr) = (node.name(), node.addr());
+                return Err(format!(
+                    "{place} is connected to {name} at {peer}, but network faults apply only to {addr}: set `address` in the machines file, or remove those faults"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs a script on a node, and returns its standard output if it succeeds.
+pub async fn run(node: &Node, script: &str) -> Result<String, String> {
+    let command = ShellCommand {
+        script: script.to_owned(),
+        env: Vec::new(),
+        timeout: COMMAND_WITHIN,
+    };
+    let output = node.run(command).await.map_err(|error| error.to_string())?;
+    match (output.succeeded(), output.stderr.trim().lines().next_back()) {
+        (true, _) => Ok(output.stdout),
+        (false, Some(line)) => Err(line.to_owned()),
+        (false, None) => Err(format!("the command {output}")),
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides which cells may run against a cluster that holds somebody's data.
+
+use std::collections::BTreeSet;
+
+use nemeses::Effect;
+use params::{Params, SpecError};
+use serde_json::Value;
+
+use super::file::AttachFile;
+use crate::suite::Cell;
+
+/// The built-in faults that change neither data nor membership. A new fault is refused until it is
+/// listed here.
+const SAFE: &[&str] = &[
+    "cut",
+    "freeze",
+    "kill",
+    "lossy",
+    "reset",
+    "restart",
+    "rolling-restart",
+    "slow",
+];
+/// These expire data in a system that keeps TTLs by the time of day.
+const CLOCKS: &[&str] = &["clock", "clock-drift"];
+
+enum Permission {
+    Always,
+    /// If `allow-faults` accepts this risk.
+    OptIn(&'static str),
+    Never(&'static str),
+}
+
+fn permission(cell: &Cell, fault: &str) -> Permission {
+    match cell.system.fault(fault) {
+        Some(_) if cell.system.is_built_in() => {
+            Permission::Never("is a script for a cluster that schism owns")
+        }
+        Some(_) => Permission::OptIn("is a script, which may change any data"),
+        None if SAFE.contains(&fault) => Permission::Always,
+        None if CLOCKS.contains(&fault) => Permission::OptIn("may expire data that has a TTL"),
+        None if nemeses::find(fault).is_some_and(|fault| fault.damages_data()) => {
+            Permission::Never("destroys data")
+        }
+        None => Permission::Never("needs control of the cluster's disks, members or hosts"),
+    }
+}
+
+/// Why a cell cannot run against the cluster.
+pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, SpecError> {
+    let (system, hosts) = (&file.settings.system, file.settings.hosts.len());
+    if cell.system.name() != system {
+        return Ok(vec![format!(
+            "it tests {}, but the attached cluster is {system}",
+            cell.system.name()
+        )]);
+    }
+    let mut refusals = Vec::from_iter(fault_refusals(cell, file)?);
+    if !has_plain_services(cell) {
+        refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
+    }
+    if cell.nodes != hosts {
+        refusals.push(format!(
+            "it has {} nodes, but `hosts` lists {hosts}: set `nodes` to the size of the cluster",
+            cell.nodes
+        ));
+    }
+    for (name, running) in file.system_params(&cell.system)?.iter() {
+        let differs =
+            |(other, wanted): &(&str, &Value)| *other == name && !is_same(wanted, running);
+        if let Some((_, wanted)) = cell.system_params.iter().find(differs) {
+            refusals.push(format!(
+                "it assumes `{name} = {wanted}`, but the attach file implies {running}: `system-params` in both must describe the running cluster"
+            ));
+        }
+    }
+    if cell
+        .checker_params
+        .contains_key(checkers::log_pattern::MUST)
+    {
+        refusals
+            .push("`log_must` needs whole logs, but only new lines are read: remove it".to_owned());
+    }
+    Ok(refusals)
+}
+
+/// Whether the hosts can restore the system with the attach file's commands alone.
+fn has_plain_services(cell: &Cell) -> bool {
+    let (system, servers) = (&cell.system, cell.roster().servers);
+    let mut services = servers.iter().flat_map(|node| system.services_on(node));
+    system.roles().is_empty()
+        && system.events().is_none()
+        && services.all(|(_, service)| {
+            service.after_start.is_none() && service.expected_exits().is_empty()
+        })
+}
+
+fn is_same(one: &Value, other: &Value) -> bool {
+    let duration = |value: &Value| params::parse_duration(value.as_str()?).ok();
+    one == other || duration(one).is_some_and(|ns| Some(ns) == duration(other))
+}
+
+fn fault_refusals(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
+    let allowed = &file.settings.allow_faults;
+    for name in allowed {
+        let why = match permission(cell, name.get_ref()) {
+            _ if cell.find_fault(name.get_ref()).is_none() => {
+                "unknown fault; see `schism list faults`".to_owned()
+            }
+            Permission::OptIn(_) => continue,
+            Permission::Always => "this fault is always allowed: remove it".to_owned(),
+            Permission::Never(why) => format!("this fault {why}, and cannot be allowed"),
+        };
+        return Err(file.at(name.span(), why));
+    }
+    let mut refusals = BTreeSet::new();
+    for (fault, params) in cell.possible_faults() {
+        let name = fault.name();
+        refusals.insert(match (permission(cell, name), fault.effect(&params)) {
+            (Permission::Never(why), _) => format!("`{name}` {why}: remove it from `faults` and `random-faults`"),
+            (Permission::OptIn(_), Effect::Degraded { exits: [_, ..] }) => format!("`{name}` makes services exit without stopping their supervisor: use `kill` or `restart`"),
+            (Permission::OptIn(why), _) if allowed.iter().all(|one| one.get_ref() != name) => format!("`{name}` {why}: if that is acceptable, add it to `allow-faults` in the attach file"),
+            (Permission::Always, _) if name == "kill" && !params.text("command").is_empty() => "`kill` cannot keep one program of an attached service down: remove `command`".to_owned(),
+            _ => continue,
+        });
+    }
+    if cell
+        .faults
+        .iter()
+        .any(|fault| fault.system_params != Params::default())
+    {
+        refusals.insert(
+            "a fault cannot reconfigure an attached service: remove its `system-params`".to_owned(),
+        );
+    }
+    Ok(refusals)
+}

@@ -1,0 +1,166 @@
+//! The three ways to name a running service, each translated into shell scripts.
+
+use cluster::attachment::ServiceControl;
+use serde::Deserialize;
+
+/// A service's table in the attach file.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawService {
+    unit: Option<String>,
+    container: Option<String>,
+    engine: Option<String>,
+    start: Option<String>,
+    stop: Option<String>,
+    pid: Option<String>,
+    log: Option<String>,
+}
+
+/// A running service on one host.
+#[derive(Debug)]
+pub struct Service {
+    control: ServiceControl,
+    /// A script that prints new log lines and never exits.
+    pub follow_log: String,
+    /// A script that fails if the log cannot be read.
+    pub(super) check_log: String,
+    /// A script that fails if stopping the service could not be undone.
+    pub(super) check_stop: Option<String>,
+    /// Whether it runs other programs than those installed on the host.
+    pub is_container: bool,
+}
+
+/// Text as one word of a shell script.
+pub fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+impl RawService {
+    pub(super) fn resolve(&self, name: &str) -> Result<Service, &'static str> {
+        let RawService {
+            unit,
+            container,
+            engine,
+            start,
+            stop,
+            pid,
+            log,
+        } = self;
+        if [unit, container, engine, start, stop, pid]
+            .into_iter()
+            .flatten()
+            .any(|text| text.trim().is_empty())
+        {
+            return Err("a service's settings must not be empty");
+        }
+        if unit
+            .iter()
+            .chain(container)
+            .any(|name| name.starts_with('-') || name.contains(['*', '?', '[']))
+        {
+            return Err("expected the name of one unit or container, not a pattern or an option");
+        }
+        if engine.is_some() && container.is_none() {
+            return Err("`engine` needs `container`");
+        }
+        if log.as_ref().is_some_and(|log| !log.starts_with('/')) {
+            return Err("`log` must be an absolute path");
+        }
+        let name = name.to_owned();
+        let mut service = match (unit, container, (start.clone(), stop.clone(), pid.clone())) {
+            (Some(unit), None, (None, None, None)) => Service::unit(name, &quote(unit)),
+            (None, Some(container), (None, None, None)) => Service::container(
+                name,
+                &engine.as_deref().map_or("docker".to_owned(), quote),
+                &quote(container),
+            ),
+            (None, None, (Some(start), Some(stop), Some(pid))) if log.is_some() => Service {
+                control: ServiceControl {
+                    name,
+                    pid,
+                    start,
+                    stop,
+                },
+                follow_log: String::new(),
+                check_log: String::new(),
+                check_stop: None,
+                is_container: false,
+            },
+            _ => {
+                return Err(
+                    "set either `unit`, or `container`, or all of `start`, `stop`, `pid` and `log`",
+                );
+            }
+        };
+        if let Some(log) = log.as_deref().map(quote) {
+            service.check_log = format!("head -c 1 {log} >/dev/null");
+            service.follow_log = format!("exec tail -n 0 -F {log} 2>/dev/null");
+        }
+        Ok(service)
+    }
+}
+
+impl Service {
+    /// The scripts for its agent.
+    pub fn control(&self) -> ServiceControl {
+        self.control.clone()
+    }
+
+    fn unit(name: String, unit: &str) -> Service {
+        Service {
+            control: ServiceControl {
+                name,
+                pid: format!("systemctl show -p MainPID --value {unit}"),
+                // Faults must not exhaust the start limit, and a unit may be ready only with a quorum.
+                start: format!(
+                    "systemctl reset-failed {unit} || true; systemctl start --no-block {unit}"
+                ),
+                stop: format!("systemctl stop {unit}"),
+            },
+            follow_log: format!("exec journalctl -q -f -n 0 -o cat -u {unit}"),
+            check_log: format!(
+                r#"case $(systemctl show -p StandardOutput --value {unit}) in journal* | syslog* | kmsg*) ;; *)
+                    echo 'the unit does not write to the journal' >&2; exit 1
+                esac"#
+            ),
+            check_stop: Some(format!(
+                r#"if [ "$(systemctl show -p Transient --value {unit})" = yes ]; then
+                    echo 'a transient unit cannot be started again' >&2; exit 1
+                fi
+                for other in $(systemctl show -p RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo --value {unit}); do
+                    if systemctl -q is-active -- "$other"; then echo "$other would stop too, and stay down" >&2; exit 1; fi
+                done"#
+            )),
+            is_container: false,
+        }
+    }
+
+    fn container(name: String, engine: &str, container: &str) -> Service {
+        let inspect =
+            |field: &str| format!("{engine} container inspect -f '{{{{{field}}}}}' {container}");
+        Service {
+            control: ServiceControl {
+                name,
+                pid: inspect(".State.Pid"),
+                start: format!("{engine} start {container}"),
+                // The fault's `grace` decides when it is killed.
+                stop: format!("{engine} stop -t 600 {container}"),
+            },
+            // `logs` returns whenever the container stops.
+            follow_log: format!(
+                r#"since=$(date +%s.%N)
+                while {engine} logs -f --since "$since" {container}; do
+                    since=$(date +%s.%N)
+                    until [ "$({})" != 0 ]; do sleep 0.5; done
+                done"#,
+                inspect(".State.Pid")
+            ),
+            check_log: format!("{engine} logs --tail 0 {container}"),
+            check_stop: Some(format!(
+                r#"[ "$({})" = false ] || {{ echo 'the container was started with --rm, and would be deleted' >&2; exit 1; }}"#,
+                inspect(".HostConfig.AutoRemove")
+            )),
+            is_container: true,
+        }
+    }
+}

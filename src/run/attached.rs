@@ -1,0 +1,270 @@
+//! The stages of a run against services that are already running. They do nothing in other runs.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::attachment::Attachment;
+use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
+use futures_util::future::join_all;
+use serde_json::Value;
+use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
+
+use super::error::StageError;
+use super::{Run, clients, deploy, observe};
+use crate::attach::{Attach, Service, inspect, quote};
+use crate::events::CellEvent;
+
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+/// The connection to a lost agent stays open while its host restores itself.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
+const UNCHECKED_HISTORY: &str = "history.unchecked.jsonl";
+const DELETE_TIMEOUT_MS: u64 = 5_000;
+/// How long the hosts try to remove the run's keys.
+const CLEANUP_WITHIN: Duration = Duration::from_secs(60);
+/// Longer than the time limits on the host together.
+const DETACH_WITHIN: Duration = Duration::from_secs(300);
+
+fn servers<'a>(
+    attach: &'a Attach,
+    cluster: &'a Cluster,
+) -> impl Iterator<Item = (&'a Node, &'a Vec<Service>)> {
+    attach
+        .services
+        .iter()
+        .filter_map(|(name, services)| Some((cluster.node(name)?, services)))
+}
+
+impl Run {
+    /// Fails if the cluster is unhealthy, or was in an earlier cell.
+    pub(super) async fn check_health(&self) -> Result<(), String> {
+        let Some(attach) = &self.cell.attach else {
+            return Ok(());
+        };
+        if attach.halted.get().is_none()
+            && let Err(why) = attach.health.check().await
+        {
+            attach.halted.get_or_init(|| why);
+        }
+        attach
+            .halted
+            .get()
+            .map_or(Ok(()), |why| Err(format!("not started: {why}")))
+    }
+
+    /// Takes over the services, follows their logs, and adds the run's key prefix to the handshake.
+    pub(super) async fn attach(
+        &mut self,
+        cluster: &Cluster,
+        client: &str,
+        mut hello: Hello,
+    ) -> Result<Hello, StageError> {
+        let Some(attach) = self.cell.attach.clone() else {
+            return Ok(hello);
+        };
+        let prefix = attach.fresh_prefix();
+        self.notes.push(format!("attached to running services with the key prefix {prefix}; a replay needs `--machines` and `--attach`"));
+        hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
+        let secrets = self.cell.system.secrets();
+        for (node, services) in servers(&attach, cluster) {
+            let attachment = Attachment {
+                services: services.iter().map(Service::control).collect(),
+                cleanup: ShellCommand {
+                    script: cleanup_script(client, &hello, node.name()),
+                    env: secrets.env().to_vec(),
+                    timeout: CLEANUP_WITHIN,
+                },
+            };
+            node.attach(attachment)
+                .await
+                .map_err(|error| StageError::Attached(error.to_string()))?;
+            for service in services {
+                let name = service.control().name;
+                // If the follower exits, the run fails as for any unwatched service.
+                let follower = ServiceSpec {
+                    name: format!("log follower of {name}"),
+                    ..deploy::shell(&name, &service.follow_log, secrets)
+                };
+                node.start(&follower)
+                    .await
+                    .map_err(StageError::node(node))?;
+            }
+        }
+        Ok(hello)
+    }
+
+    /// Reads the version and the digests of the main processes on the first server.
+    pub(super) async fn identify_attached(&mut self, attach: &Attach, cluster: &Cluster) {
+        let Some((node, services)) = servers(attach, cluster).next() else {
+            return;
+        };
+        let exe = deploy::executable_on(cluster).unwrap_or_default();
+        let installed = self
+            .cell
+            .system
+            .version_line(&self.cell.system_params, &exe)
+            .ok()
+            .flatten();
+        let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
+        if let Some(script) = attach.version.clone().or(installed) {
+            match inspect::run(node, &script)
+                .await
+                .map(|output| systems::look::version_in(&output))
+            {
+                Ok(Some(version)) => self.version = version,
+                Ok(None) => self.notes.push("`version` printed no version".to_owned()),
+                Err(why) => self.notes.push(format!("`version` failed: {why}")),
+            }
+        }
+        for service in services {
+            if let Ok(seen) = node.inspect(service.control()).await
+                && let Ok(output) =
+                    inspect::run(node, &format!("sha256sum /proc/{}/exe", seen.main.pid)).await
+                && let Some((digest, _)) = output.split_once(' ')
+            {
+                self.programs.insert(seen.main.command, digest.to_owned());
+            }
+        }
+    }
+
+    /// A host that loses the controller deletes the run's keys, which clients on other hosts see as
+    /// lost data. A history is therefore checked only if every server's agent outlived it.
+    fn set_history_aside(&mut self, lost: &cluster::Error) {
+        if !self.history_path().exists() {
+            return;
+        }
+        self.ended_by = None;
+        let outcome = match std::fs::rename(self.history_path(), self.dir.join(UNCHECKED_HISTORY)) {
+            Ok(()) => format!("the history is stored as {UNCHECKED_HISTORY}"),
+            Err(error) => format!("disregard any violation (cannot rename the history: {error})"),
+        };
+        self.failed(
+            "detach",
+            format!("{lost}, so its host may have deleted the run's keys early; {outcome}"),
+        );
+    }
+
+    /// Restores the services and removes the run's keys. After any failure, no further cell runs.
+    pub(super) async fn detach(&mut self, cluster: &Cluster) {
+        let Some(attach) = self.cell.attach.clone() else {
+            return;
+        };
+        self.events.emit(CellEvent::Stage("detach"));
+        let was_halted = attach.halted.get().is_some();
+        let checks = check_services(&attach, cluster).await;
+        if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
+            self.set_history_aside(lost);
+        }
+        let interference = checks
+            .first()
+            .filter(|_| !was_halted)
+            .map(ToString::to_string);
+        let restored = async {
+            let programs = [clients::CLIENT_SERVICE, observe::OBSERVER];
+            let writers = cluster
+                .nodes()
+                .iter()
+                .flat_map(|node| programs.map(|name| (node, name)));
+            let is_ours = |(node, name): &(&Node, &str)| {
+                *name == observe::OBSERVER || !self.cell.is_attached(node.name())
+            };
+            // Each of them runs only on some nodes.
+            join_all(
+                writers
+                    .filter(is_ours)
+                    .map(|(node, name)| node.kill(name, nix::libc::SIGKILL))
+                    .collect::<Vec<_>>(),
+            )
+            .await;
+            let detached = join_all(
+                servers(&attach, cluster)
+                    .map(|(node, _)| node.detach())
+                    .collect::<Vec<_>>(),
+            )
+            .await;
+            let errors = detached
+                .into_iter()
+                .filter_map(Result::err)
+                .map(|error| format!("cannot confirm the restoration: {error}"));
+            interference.into_iter().chain(errors).collect()
+        };
+        let restored = tokio::time::timeout(DETACH_WITHIN, restored).await;
+        let mut errors: Vec<String> =
+            restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
+        if errors.is_empty() && !was_halted {
+            errors.extend(
+                attach
+                    .health
+                    .recovery(Duration::from_nanos(self.cell.settle))
+                    .await
+                    .err(),
+            );
+        }
+        match errors.first() {
+            None => self.done("detach"),
+            Some(first) => {
+                attach.halted.get_or_init(|| first.clone());
+                self.failed("detach", errors.join("\n"));
+            }
+        }
+    }
+}
+
+/// Waits until the health command fails, or a service exits or starts without a fault.
+pub(super) async fn alarm(attach: Option<Arc<Attach>>, cluster: &Cluster) -> StageError {
+    let Some(attach) = attach else {
+        return std::future::pending().await;
+    };
+    let interference = async {
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            if let Some(error) = check_services(&attach, cluster).await.first() {
+                return error.to_string();
+            }
+        }
+    };
+    let why = tokio::select! {
+        why = attach.health.failure() => why,
+        why = interference => why,
+    };
+    StageError::Attached(attach.halted.get_or_init(|| why).clone())
+}
+
+/// The errors of the servers that report interference or do not respond.
+async fn check_services(attach: &Attach, cluster: &Cluster) -> Vec<cluster::Error> {
+    let checks: Vec<_> = servers(attach, cluster)
+        .map(|(node, _)| check_node(node))
+        .collect();
+    join_all(checks)
+        .await
+        .into_iter()
+        .filter_map(Result::err)
+        .collect()
+}
+
+async fn check_node(node: &Node) -> Result<(), cluster::Error> {
+    let checked = tokio::time::timeout(RESPONSE_WITHIN, node.check_attached()).await;
+    checked.unwrap_or_else(|_| Err(cluster::Error::Closed(node.name().to_owned())))
+}
+
+/// A script that has a new client delete the prefix through one server. It needs no controller.
+fn cleanup_script(client: &str, hello: &Hello, node: &str) -> String {
+    let delete = Invoke {
+        id: 1,
+        process: 0,
+        thread: 0,
+        node: Some(node.into()),
+        f: DELETE_PREFIX.into(),
+        key: Cow::Owned(Value::Null),
+        value: Cow::Borrowed(&hello.params[KEY_PREFIX]),
+        timeout_ms: DELETE_TIMEOUT_MS,
+    };
+    let mut input = Vec::new();
+    hello.write(&mut input);
+    delete.write(&mut input);
+    format!(
+        "printf %s {} | /bin/sh -c {}",
+        quote(&String::from_utf8_lossy(&input)),
+        quote(client)
+    )
+}

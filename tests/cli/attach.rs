@@ -1,0 +1,358 @@
+//! `--attach`, against a supervised etcd that holds data, on hosts 2 to 4 of `machines.sh`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::sync::MutexGuard;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::lifecycle::{pause, result};
+use crate::machines::{Lab, lab};
+use crate::support::{Ran, results, schism};
+
+const ATTACH: &str = r#"
+system = "etcd"
+hosts = ["vm2", "vm3", "vm4"]
+health = "! cat alert"
+health-every = "200ms"
+[services.etcd]
+start = "sh /run/member start"
+stop = "sh /run/member stop"
+pid = "sh /run/member pid"
+log = "/run/etcd/log"
+"#;
+const CTL: &str = "etcdctl --endpoints 10.77.0.2:2379,10.77.0.3:2379,10.77.0.4:2379";
+const LASTING_FAULTS: &str = r#"faults = [
+    { at = "1s", fault = "freeze", target = "n1", for = "5m" },
+    { at = "1s", fault = "kill", target = "n2", for = "5m" },
+    { at = "1s", fault = "cut", target = "c1-n3", for = "5m" },
+]"#;
+
+fn suite(cell: &str) -> String {
+    format!(
+        "name = 't'\n[defaults]\nsystem = 'etcd'\nworkload = 'register'\n[[cell]]\nid = 'a'\n{cell}"
+    )
+}
+
+#[track_caller]
+fn assert_ends(ran: &Ran, code: i32, message: &str) {
+    let output = format!("{}{}", ran.stdout, ran.stderr);
+    let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(
+        ran.code == code && words.contains(message),
+        "exit {}, expected {code} and `{message}`: {output}",
+        ran.code
+    );
+}
+
+#[track_caller]
+fn wait_until(mut holds: impl FnMut() -> bool) {
+    for _ in 0..2400 {
+        if holds() {
+            return;
+        }
+        pause();
+    }
+    panic!("the condition never held");
+}
+
+struct Staging {
+    lab: MutexGuard<'static, Lab>,
+    dir: TempDir,
+    /// All keys with their values and revisions, before any run.
+    data: Value,
+}
+
+impl Staging {
+    fn new() -> Staging {
+        let mut staging = Staging {
+            lab: lab(),
+            dir: tempfile::tempdir().unwrap(),
+            data: Value::Null,
+        };
+        let lab = &staging.lab;
+        fs::write(
+            format!("/proc/{}/root/run/member", lab.first_process()),
+            include_str!("attach.sh"),
+        )
+        .unwrap();
+        lab.on(1, "for i in 1 2 3 4 5 6; do touch /run/m$i/allow-attach; done; mkdir /run/etcd; echo 'panic: last year' >/run/etcd/log");
+        for host in 2..=4 {
+            lab.on(host, "sh /run/member start");
+        }
+        wait_until(|| lab.on(1, &format!("{CTL} endpoint health >&2; echo $?")) == "0\n");
+        // The keys that the client uses without a prefix, and neighbours of the prefix.
+        let keys = "register/0 register/1 register/default lock/0 lock/default set/default/1 ids compact schism/mine schism0";
+        lab.on(
+            1,
+            &format!("for key in {keys}; do {CTL} put $key precious; done"),
+        );
+        staging.data = staging.store()["kvs"].take();
+        assert_eq!(staging.data.as_array().unwrap().len(), 10);
+        staging
+    }
+
+    fn store(&self) -> Value {
+        serde_json::from_str(&self.lab.on(1, &format!("{CTL} get '' --prefix -w json"))).unwrap()
+    }
+
+    fn spawn(&self, attach: &str, cell: &str, flags: &[&str]) -> Child {
+        let dir = self.dir.path();
+        let _ = fs::remove_dir_all(dir.join("results"));
+        fs::write(dir.join("attach.toml"), attach).unwrap();
+        let mut command = self.lab.run(dir, &suite(cell), &[]);
+        command.args(["--attach", "attach.toml"]).args(flags);
+        command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap()
+    }
+
+    /// Starts a run, and waits until so many faults are in effect.
+    fn spawn_until(&self, cell: &str, faults: usize) -> Child {
+        let mut controller = self.spawn(ATTACH, cell, &[]);
+        let verified = |batch: &Path| {
+            fs::read_to_string(batch.join("a/faults.jsonl"))
+                .unwrap_or_default()
+                .matches(r#""verified""#)
+                .count()
+        };
+        wait_until(|| {
+            let mut batches = fs::read_dir(self.dir.path().join("results/t"))
+                .into_iter()
+                .flatten();
+            batches.any(|batch| verified(&batch.unwrap().path()) >= faults)
+                || controller.try_wait().unwrap().is_some()
+        });
+        if controller.try_wait().unwrap().is_some() {
+            panic!("the run ended early: {:?}", controller.wait_with_output());
+        }
+        controller
+    }
+
+    fn cell(&self, id: &str) -> PathBuf {
+        results(self.dir.path(), "t").join(id)
+    }
+
+    fn assert_restored(&self) {
+        self.lab.clean_after();
+        self.lab.on(
+            1,
+            &format!(
+                "{CTL} endpoint health && ! ls /run/schism-attach-* && ! cat /run/m*/attach.log"
+            ),
+        );
+        let store = self.store();
+        assert_eq!(store["kvs"], self.data);
+        assert!(
+            store["header"]["revision"].as_u64().unwrap() > 11,
+            "the run wrote nothing"
+        );
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        for host in 2..=4 {
+            self.lab.on(host, "sh /run/member stop KILL");
+        }
+        self.lab.on(1, "rm -rf /run/etcd /run/m*/allow-attach");
+    }
+}
+
+fn finish(controller: Child) -> Ran {
+    Ran::of(&controller.wait_with_output().unwrap())
+}
+
+#[test]
+fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
+    let dir = tempfile::tempdir().unwrap();
+    let hosts =
+        (1..=6).map(|at| format!("[[machine]]\nname = 'vm{at}'\nhost = '127.0.0.1'\nport = 0\n"));
+    fs::write(dir.path().join("m.toml"), hosts.collect::<String>()).unwrap();
+    let refused = |attach: &str, cell: &str, message: &str| {
+        fs::write(dir.path().join("a.toml"), attach).unwrap();
+        fs::write(dir.path().join("s.toml"), suite(cell)).unwrap();
+        assert_ends(
+            &schism(
+                dir.path(),
+                &[
+                    "run",
+                    "s.toml",
+                    "--machines",
+                    "m.toml",
+                    "--attach",
+                    "a.toml",
+                ],
+            ),
+            2,
+            message,
+        );
+    };
+    for (cell, message) in [
+        ("faults = [{ fault = 'wipe' }]", "`wipe` destroys data"),
+        (
+            "random-faults = { faults = ['kill', 'corrupt'] }",
+            "`corrupt` destroys data",
+        ),
+        (
+            "faults = [{ fault = 'power-loss' }]",
+            "`power-loss` needs control",
+        ),
+        (
+            "faults = [{ fault = 'remove-member' }]",
+            "`remove-member` needs control",
+        ),
+        ("faults = [{ fault = 'compact' }]", "`compact` is a script"),
+        ("faults = [{ fault = 'clock' }]", "add it to `allow-faults`"),
+        (
+            "faults = [{ fault = 'rolling-restart', system-params = { pre-vote = true } }]",
+            "cannot reconfigure",
+        ),
+        (
+            "system-params = { pre-vote = true }",
+            "assumes `pre-vote = true`",
+        ),
+        ("nodes = 5", "`hosts` lists 3"),
+        ("system = 'conclave'", "the attached cluster is etcd"),
+    ] {
+        refused(ATTACH, cell, message);
+    }
+    for (from, to, message) in [
+        (
+            "hosts =",
+            "allow-faults = ['compact']\nhosts =",
+            "cannot be allowed",
+        ),
+        ("vm4", "vm9", "unknown host"),
+        ("vm4", "vm3", "listed twice"),
+        ("services.etcd", "services.db", "unknown service"),
+        ("services.etcd", "overrides.vm2.etcd", "not defined for vm3"),
+        ("stop =", "unit =", "set either"),
+        ("200ms", "0s", "above zero"),
+    ] {
+        refused(&ATTACH.replace(from, to), "", message);
+    }
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn dry_and_refused_runs_change_nothing() {
+    let staging = Staging::new();
+    let pids = || staging.lab.on(1, "cat /run/etcd/*/pid");
+    let before = pids();
+    assert_ends(
+        &finish(staging.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"])),
+        0,
+        "kill n2 for",
+    );
+    let other = ATTACH
+        .replace("\"etcd\"", "\"conclave\"")
+        .replace(".etcd]", ".conclave]");
+    assert_ends(
+        &finish(staging.spawn(&other, "system = 'conclave'", &[])),
+        2,
+        "does not support `delete-prefix`",
+    );
+    let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
+    assert_ends(
+        &finish(staging.spawn(&stopped, "", &[])),
+        4,
+        "n1, on vm2: etcd: not running",
+    );
+    staging.lab.on(1, "rm /run/m5/allow-attach");
+    assert_ends(
+        &finish(staging.spawn(ATTACH, "", &[])),
+        4,
+        "does not allow `--attach`",
+    );
+    staging.lab.clean_after();
+    assert_eq!(staging.store()["header"]["revision"], 11);
+    assert_eq!(pids(), before);
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn a_run_passes_despite_the_supervisor_and_old_log_lines_and_keeps_the_data() {
+    let staging = Staging::new();
+    let cell = r#"asserts = ["crash", "log-pattern", "linearizable"]
+    faults = [
+        { at = "1s", fault = "restart", target = "follower", for = "500ms" },
+        { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
+    ]"#;
+    assert_ends(&finish(staging.spawn(ATTACH, cell, &[])), 0, "");
+    let history = fs::read_to_string(staging.cell("a").join("history.jsonl")).unwrap();
+    assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
+    let log = fs::read_to_string(staging.cell("a").join("nodes/n1/etcd.log")).unwrap();
+    assert!(log.contains("became leader"), "{log}");
+    staging.assert_restored();
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn hosts_restore_the_cluster_after_the_controller_is_killed() {
+    let staging = Staging::new();
+    let mut controller = staging.spawn_until(LASTING_FAULTS, 3);
+    controller.kill().unwrap();
+    controller.wait().unwrap();
+    staging.assert_restored();
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn a_failed_health_check_heals_and_stops_the_suite() {
+    let staging = Staging::new();
+    let controller = staging.spawn_until(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
+    fs::write(staging.dir.path().join("alert"), "checkout is down").unwrap();
+    assert_ends(&finish(controller), 4, "the health command failed");
+    assert!(
+        result(&staging.cell("b"))["harness"]
+            .to_string()
+            .contains("not started")
+    );
+    assert!(!staging.cell("b").join("nodes").exists());
+    staging.assert_restored();
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn a_supervisor_neither_causes_nor_hides_a_crash() {
+    let staging = Staging::new();
+    let unstoppable = ATTACH.replace("sh /run/member stop", "true");
+    let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
+    assert_ends(
+        &finish(staging.spawn(&unstoppable, kill, &[])),
+        4,
+        "restarted while a fault kept it down",
+    );
+    for (host, code, message) in [
+        (2, 4, "terminated while paused"),
+        (3, 1, "Unexpected exit of etcd on n2"),
+    ] {
+        let controller = staging.spawn_until(
+            "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
+            1,
+        );
+        staging.lab.on(host, "kill -KILL $(sh /run/member pid)");
+        assert_ends(&finish(controller), code, message);
+    }
+    staging.assert_restored();
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
+    let staging = Staging::new();
+    let controller = staging.spawn_until(
+        "faults = [{ at = '1s', fault = 'freeze', target = 'n1', for = '5m' }]",
+        1,
+    );
+    // The agent is the only child of the process that the restore plan is named after.
+    staging.lab.on(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
+    assert_ends(&finish(controller), 4, "n1");
+    assert!(staging.cell("a").join("history.unchecked.jsonl").exists());
+    staging.assert_restored();
+}
