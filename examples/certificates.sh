@@ -17,7 +17,8 @@ make() {
         -subj "/O=$name" -keyout "$name.key" -out "$name.crt" "$@"
 }
 
-make ca -addext basicConstraints=critical,CA:true
-make server -CA ca.crt -CAkey ca.key -addext "subjectAltName=$(seq -s , -f IP:10.9.0.%g 100)"
+# Python 3.13 and later reject an authority without a key usage.
+make ca -addext basicConstraints=critical,CA:true -addext keyUsage=critical,keyCertSign
+make server -CA ca.crt -CAkey ca.key -addext "subjectAltName=$(seq -s , -f IP:10.9.0.%g 100),$(seq -s , -f IP:198.19.92.%g 100)"
 make client -CA ca.crt -CAkey ca.key -addext extendedKeyUsage=clientAuth
 rm ca.key

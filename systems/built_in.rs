@@ -30,6 +30,8 @@ static FOLDERS: &[BuiltIn] = &[
     folder!("locked-job": "system.toml", "job.sh", "report.sh"),
     folder!("patroni": "system.toml", "claims.toml", "client.py"),
     folder!("consul": "system.toml", "client.py"),
+    folder!("hashicorp-vault": "system.toml", "client.py"),
+    folder!("mongodb": "system.toml", "client.py", "initiate.py"),
     folder!("kafka": "system.toml", "client.py"),
 ];
 

@@ -265,7 +265,8 @@ impl TestCluster<'_> {
                 talk,
                 checks: &mut checks,
             };
-            session.steps().await;
+            let slack = self.cell.system.lease_slack(&self.cell.system_params);
+            session.steps(slack).await;
             // Where nothing can be changed, nothing can be learnt of what becomes of changes.
             if session.wrong() {
                 self.end(session).await;
@@ -296,7 +297,8 @@ impl TestCluster<'_> {
             talk,
             checks,
         };
-        session.steps().await;
+        let slack = self.cell.system.lease_slack(&self.cell.system_params);
+        session.steps(slack).await;
         self.end(session).await;
         Ok(())
     }

@@ -13,10 +13,7 @@ use crate::{compose, output};
 
 const SUITE: &str = "suite.toml";
 /// The suites of built-in systems that are not built in themselves.
-const OTHER_SUITES: &[(&str, &str)] = &[
-    ("consul", include_str!("../../suites/consul.toml")),
-    ("kafka", include_str!("../../suites/kafka.toml")),
-];
+const OTHER_SUITES: &[(&str, &str)] = &[("kafka", include_str!("../../suites/kafka.toml"))];
 
 /// Writes the directory of a new system, and prints the next steps.
 pub fn init(args: &InitArgs) -> Exit {

@@ -18,6 +18,12 @@ pub static SUITES: &[(&str, &str)] = &[
     ("fenced", include_str!("../../suites/fenced.toml")),
     ("canary", include_str!("../../suites/canary.toml")),
     ("systems", include_str!("../../suites/systems.toml")),
+    ("consul", include_str!("../../suites/consul.toml")),
+    (
+        "hashicorp-vault",
+        include_str!("../../suites/hashicorp-vault.toml"),
+    ),
+    ("mongodb", include_str!("../../suites/mongodb.toml")),
     ("nats", include_str!("../../suites/nats.toml")),
     (
         "nats-sessions",
@@ -51,7 +57,7 @@ mod tests {
     use crate::suite;
 
     /// They need folders beside them, or were never run.
-    const LEFT_OUT: &[&str] = &["consul", "examples", "incidents", "kafka", "soak", "tls"];
+    const LEFT_OUT: &[&str] = &["examples", "incidents", "kafka", "soak", "tls"];
 
     #[test]
     fn the_folder_and_the_list_have_the_same_suites_and_each_can_be_read_anywhere() {

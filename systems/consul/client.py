@@ -24,8 +24,8 @@ class Client:
             raise
 
     def acquire(self, op):
-        """No session is shorter than 10 s. The token is how often the lock was taken."""
-        ttl, sent = max(op.value["ttl_ms"], 10_000), time.monotonic()
+        """Consul refuses a TTL below its minimum. The token is how often the lock was taken."""
+        ttl, sent = max(op.value["ttl_ms"], int(sys.argv[2])), time.monotonic()
         # With the default check, a session also ends when the server that created it fails.
         settings = {"TTL": f"{ttl}ms", "LockDelay": sys.argv[1], "NodeChecks": []}
         try:
@@ -69,6 +69,18 @@ class Client:
     def write(self, op):
         if not self._ask(op, "PUT", f"kv/{op.key}", op.value):
             raise RuntimeError("the write was not acknowledged")
+        return op.value
+
+    def cas(self, op: schism.Op) -> object:
+        old, new = op.value
+        try:
+            found = self._ask(op, "GET", f"kv/{op.key}?consistent")
+        except OSError as error:
+            raise schism.Fail(f"unavailable: {error}")
+        if (json.loads(base64.b64decode(found[0]["Value"])) if found else None) != old:
+            raise schism.Fail("mismatch")
+        if not self._ask(op, "PUT", f"kv/{op.key}?cas={found[0]['ModifyIndex'] if found else 0}", new):
+            raise schism.Fail("mismatch")
         return op.value
 
     def status(self, op):

@@ -6,8 +6,50 @@ import java.util.function.Function;
 
 /** The client protocol of schism, for clients in Java (`schism docs client-protocol`). */
 final class Schism {
-    /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs`. */
-    record Op(String f, String node, String key, Object value, long timeoutMs) {}
+    /** These have no effect, so their errors are definite failures. */
+    private static final Set<String> READS = Set.of("read", "read-serializable", "final-read", "get", "status");
+    /** A library that honors its timeout answers within this much more. */
+    private static final long GRACE_MS = 500;
+    /** A waiting thread reads the clock this often; a gap of two slices is a pause of the process. */
+    private static final long SLICE_MS = 100;
+    private static final PrintStream OUT =
+        new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
+    private static final Set<Object> LOGGED = ConcurrentHashMap.newKeySet();
+
+    /** The harness's handshake, with `workload`, `params` and `vault`. It is set before any client is created. */
+    static Map<?, ?> hello = Map.of();
+
+    enum Option {
+        /** Declares that the client library keeps leases alive by itself. */
+        RENEWS_IN_BACKGROUND,
+        /**
+         * Keeps a client that is still blocked in a call that timed out. By default it is replaced, unless it was
+         * ever asked to acquire a lock.
+         */
+        KEEP_BLOCKED,
+    }
+
+    /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs()`. */
+    record Op(String f, String node, String key, Object value, long process, Countdown countdown) {
+        /** The remaining time, at least 1. Time during which the process is paused does not count. */
+        long timeoutMs() { return Math.max(countdown.remainingMs(), 1); }
+
+        /** Waits until `ready`, such as `latch::await`, is true or the time is up. It does not expire during a pause. */
+        boolean await(Condition ready) throws Exception { return countdown.await(ready, 0); }
+
+        /**
+         * Sends an unsolicited event about the key, such as "lost" when a lock is known to be gone. Any thread may
+         * call it, also after the operation has completed.
+         */
+        void tell(String event, Object details) {
+            send(Map.of("x", "event", "f", event, "process", process, "key", key), details);
+        }
+    }
+
+    /** A wait with a time limit, which returns whether it succeeded. */
+    interface Condition {
+        boolean await(long time, TimeUnit unit) throws Exception;
+    }
 
     /** The operation did not and will not take effect. Any other exception means the outcome is unknown. */
     static final class Fail extends Exception {
@@ -23,57 +65,164 @@ final class Schism {
      * Handles requests from the harness until end of input. `can` lists the supported functions;
      * `make` creates the client for one worker, given the address of each node.
      */
-    static void serve(List<String> can, Function<Map<String, String>, Client> make) throws Exception {
-        var out = new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
+    static void serve(List<String> can, Function<Map<String, String>, Client> make, Option... options) throws Exception {
         System.setOut(System.err); // redirect all other output to the log
+        try {
+            dispatch(can, make, List.of(options));
+        } catch (Exception error) {
+            error.printStackTrace();
+            System.exit(1); // other threads would keep the process alive
+        }
+        System.exit(0);
+    }
+
+    private static void dispatch(List<String> can, Function<Map<String, String>, Client> make, List<Option> options)
+            throws Exception {
         var in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
-        var hello = (Map<?, ?>) read(in.readLine());
+        hello = (Map<?, ?>) read(in.readLine());
         if (!hello.get("protocol").equals(1L)) throw new Exception("expected protocol 1, found " + hello.get("protocol"));
         var nodes = new LinkedHashMap<String, String>();
         for (var node : (List<?>) hello.get("nodes"))
             nodes.put((String) ((Map<?, ?>) node).get("id"), (String) ((Map<?, ?>) node).get("addr"));
-        say(out, Map.of("x", "hello", "client", "java", "can", can, "max_in_flight", 64));
-        var workers = new HashMap<Object, ExecutorService>();
-        var clients = new ConcurrentHashMap<Object, Client>();
-        var guesses = new ConcurrentHashMap<Object, Integer>();
-        var logged = ConcurrentHashMap.newKeySet();
+        var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java", "can", can, "max_in_flight", 64));
+        if (options.contains(Option.RENEWS_IN_BACKGROUND)) reply.put("renews", "background");
+        send(reply);
+        var keep = options.contains(Option.KEEP_BLOCKED);
+        var workers = new HashMap<Long, Worker>();
         for (String line; (line = in.readLine()) != null; ) {
-            var op = (Map<?, ?>) read(line);
-            var thread = op.containsKey("thread") ? op.get("thread") : op.get("process");
-            workers.computeIfAbsent(thread, t -> Executors.newSingleThreadExecutor()).execute(() -> {
-                var id = op.get("id");
-                var f = (String) op.get("f");
-                int guess = guesses.computeIfAbsent(thread, t -> ((Number) t).intValue());
-                var node = op.containsKey("node") ? (String) op.get("node")
-                    : new ArrayList<>(nodes.keySet()).get(guess % nodes.size());
-                var key = op.containsKey("key") ? String.valueOf(op.get("key")) : "default";
-                try {
-                    var client = clients.computeIfAbsent(thread, t -> make.apply(nodes));
-                    var timeout = ((Number) op.get("timeout_ms")).longValue();
-                    var value = client.invoke(new Op(f, node, key, op.get("value"), timeout));
-                    var answer = new HashMap<String, Object>(Map.of("x", "ok", "id", id));
-                    answer.put("value", value);
-                    say(out, answer);
-                } catch (Throwable error) {
-                    // Log once per type and stack trace: during a fault, every operation may throw.
-                    if (!(error instanceof Fail) && logged.add(List.of(error.getClass(), List.of(error.getStackTrace()))))
-                        error.printStackTrace();
-                    guesses.put(thread, guess + 1); // the next operation uses another node
-                    // Reads have no effect, so their errors are definite failures.
-                    var fail = error instanceof Fail || f.equals("status") || f.contains("read");
-                    var why = error instanceof Fail ? Objects.toString(error.getMessage(), "unavailable") : "unknown: " + error;
-                    say(out, Map.of("x", fail ? "fail" : "info", "id", id, "error", why));
-                }
-            });
+            var request = (Map<?, ?>) read(line);
+            var thread = ((Number) request.get(request.containsKey("thread") ? "thread" : "process")).longValue();
+            var worker = workers.computeIfAbsent(thread, t -> new Worker(can, make, nodes, keep, t));
+            worker.queue.execute(() -> worker.handle(request));
         }
-        for (var worker : workers.values()) worker.shutdown();
-        for (var worker : workers.values()) worker.awaitTermination(1, TimeUnit.MINUTES);
-        System.exit(0);
+        for (var worker : workers.values()) worker.queue.submit(() -> {}).get();
     }
 
-    private static void say(PrintStream out, Object line) {
-        synchronized (out) { out.println(write(line)); }
+    /** Owns one client, and the thread on which it is created and called. */
+    private static final class Worker {
+        final ExecutorService queue = Executors.newSingleThreadExecutor();
+        private final List<String> can, names;
+        private final Callable<Client> make;
+        private ExecutorService caller = Executors.newSingleThreadExecutor();
+        private CountDownLatch returned = new CountDownLatch(0);
+        private volatile Client client;
+        private boolean keep;
+        private long nextNode;
+
+        Worker(List<String> can, Function<Map<String, String>, Client> make, Map<String, String> nodes, boolean keep,
+                long thread) {
+            this.can = can;
+            this.names = List.copyOf(nodes.keySet());
+            this.make = () -> make.apply(nodes);
+            this.keep = keep;
+            this.nextNode = thread;
+        }
+
+        void handle(Map<?, ?> request) {
+            var node = Objects.toString(request.get("node"), names.get(Math.floorMod(nextNode, names.size())));
+            var op = new Op((String) request.get("f"), node, Objects.toString(request.get("key"), "default"),
+                request.get("value"), ((Number) request.get("process")).longValue(),
+                new Countdown(((Number) request.get("timeout_ms")).longValue()));
+            boolean sent = false;
+            String why;
+            try {
+                if (!can.contains(op.f())) throw new Fail("unknown-function: " + op.f());
+                var idle = idleClient(op);
+                keep |= op.f().equals("acquire");
+                sent = !READS.contains(op.f());
+                send(Map.of("x", "ok", "id", request.get("id")), call(op, () -> idle.invoke(op)));
+                return;
+            } catch (Fail fail) {
+                sent = false;
+                why = Objects.toString(fail.getMessage(), "unavailable");
+            } catch (TimeoutException timeout) {
+                why = "timeout";
+            } catch (Throwable error) {
+                logOnce(error);
+                why = (sent ? "unknown: " : "unavailable: ") + error;
+            }
+            nextNode++;
+            send(Map.of("x", sent ? "info" : "fail", "id", request.get("id"), "error", why));
+        }
+
+        private Client idleClient(Op op) throws Throwable {
+            if (returned.getCount() > 0) {
+                if (!keep && client != null) {
+                    log(op, "replacing the client object, which is still blocked");
+                    caller.shutdown();
+                    caller = Executors.newSingleThreadExecutor();
+                    client = null;
+                } else if (!op.await(returned::await))
+                    throw new Fail("client-blocked: an earlier call has not returned; pass op.timeoutMs() to the library");
+            }
+            if (client == null) call(op, () -> client = make.call());
+            return client;
+        }
+
+        /** Runs the user's code, which continues after a timeout. */
+        private Object call(Op op, Callable<?> function) throws Throwable {
+            var done = returned = new CountDownLatch(1);
+            var result = new CompletableFuture<Object>();
+            caller.execute(() -> {
+                try {
+                    result.complete(function.call());
+                } catch (Throwable error) {
+                    result.completeExceptionally(error);
+                }
+                done.countDown();
+            });
+            if (!op.countdown().await(done::await, GRACE_MS)) {
+                result.whenComplete((value, error) -> {
+                    log(op, (error == null ? "returned " + value : "threw " + error) + " after its timeout");
+                    if (error != null && !(error instanceof Fail)) logOnce(error);
+                });
+                throw new TimeoutException();
+            }
+            try {
+                return result.get();
+            } catch (ExecutionException error) {
+                throw error.getCause();
+            }
+        }
     }
+
+    /** An operation's remaining time. It runs only while a worker polls it, and so not during a pause. */
+    private static final class Countdown {
+        private long leftNs, readAtNs = System.nanoTime();
+
+        Countdown(long timeoutMs) { leftNs = timeoutMs * 1_000_000; }
+
+        synchronized long remainingMs() {
+            long elapsedNs = System.nanoTime() - readAtNs;
+            readAtNs += elapsedNs;
+            if (elapsedNs < 2 * SLICE_MS * 1_000_000) leftNs -= elapsedNs;
+            return leftNs / 1_000_000;
+        }
+
+        boolean await(Condition ready, long graceMs) throws Exception {
+            for (long leftMs; (leftMs = remainingMs() + graceMs) > 0; )
+                if (ready.await(Math.min(leftMs, SLICE_MS), TimeUnit.MILLISECONDS)) return true;
+            return ready.await(0, TimeUnit.MILLISECONDS);
+        }
+    }
+
+    private static void log(Op op, String message) {
+        System.err.println(op.f() + " of process " + op.process() + ": " + message);
+    }
+
+    /** Logs once per type and stack trace: during a fault, every operation may throw. */
+    private static void logOnce(Throwable error) {
+        if (LOGGED.add(List.of(error.getClass(), List.of(error.getStackTrace())))) error.printStackTrace();
+    }
+
+    /** Adds a `value`, which unlike an entry of `Map.of` may be null. */
+    private static void send(Map<String, ?> fields, Object value) {
+        var message = new HashMap<String, Object>(fields);
+        message.put("value", value);
+        send(message);
+    }
+
+    private static synchronized void send(Map<String, ?> message) { OUT.println(write(message)); }
 
     /** Serializes a value as JSON. */
     static String write(Object value) {

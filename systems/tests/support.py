@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
@@ -33,7 +34,7 @@ class Program:
 
     def __init__(self, argv: list[str], addr: str, directory: Path) -> None:
         env = {**os.environ, "PYTHONPATH": str(ROOT / "systems/init"), "PYTHONDONTWRITEBYTECODE": "1"}
-        env.update(PASSWORD="password", no_proxy="*")
+        env.update(PASSWORD="password", TOKEN="token", no_proxy="*")
         self.log = directory / "client.log"
         with self.log.open("w") as log:
             pipe = subprocess.PIPE
@@ -57,18 +58,19 @@ class Program:
         self.process.stdin.write(json.dumps(line).encode() + b"\n")
         self.process.stdin.flush()
 
-    def send(self, f: str, value: Any = None, timeout_ms: int = 30_000, **more: str) -> None:
+    def send(self, f: str, value: Any = None, timeout_ms: int = 30_000, **more: Any) -> None:
         self._id += 1
-        self._write(x="invoke", id=self._id, process=0, f=f, key="L", value=value, timeout_ms=timeout_ms, **more)
+        more = {"process": 0, "key": "L", **more}
+        self._write(x="invoke", id=self._id, f=f, value=value, timeout_ms=timeout_ms, **more)
 
     def reply(self) -> Reply:
         """The kind of the next line, with its value or its error code."""
         line = self._lines.get(timeout=HANG_S)
         assert line, self.log.read_text()
-        reply = json.loads(line)
+        self.last = reply = json.loads(line)
         return reply["x"], reply["error"].split(":")[0] if "error" in reply else reply.get("value")
 
-    def ask(self, f: str, value: Any = None, timeout_ms: int = 30_000, **more: str) -> Reply:
+    def ask(self, f: str, value: Any = None, timeout_ms: int = 30_000, **more: Any) -> Reply:
         self.send(f, value, timeout_ms, **more)
         return self.reply()
 
@@ -124,3 +126,21 @@ class Case(unittest.TestCase):
             do_GET = do_PUT = do_POST
 
         return self.serve(Handler, tls)
+
+    def across_a_pause(self, argv: list[str], f: str, value: object) -> Reply:
+        """The program is paused for longer than its timeout while it waits for the server."""
+        asked, resumed = threading.Event(), threading.Event()
+
+        def hold(_path: str, _body: bytes) -> None:
+            asked.set()
+            resumed.wait(HANG_S)
+
+        program = self.start(argv, self.serve_http({"/kv/put": (200, {}), "/put": (200, {"seq": 9})}, hold))
+        program.send(f, value, timeout_ms=3000)
+        self.assertTrue(asked.wait(HANG_S))
+        program.signal(signal.SIGSTOP)
+        time.sleep(3.6)
+        program.signal(signal.SIGCONT)
+        time.sleep(0.1)  # lets an expired timer win the race
+        resumed.set()
+        return program.reply()

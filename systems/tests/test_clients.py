@@ -14,7 +14,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from support import HANG_S, SCHISM, TTL, Case, Program, Routes
+from support import HANG_S, ROOT, SCHISM, TTL, Case, Program, Routes
 
 ZOOKEEPER = "/usr/share/java/zookeeper.jar"
 
@@ -107,7 +107,8 @@ class Consul(Case):
             "/v1/kv/lock/L?consistent": (200, [{"LockIndex": 4, "Session": "s"}]),
         }
         self.requests: dict[str, bytes] = {}
-        self.client = self.shipped("systems/consul", self.serve_http(self.routes, self.requests.__setitem__), "15s")
+        addr = self.serve_http(self.routes, self.requests.__setitem__)
+        self.client = self.shipped("systems/consul", addr, "15s", "10000")
 
     def test_a_session_depends_only_on_its_ttl(self) -> None:
         self.assertEqual(self.client.ask("acquire", TTL), ("ok", {"token": 4, "ttl_ms": 10_000}))
@@ -122,6 +123,43 @@ class Consul(Case):
     def test_an_expired_lock_is_not_released(self) -> None:
         self.assertEqual(self.client.ask("acquire", TTL)[0], "ok")
         self.assertEqual(self.client.ask("release"), ("fail", "not-held"))
+
+
+class HashicorpVault(Case):
+    def setUp(self) -> None:
+        self.routes: Routes = {}
+        self.requests: list[bytes] = []
+        self.addr = self.serve_http(self.routes, lambda _path, body: self.requests.append(body))
+
+    def test_only_a_missing_key_reads_as_null(self) -> None:
+        client = self.shipped("systems/hashicorp-vault", self.addr)
+        self.routes["/v1/kv/data/L"] = 404, {"errors": []}
+        self.assertEqual(client.ask("read"), ("ok", None))
+        self.assertEqual(client.ask("write", 1), ("info", "unknown"))
+        self.routes["/v1/kv/data/L"] = 404, {"errors": ["no handler for route"]}
+        self.assertEqual(client.ask("read"), ("fail", "unavailable"))
+
+    def test_a_redirected_write_is_indefinite(self) -> None:
+        self.routes["/v1/kv/data/L"] = 307, {}
+        self.assertEqual(self.shipped("systems/hashicorp-vault", self.addr).ask("write", 1), ("info", "unknown"))
+
+    def test_check_and_set_sends_the_version_that_was_read(self) -> None:
+        self.routes["/v1/kv/data/L"] = 200, {"data": {"data": {"v": 1}, "metadata": {"version": 8}}}
+        for args, options in ([], {}), (["--check-and-set"], {"cas": 8}):
+            client = self.shipped("systems/hashicorp-vault", self.addr, *args)
+            self.assertEqual(client.ask("cas", [5, 2]), ("fail", "mismatch"))
+            self.assertEqual(client.ask("cas", [1, 2]), ("ok", [1, 2]))
+            self.assertEqual(json.loads(self.requests[-1]), {"data": {"v": 2}, "options": options})
+
+
+@unittest.skipUnless(shutil.which("openssl"), "needs openssl")
+class Certificates(Case):
+    def test_they_pass_the_strict_verification_of_python_3_13(self) -> None:
+        directory = self.directory()
+        subprocess.run([ROOT / "examples/certificates.sh", directory], check=True, capture_output=True)
+        command = "openssl verify -x509_strict -CAfile ca.crt server.crt client.crt"
+        verified = subprocess.run(command.split(), cwd=directory, capture_output=True)
+        self.assertEqual(verified.returncode, 0, verified.stderr)
 
 
 class OwnHolder(Case):

@@ -2,14 +2,11 @@
 
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
-import threading
-import time
 import unittest
 
-from support import HANG_S, ROOT, SCHISM, TTL, Case, Program, Reply
+from support import HANG_S, ROOT, SCHISM, TTL, Case, Program
 
 CLIENT = """
 import os, signal, subprocess, sys, time, urllib.request
@@ -82,24 +79,6 @@ class Runtime(Case):
         program.send("add", "sys.exit('giving up')")
         self.assertEqual(program.process.wait(HANG_S), 1)
         self.assertIn("giving up", program.log.read_text())
-
-    def across_a_pause(self, argv: list[str], f: str, value: object) -> Reply:
-        """The program is paused for longer than its timeout while it waits for the server."""
-        asked, resumed = threading.Event(), threading.Event()
-
-        def hold(_path: str, _body: bytes) -> None:
-            asked.set()
-            resumed.wait(HANG_S)
-
-        program = self.start(argv, self.serve_http({"/kv/put": (200, {}), "/put": (200, {"seq": 9})}, hold))
-        program.send(f, value, timeout_ms=3000)
-        self.assertTrue(asked.wait(HANG_S))
-        program.signal(signal.SIGSTOP)
-        time.sleep(3.6)
-        program.signal(signal.SIGCONT)
-        time.sleep(0.1)  # lets an expired timer win the race
-        resumed.set()
-        return program.reply()
 
     def test_python_does_not_count_a_pause(self) -> None:
         self.assertEqual(self.across_a_pause(self.client, "write", 7), ("ok", 7))

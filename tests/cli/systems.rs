@@ -281,6 +281,12 @@ fn modules_and_the_holder_lose_no_state_reply_or_error() {
 }
 
 #[test]
+#[ignore = "needs go and javac: ./test all"]
+fn the_go_and_java_modules_match_the_python_module() {
+    client_tests("test_modules");
+}
+
+#[test]
 fn shipped_clients_agree_with_their_servers() {
     client_tests("test_clients");
 }

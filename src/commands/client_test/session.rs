@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use systems::LeaseSlack;
 use systems::protocol::Renews;
 
 use super::{BACK_WITHIN, RESOURCE, SHORT, SLACK, TIMEOUT};
@@ -75,12 +76,12 @@ impl Session<'_> {
         self.note(what, wrong);
     }
 
-    pub(super) async fn steps(&mut self) {
+    pub(super) async fn steps(&mut self, slack: LeaseSlack) {
         let said = self.ask(1, "no-such-function", "x", Value::Null).await;
         let is_fail = |said: &Response| matches!(said, Response::Fail(_));
         self.expect("an unknown function", &said, "`fail`", is_fail);
         match self.workload {
-            "lock" | "leader" => self.lock().await,
+            "lock" | "leader" => self.lock(slack).await,
             "register" => self.register().await,
             "set" => self.set().await,
             "ids" => self.ids().await,
@@ -205,7 +206,7 @@ impl Session<'_> {
         }
     }
 
-    async fn lock(&mut self) {
+    async fn lock(&mut self, slack: LeaseSlack) {
         let ttl = |ms: u64| json!({ "ttl_ms": ms });
         let is_ok = |said: &Response| matches!(said, Response::Ok(value) if *value != json!(false));
         let is_fail = |said: &Response| matches!(said, Response::Fail(_));
@@ -236,6 +237,7 @@ impl Session<'_> {
         }
         let said = self.ask(3, "acquire", "M", ttl(LEASE_MS)).await;
         self.expect("acquire with a short lease", &said, "`ok`", is_ok);
+        let within = lease_lifetime(&said, slack).saturating_add(FREE_WITHIN);
         let free = async {
             while !matches!(
                 self.ask(4, "acquire", "M", ttl(20_000)).await,
@@ -244,7 +246,7 @@ impl Session<'_> {
                 tokio::time::sleep(SHORT / 5).await;
             }
         };
-        let is_free = tokio::time::timeout(FREE_WITHIN, free).await.is_ok();
+        let is_free = tokio::time::timeout(within, free).await.is_ok();
         let wrong = (!is_free).then(|| {
             "the lock is still held; if the client library renews leases itself, set \
              `renews = \"background\"`"
@@ -317,11 +319,37 @@ impl Session<'_> {
     }
 }
 
+/// How long an abandoned lock may stay taken. The granted TTL may exceed the requested one.
+fn lease_lifetime(grant: &Result<Response, CallError>, slack: LeaseSlack) -> Duration {
+    let granted_ms = match grant {
+        Ok(Response::Ok(value)) => value["ttl_ms"].as_u64(),
+        _ => None,
+    };
+    let ttl = Duration::from_millis(granted_ms.unwrap_or(LEASE_MS));
+    ttl.mul_f64(slack.expiry_factor) + Duration::from_nanos(slack.lock_delay_ns)
+}
+
 fn told(said: &Result<Response, CallError>) -> String {
     match said {
         Ok(Response::Ok(value)) => format!("`ok` with {value}"),
         Ok(Response::Fail(error)) => format!("`fail`: {error}"),
         Ok(Response::Info(error)) => format!("`info`: {error}"),
         Err(error) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_lasts_as_granted_plus_the_declared_slack() {
+        let seconds = |grant, slack| lease_lifetime(&Ok(Response::Ok(grant)), slack).as_secs();
+        let consul = LeaseSlack {
+            expiry_factor: 2.0,
+            lock_delay_ns: 15_000_000_000,
+        };
+        assert_eq!(seconds(Value::Null, LeaseSlack::default()), 2);
+        assert_eq!(seconds(json!({"ttl_ms": 10_000}), consul), 35);
     }
 }
