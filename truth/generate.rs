@@ -20,6 +20,10 @@ use values::{Draw, duration};
 const EXCLUDED: &[(&str, &str)] = &[
     ("suite.follow-up", "reruns would share one fault journal"),
     ("cell.image", "the fault journal needs the local backend"),
+    (
+        "cell.checkers",
+        "the oracle cannot predict a custom checker",
+    ),
     ("cell.claims", "a deprecated name of `asserts`"),
     ("cell.fixed-in", "it only changes `expect`"),
     (

@@ -111,13 +111,14 @@ fn everything(cell: &Cell) -> String {
         fixed_in: _,
         schedule: _,
         checker_params,
+        custom_checkers,
     } = cell;
     let required = cell.required();
     let faults: Vec<RawFault> = faults.iter().map(PlannedFault::to_raw).collect();
     format!(
         "{suite} {id} {} {workload_params:?} {} {system_params:?} {} {resource_params:?} {nodes} \
          {backend:?} {start_within} {time_limit} {op_timeout} {settle} {faults:?} {random_faults:?} {max_harmed:?} \
-         {expect:?} {known:?} {asserts:?} {asserts_all} {min_ok} {required:?} {checker_params:?}",
+         {expect:?} {known:?} {asserts:?} {asserts_all} {min_ok} {required:?} {checker_params:?} {custom_checkers:?}",
         workload.name(),
         system.name(),
         resource.name(),

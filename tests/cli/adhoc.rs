@@ -8,7 +8,8 @@ use std::process::{Child, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::support::{assert_contains, command, exits, results};
+use crate::assertions::{assert_contains, exits};
+use crate::support::{command, results};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

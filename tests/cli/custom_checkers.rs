@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::support::{assert_contains, exits, results};
+use crate::assertions::{assert_contains, exits};
+use crate::support::results;
 
 const VALID: &str = r#"echo '{"verdict":"valid","checked":1}'"#;
 const INVALID: &str =

@@ -6,7 +6,8 @@ use std::path::Path;
 
 use ::systems::{Server, System};
 
-use crate::support::{Ran, assert_contains, exits, program};
+use crate::assertions::{assert_contains, exits};
+use crate::support::{Ran, program};
 
 const ETCD: &str = include_str!("compose/etcd.yml");
 

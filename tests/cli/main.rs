@@ -1,6 +1,7 @@
 //! End-to-end tests of the binary: output, files and exit codes.
 
 mod adhoc;
+mod assertions;
 #[cfg(feature = "ssh")]
 mod attach;
 mod bad_input;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use checkers::Count;
 use report::result::Outcome;
 
-use crate::support::exits;
+use crate::assertions::exits;
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
