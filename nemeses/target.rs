@@ -333,6 +333,10 @@ impl NodeTarget {
             NodeTarget::Follower => enough_servers(roster, 2),
             NodeTarget::Minority => enough_servers(roster, 3),
             NodeTarget::OfRole(part, role) => part.needs(&roster.of_role(role)),
+            // Without clients, the holders are the replicas of an observed application.
+            NodeTarget::Holder if roster.clients.is_empty() && roster.others.is_empty() => {
+                enough_servers(roster, 2)
+            }
             NodeTarget::Clients if roster.clients.is_empty() => {
                 Err("there are no client nodes".to_owned())
             }

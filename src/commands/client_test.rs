@@ -117,6 +117,17 @@ fn cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         true => format!("./{}", args.system),
         false => args.system.clone(),
     };
+    let loaded = systems::find(&system).or_else(|| systems::System::load(system.as_ref()).ok());
+    if loaded.is_some_and(|loaded| loaded.events().is_some()) {
+        output::error(format_args!(
+            "{system} is observed through `[events]`, and has no client operations to test"
+        ));
+        output::remark(format_args!(
+            "hint: try `schism run --system {} --fault kill`",
+            systems::quote(&system)
+        ));
+        return Err(Exit::Usage);
+    }
     let mut params = toml::Table::new();
     for param in &args.param {
         let (name, value) = param.split_once('=').unwrap_or((param, "true"));
