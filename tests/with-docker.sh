@@ -8,9 +8,13 @@ if ! docker version >/dev/null 2>&1; then
     # One test uses the socket as a member of its group.
     chmod 711 "$dir"
     export DOCKER_HOST="unix://$dir/socket"
-    # The daemon's mounts disappear with its mount namespace.
-    unshare --mount dockerd --host "$DOCKER_HOST" --data-root "$dir/data" --exec-root "$dir/run" --pidfile "$dir/pid" \
-        --storage-driver vfs --bridge none --iptables=false --ip-forward=false >"$dir/log" 2>&1 &
+    # The daemon's mounts disappear with its mount namespace. Its data is on a tmpfs, because overlay2 cannot
+    # use a container's root file system, and the fallback copies the whole image for each container.
+    mkdir "$dir/data"
+    # shellcheck disable=SC2016
+    unshare --mount sh -c 'mount -t tmpfs none "$0" && exec dockerd "$@"' "$dir/data" \
+        --host "$DOCKER_HOST" --data-root "$dir/data" --exec-root "$dir/run" --pidfile "$dir/pid" \
+        --bridge none --iptables=false --ip-forward=false >"$dir/log" 2>&1 &
     daemon=$!
     trap 'kill "$daemon" 2>/dev/null && wait "$daemon" || true; rm -rf "$dir"' EXIT
     until docker version >/dev/null 2>&1; do

@@ -184,7 +184,13 @@ async fn endpoint(engine: &str) -> Option<String> {
     if is_podman(engine) {
         return std::env::var("CONTAINER_HOST").ok();
     }
-    // The current context reflects DOCKER_HOST and DOCKER_CONTEXT.
+    // Docker 20.10 would contact this address even to print its context.
+    if let Some(host) = std::env::var("DOCKER_HOST")
+        .ok()
+        .filter(|host| !host.is_empty() && !is_local(host))
+    {
+        return Some(host);
+    }
     let args = [
         "context",
         "inspect",
