@@ -82,7 +82,14 @@ impl LiveSystem {
         }
         self.state().members.retain(|member| member.name != name);
         for service in self.services(name) {
-            self.nodes[name].stop(&service).await.map_err(text)?;
+            // A spare that failed to join was never started.
+            if let Err(error) = self.nodes[name].stop(&service).await
+                && error
+                    .refusal()
+                    .is_none_or(|refusal| refusal.kind != cluster::RefusalKind::NoSuchService)
+            {
+                return Err(text(error));
+            }
         }
         Ok(())
     }
