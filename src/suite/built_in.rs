@@ -57,7 +57,14 @@ mod tests {
     use crate::suite;
 
     /// They need folders beside them, or were never run.
-    const LEFT_OUT: &[&str] = &["examples", "incidents", "kafka", "soak", "tls"];
+    const LEFT_OUT: &[&str] = &[
+        "examples",
+        "incidents",
+        "kafka",
+        "soak",
+        "tls",
+        "track-record",
+    ];
 
     #[test]
     fn the_folder_and_the_list_have_the_same_suites_and_each_can_be_read_anywhere() {
