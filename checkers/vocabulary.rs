@@ -97,6 +97,9 @@ const VOCABULARIES: &[(&[&str], &[&str])] = &[
         &["watch"],
         &[
             "watch",
+            "multi-watch",
+            "poll",
+            "request-progress",
             "put",
             "write",
             "append",

@@ -34,6 +34,7 @@ impl Checker for Watch {
          one change or a list under `events`; `progress` gives the revision up to which delivery \
          is complete; a `watch` with a `from` revision resumes the stream: it must continue with \
          the first committed revision at or after `from`, even if that was already delivered. \
+         A `poll` returns a list of messages, each with `events` or a `progress` revision. \
          Checks nine etcd guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable, \
          filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
          `committed_revisions` for streams of all keys or the only key, and the `revision` in \
@@ -189,6 +190,7 @@ fn explain(
             "{who} receives a progress notification for revision {}",
             broken.item.revision
         ),
+        _ if event.f() == "poll" => format!("then a poll includes revision {}", broken.item.revision),
         _ => format!("then it sees revision {}", broken.item.revision),
     };
     story.add(event, note);
@@ -334,6 +336,26 @@ mod tests {
             check(&text.replace("10 w event a {\"revision\":12}\n", "\n")).verdict,
             Verdict::Invalid
         );
+    }
+
+    #[test]
+    fn polled_messages_form_a_stream() {
+        let text = r#"
+            param committed_revisions [10,11,12,13]
+            1-2 w watch - {"from":10} -> null
+            3-4 w poll - null -> [{"events":[{"revision":10},{"revision":11}]},{"progress":11}]
+            5-6 w poll - null -> [{"events":[{"revision":12}]},{"oldest":14}]"#;
+        assert_eq!(check(text).verdict, Verdict::Valid);
+        for (from, to, count) in [
+            (r#"{"revision":10},"#, "", "not_resumed"),
+            (r#""progress":11"#, r#""progress":12"#, "progress_wrong"),
+            (":12", ":13", "gaps"),
+            (":12", ":10", "out_of_order"),
+        ] {
+            let bad = check(&text.replace(from, to));
+            assert_eq!(bad.verdict, Verdict::Invalid, "{count}");
+            assert!(bad.counted(count) > Some(0), "{count}");
+        }
     }
 
     #[test]

@@ -7,6 +7,8 @@
 //! A failure before any byte of the request could be sent is definite (`unreachable`); any later
 //! failure is indefinite.
 
+pub(crate) mod stream;
+
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -124,18 +126,7 @@ impl Endpoint {
                 return Ok(open);
             }
         }
-        let unreachable =
-            |why: &dyn std::fmt::Display| Failure::definite(format!("unreachable: {why}"));
-        let connecting = async {
-            let socket = TcpStream::connect(self.addr).await?;
-            socket.set_nodelay(true)?;
-            Ok::<_, std::io::Error>(socket)
-        };
-        let socket = op_timeout
-            .wait(connecting)
-            .await
-            .map_err(|TimedOut| unreachable(&"connecting timed out"))?
-            .map_err(|error| unreachable(&error))?;
+        let socket = self.connect(op_timeout).await?;
         // HTTP/1.1 says nothing when it begins: still nothing was sent.
         let (sender, driver) = http1::handshake(TokioIo::new(socket))
             .await
@@ -143,6 +134,27 @@ impl Endpoint {
         let driver = Box::pin(driver);
         Ok(Open { sender, driver })
     }
+
+    async fn connect(&self, op_timeout: &mut OpTimeout) -> Result<TcpStream, Failure> {
+        let connecting = async {
+            let socket = TcpStream::connect(self.addr).await?;
+            socket.set_nodelay(true)?;
+            Ok::<_, std::io::Error>(socket)
+        };
+        op_timeout
+            .wait(connecting)
+            .await
+            .map_err(|TimedOut| unreachable(&"connecting timed out"))?
+            .map_err(|error| unreachable(&error))
+    }
+}
+
+fn unreachable(why: &dyn std::fmt::Display) -> Failure {
+    Failure::definite(format!("unreachable: {why}"))
+}
+
+fn lost(error: &dyn std::fmt::Display) -> Failure {
+    Failure::indefinite(format!("connection-lost: {error}"))
 }
 
 /// Sends a request and reads the whole answer. Gives the connection back if it can be used again.
@@ -178,8 +190,6 @@ async fn exchange(
 }
 
 async fn talk(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Answer, Failure> {
-    let lost =
-        |error: &dyn std::fmt::Display| Failure::indefinite(format!("connection-lost: {error}"));
     let response = sender
         .send_request(request)
         .await

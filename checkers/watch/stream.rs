@@ -82,7 +82,7 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
             push(event.process_id(), key, item);
         };
         if event.is_unasked() && event.f() == "event" {
-            for (at, change) in changes(event) {
+            for (at, change) in changes(event.value()) {
                 if let Some(revision) = integer_at(change, "revision") {
                     item(event.key_id(), revision, ItemKind::Event { at }, change);
                 }
@@ -91,8 +91,19 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
             if let Some(revision) = integer_at(event.value(), "revision") {
                 item(event.key_id(), revision, ItemKind::Progress, event.value());
             }
+        } else if event.kind() == Kind::Ok && event.f() == "poll" {
+            for message in event.value().as_list().into_iter().flatten() {
+                if let Some(revision) = integer_at(message, "progress") {
+                    item(event.key_id(), revision, ItemKind::Progress, message);
+                }
+                for (at, change) in changes(message) {
+                    if let Some(revision) = integer_at(change, "revision") {
+                        item(event.key_id(), revision, ItemKind::Event { at }, change);
+                    }
+                }
+            }
         } else if event.kind() == Kind::Ok
-            && event.f() == "watch"
+            && matches!(event.f(), "watch" | "multi-watch")
             && let Some(invoke) = event.partner()
             && let Some(from) = begins(invoke, event)
         {
@@ -107,10 +118,10 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
     all
 }
 
-/// The changes of an `event`, each with its place in the list.
-fn changes(event: EventRef<'_>) -> impl Iterator<Item = (u32, ValueRef<'_>)> {
-    let list = event.value().get("events").and_then(ValueRef::as_list);
-    let alone = list.is_none().then(|| (NONE, event.value()));
+/// The changes of a message, each with its place in the list.
+fn changes(message: ValueRef<'_>) -> impl Iterator<Item = (u32, ValueRef<'_>)> {
+    let list = message.get("events").and_then(ValueRef::as_list);
+    let alone = list.is_none().then_some((NONE, message));
     alone
         .into_iter()
         .chain((0u32..).zip(list.into_iter().flatten()))
@@ -215,7 +226,7 @@ impl Commits {
         let given = given.and_then(serde_json::Value::as_array);
         let mut commits: Vec<Commit> = Vec::new();
         for op in history.ops() {
-            if matches!(op.f(), "watch" | "read" | "get" | "final-read")
+            if matches!(op.f(), "watch" | "multi-watch" | "request-progress" | "compact" | "read" | "get" | "final-read")
                 || op.outcome() != Outcome::Ok
             {
                 continue;
@@ -253,7 +264,7 @@ impl Commits {
         }
         let mut keys = history
             .events()
-            .filter(|event| event.is_unasked())
+            .filter(|event| event.is_unasked() || event.f() == "poll")
             .map(EventRef::key_id);
         let first = keys.next();
         Commits {

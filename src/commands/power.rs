@@ -1,5 +1,7 @@
 //! `schism power`: mutation-tests a suite against the seeded bugs of conclave.
 
+mod search;
+
 use report::result::Exit;
 
 use super::prepare::{Selection, load, run_suite};
@@ -10,6 +12,13 @@ use crate::{interrupt, output};
 
 /// Runs the plans of a suite against planted mistakes, and says which they find.
 pub async fn power(args: PowerArgs) -> Exit {
+    let within = match args.within.as_deref().map(params::parse_duration).transpose() {
+        Ok(within) => within,
+        Err(error) => {
+            output::error(format_args!("--within: {error}"));
+            return Exit::Usage;
+        }
+    };
     let interrupt = interrupt::listen();
     let wanted = Selection {
         cells: &args.cell,
@@ -36,6 +45,9 @@ pub async fn power(args: PowerArgs) -> Exit {
         deadline: None,
         follow_up: Some(0),
     };
+    if let Some(within_ns) = within {
+        return search::search(mistaken, &options, within_ns, &interrupt).await;
+    }
     let ended = match run_suite(&mistaken, &options, &interrupt, None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,

@@ -22,7 +22,7 @@ pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Reads a number that was written as a text.
-fn int<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+pub(super) fn int<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = std::borrow::Cow::<str>::deserialize(deserializer)?;
     text.parse().map_err(serde::de::Error::custom)
 }
@@ -110,6 +110,8 @@ pub(super) struct DeleteRequest {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct DeleteResponse {
+    #[serde(default)]
+    pub(super) header: Header,
     #[serde(default, deserialize_with = "int")]
     pub(super) deleted: u64,
 }

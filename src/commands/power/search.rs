@@ -1,0 +1,119 @@
+//! `schism power --within`: repeats a suite until each seeded bug has been detected once.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use checkers::Verdict;
+use history::clock::Clock;
+use params::format_ns;
+use report::result::{Exit, Outcome, RunResult};
+use tokio::sync::watch;
+
+use crate::batch::Options;
+use crate::commands::prepare::run_suite;
+use crate::commands::print_table;
+use crate::output;
+use crate::suite::{Cell, Suite};
+
+/// The search for one bug.
+#[derive(Default)]
+struct Progress {
+    runs: u64,
+    /// The cell that detected it, and the violated properties.
+    detected: Option<(String, String)>,
+}
+
+/// Splits the id of a mutated cell into the original id and the bug.
+fn split(id: &str) -> (&str, &str) {
+    id.rsplit_once('/').unwrap_or(("", id))
+}
+
+/// Takes the next cells from the front of the queue, and puts them back at its end.
+fn next_batch<T: Clone>(queue: &mut VecDeque<T>, size: usize) -> Vec<T> {
+    let batch: Vec<T> = queue.iter().take(size).cloned().collect();
+    queue.rotate_left(batch.len());
+    batch
+}
+
+/// Runs the mutated cells in turn, leaving out those whose bug has been detected.
+pub(super) async fn search(
+    mut suite: Suite,
+    options: &Options,
+    within_ns: u64,
+    interrupt: &watch::Receiver<Option<Exit>>,
+) -> Exit {
+    let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
+    let mut bugs: BTreeMap<String, Progress> = queue
+        .iter()
+        .map(|cell| (split(&cell.id).1.to_owned(), Progress::default()))
+        .collect();
+    let jobs = options.jobs.unwrap_or(suite.jobs).max(1);
+    let mut options = options.clone();
+    let clock = Clock::start();
+    while !queue.is_empty() && clock.now() < within_ns {
+        let undetected = bugs.values().filter(|bug| bug.detected.is_none()).count();
+        suite.cells = next_batch(&mut queue, (undetected / jobs).max(1) * jobs);
+        options.deadline = Some(within_ns.saturating_sub(clock.now()));
+        let ended = match run_suite(&suite, &options, interrupt, None).await {
+            Ok(ended) => ended,
+            Err(exit) => return exit,
+        };
+        let results = || ended.night.runs.iter().map(|run| &run.result);
+        for result in results() {
+            record(&mut bugs, result);
+        }
+        let is_broken = clock.now() < within_ns
+            && results().all(|result| result.outcome == Outcome::HarnessFailed);
+        let signal = *interrupt.borrow();
+        if let Some(exit) = signal.or(is_broken.then_some(Exit::Harness)) {
+            show(&bugs, clock.now());
+            return exit;
+        }
+        queue.retain(|cell| bugs[split(&cell.id).1].detected.is_none());
+        options.seed = options.seed.map(|seed| seed.wrapping_add(1));
+    }
+    show(&bugs, clock.now());
+    if queue.is_empty() { Exit::Passed } else { Exit::Inconclusive }
+}
+
+fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
+    let (cell, bug) = split(&result.cell);
+    let Some(progress) = bugs.get_mut(bug) else {
+        return;
+    };
+    progress.runs += u64::from(!matches!(result.outcome, Outcome::HarnessFailed | Outcome::Interrupted));
+    if result.outcome == Outcome::Violation {
+        let violated: Vec<&str> = (result.properties.iter())
+            .filter(|property| property.asserted && property.checked.verdict == Verdict::Invalid)
+            .map(|property| property.name.as_str())
+            .collect();
+        progress.detected.get_or_insert_with(|| (cell.to_owned(), violated.join(", ")));
+    }
+}
+
+fn show(bugs: &BTreeMap<String, Progress>, elapsed_ns: u64) {
+    let rows = bugs.iter().map(|(bug, progress)| {
+        let missed = || ("(missed)".to_owned(), String::new());
+        let (cell, violated) = progress.detected.clone().unwrap_or_else(missed);
+        vec![bug.clone(), progress.runs.to_string(), cell, violated]
+    });
+    print_table(&["seeded bug", "runs", "detected by", "violated"], rows);
+    let detected = bugs.values().filter(|bug| bug.detected.is_some()).count();
+    output::line(format_args!(
+        "detected {detected} of {} seeded bugs in {}",
+        bugs.len(),
+        format_ns(elapsed_ns)
+    ));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_take_turns_and_never_repeat_a_cell() {
+        let mut queue = VecDeque::from([1, 2, 3]);
+        assert_eq!(next_batch(&mut queue, 2), [1, 2]);
+        assert_eq!(next_batch(&mut queue, 2), [3, 1]);
+        assert_eq!(next_batch(&mut queue, 9), [2, 3, 1]);
+    }
+}

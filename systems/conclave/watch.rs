@@ -1,0 +1,49 @@
+//! conclave's client for the workload `watch`.
+
+use conclave::api::{PutRequest, WatchLine, Written};
+use serde_json::{Value, json};
+
+use super::Nodes;
+use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
+use crate::http::stream::RequestLines;
+use crate::watch::{Subscription, start_revision};
+
+pub(super) async fn invoke(
+    nodes: &mut Nodes,
+    subscription: &mut Subscription,
+    op: &Op,
+    op_timeout: &mut OpTimeout,
+) -> Result<Value, Failure> {
+    match &*op.f {
+        "write" => {
+            let put = PutRequest { key: op.key_or(DEFAULT_KEY), value: op.value.clone() };
+            let Written { revision } = nodes.ask(op, "/kv/put", &put, op_timeout).await?;
+            Ok(json!({ "revision": revision }))
+        }
+        "watch" => {
+            let (body, _) = RequestLines::new([json!({ "from_revision": start_revision(op)? })]);
+            let endpoint = &nodes.endpoints[nodes.route.choose(op.node)];
+            subscription.replace(endpoint.stream("/watch", body, op_timeout).await)
+        }
+        "poll" => subscription.poll(op, |line| message(line).map(Some)).await,
+        _ => Err(Failure::unknown_function(op)),
+    }
+}
+
+fn message(line: &[u8]) -> Result<Value, Failure> {
+    let line: WatchLine = serde_json::from_slice(line)
+        .map_err(|error| Failure::definite(format!("bad-answer: {error}")))?;
+    Ok(match line {
+        WatchLine::Event(event) => {
+            let kind = if event.value.is_null() { "delete" } else { "put" };
+            json!({ "events": [{
+                "revision": event.revision,
+                "key": event.key,
+                "type": kind,
+                "value": event.value,
+            }] })
+        }
+        WatchLine::Progress { progress } => json!({ "progress": progress }),
+        WatchLine::Compacted { oldest, .. } => json!({ "oldest": oldest }),
+    })
+}

@@ -1,0 +1,209 @@
+//! etcd's client for the workload `watch`.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::{Members, put, range_end, stored};
+use crate::client::{Failure, Op, OpTimeout};
+use crate::etcd::gateway::{DeleteRequest, DeleteResponse, Done, Header, PutResponse, decode, encode, int};
+use crate::http::stream::RequestLines;
+use crate::watch::{Subscription, start_revision};
+
+/// The directory of the workload's keys.
+const KIND: &str = "watch";
+
+pub(in crate::etcd) struct WatchClient {
+    members: Members,
+    subscription: Subscription,
+    /// Sends further requests on the stream of the latest watch.
+    requests: Option<mpsc::UnboundedSender<Value>>,
+}
+
+impl WatchClient {
+    pub(in crate::etcd) fn new(members: Members) -> WatchClient {
+        WatchClient { members, subscription: Subscription::default(), requests: None }
+    }
+
+    pub(in crate::etcd) async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let prefix = format!("{}{KIND}/", self.members.key_prefix);
+        match &*op.f {
+            "write" => self.write(op, op_timeout).await,
+            "watch" | "multi-watch" => self.watch(op, &prefix, op_timeout).await,
+            "poll" => self.subscription.poll(op, |line| message(line, &prefix)).await,
+            "request-progress" => (self.requests.as_ref())
+                .and_then(|requests| requests.send(json!({ "progress_request": {} })).ok())
+                .map(|()| Value::Null)
+                .ok_or_else(|| Failure::definite("no-watch")),
+            "compact" => self.compact(op, op_timeout).await,
+            _ => Err(Failure::unknown_function(op)),
+        }
+    }
+
+    async fn write(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let key = encode(self.members.key(KIND, op));
+        let header = if op.value.is_null() {
+            let delete = DeleteRequest { key };
+            let response: DeleteResponse =
+                self.members.ask(op, "/v3/kv/deleterange", &delete, op_timeout).await?;
+            if response.deleted == 0 {
+                // The header has the revision of some earlier write.
+                return Ok(Value::Null);
+            }
+            response.header
+        } else {
+            let put = put(key, &op.value);
+            let response: PutResponse = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+            response.header
+        };
+        Ok(json!({ "revision": header.revision }))
+    }
+
+    async fn watch(&mut self, op: &Op, prefix: &str, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let create = json!({ "create_request": {
+            "key": encode(prefix),
+            "range_end": range_end(prefix),
+            "start_revision": start_revision(op)?.to_string(),
+            "prev_kv": true,
+            "progress_notify": true,
+        } });
+        let watches = (0..=op.int("extra").unwrap_or(0)).map(|_| create.clone());
+        let (body, requests) = RequestLines::new(watches);
+        self.requests = Some(requests);
+        let endpoint = &self.members.endpoints[self.members.route.choose(op.node)];
+        self.subscription.replace(endpoint.stream("/v3/watch", body, op_timeout).await)
+    }
+
+    async fn compact(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        if !self.members.key_prefix.is_empty() {
+            return Err(Failure::definite(
+                "bad-argument: compaction affects all keys of an attached cluster; remove `compact-every`",
+            ));
+        }
+        let revision = op.value.as_u64().ok_or_else(|| Failure::bad_argument(op, "a revision"))?;
+        let request = json!({ "revision": revision.to_string() });
+        let Done {} = self.members.ask(op, "/v3/kv/compaction", &request, op_timeout).await?;
+        Ok(Value::Null)
+    }
+}
+
+/// One line of `/v3/watch`.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Line {
+    Result(WatchResponse),
+    Error { message: String },
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WatchResponse {
+    header: Header,
+    /// Absent for the first watch of a stream, and -1 for all of them.
+    watch_id: Option<String>,
+    created: bool,
+    canceled: bool,
+    cancel_reason: String,
+    #[serde(deserialize_with = "int")]
+    compact_revision: u64,
+    events: Vec<Event>,
+}
+
+#[derive(Deserialize)]
+struct Event {
+    #[serde(default, rename = "type")]
+    kind: String,
+    kv: KeyVersion,
+    prev_kv: Option<KeyVersion>,
+}
+
+#[derive(Deserialize)]
+struct KeyVersion {
+    key: String,
+    #[serde(default)]
+    value: String,
+    #[serde(deserialize_with = "int")]
+    mod_revision: u64,
+    #[serde(default, deserialize_with = "int")]
+    version: u64,
+}
+
+/// Translates a line, if it is a message for the first watch of its stream.
+fn message(line: &[u8], prefix: &str) -> Result<Option<Value>, Failure> {
+    let unavailable = |why: String| Failure::definite(format!("unavailable: {why}"));
+    let response = match serde_json::from_slice::<Line>(line) {
+        Ok(Line::Result(response)) => response,
+        Ok(Line::Error { message }) => return Err(unavailable(message)),
+        Err(error) => return Err(Failure::definite(format!("bad-answer: {error}"))),
+    };
+    if !matches!(response.watch_id.as_deref(), None | Some("0" | "-1")) {
+        Ok(None)
+    } else if response.compact_revision > 0 {
+        Ok(Some(json!({ "oldest": response.compact_revision })))
+    } else if response.canceled {
+        Err(unavailable(response.cancel_reason))
+    } else if response.events.is_empty() {
+        Ok((!response.created).then(|| json!({ "progress": response.header.revision })))
+    } else {
+        let changes = response.events.iter().map(|event| change(event, prefix));
+        let changes = changes.collect::<Result<Vec<Value>, Failure>>()?;
+        Ok(Some(json!({ "events": changes })))
+    }
+}
+
+fn change(event: &Event, prefix: &str) -> Result<Value, Failure> {
+    let key = decode(&event.kv.key)
+        .and_then(|key| String::from_utf8(key).ok())
+        .ok_or_else(|| Failure::definite("bad-answer: cannot decode a key"))?;
+    let key = key.strip_prefix(prefix).unwrap_or(&key);
+    let mut change = json!({ "revision": event.kv.mod_revision, "key": key, "type": "delete" });
+    if event.kind != "DELETE" {
+        change["type"] = "put".into();
+        change["value"] = stored(&event.kv.value)?;
+        change["create"] = (event.kv.version == 1).into();
+    }
+    if let Some(previous) = &event.prev_kv {
+        change["prev"] = stored(&previous.value)?;
+    }
+    Ok(change)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translate(mut result: Value) -> Result<Option<Value>, Failure> {
+        result["header"] = json!({"revision": "9"});
+        message(json!({ "result": result }).to_string().as_bytes(), "watch/")
+    }
+
+    #[test]
+    fn only_a_bare_response_to_the_recorded_watch_is_progress() {
+        for (result, expected) in [
+            (json!({}), Some(json!({"progress": 9}))),
+            (json!({"watch_id": "-1"}), Some(json!({"progress": 9}))),
+            (json!({"watch_id": "1"}), None),
+            (json!({"created": true}), None),
+            (json!({"canceled": true, "compact_revision": "7"}), Some(json!({"oldest": 7}))),
+        ] {
+            assert_eq!(translate(result), Ok(expected));
+        }
+        assert!(translate(json!({"canceled": true})).is_err());
+        assert!(message(br#"{"error":{"code":14,"message":"closing"}}"#, "").is_err());
+    }
+
+    #[test]
+    fn puts_and_deletes_are_translated() {
+        let key = encode("watch/k");
+        let created = json!({"key": key, "value": encode("5"), "mod_revision": "2", "version": "1"});
+        let events = json!([
+            {"kv": created},
+            {"type": "DELETE", "kv": {"key": key, "mod_revision": "3"}, "prev_kv": created},
+        ]);
+        let expected = json!({"events": [
+            {"revision": 2, "key": "k", "type": "put", "value": 5, "create": true},
+            {"revision": 3, "key": "k", "type": "delete", "prev": 5},
+        ]});
+        assert_eq!(translate(json!({ "events": events })), Ok(Some(expected)));
+    }
+}

@@ -1,0 +1,233 @@
+//! `watch`: writes and deletes keys while watchers follow the changes.
+
+mod watchers;
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::generator::{Generator, any, from_fn, op};
+use crate::random::Seed;
+use crate::{Error, Placement, Setup, Workload};
+use watchers::Watchers;
+
+/// The workload `watch`.
+pub(crate) struct Watch;
+
+const WRITE: &str = "write";
+const WATCH: &str = "watch";
+const POLL: &str = "poll";
+const MULTI_WATCH: &str = "multi-watch";
+const REQUEST_PROGRESS: &str = "request-progress";
+const COMPACT: &str = "compact";
+
+const fn int(default: u64, least: u64, most: u64) -> ParamKind {
+    ParamKind::Int { default, least, most }
+}
+
+const fn interval(default: &'static str) -> ParamKind {
+    ParamKind::Duration { default, least: "0s", most: "1h" }
+}
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    PROCESSES,
+    ROUTE_FIXED,
+    Param {
+        name: "rate",
+        kind: int(50, 0, 100_000),
+        about: "writes per second across all clients, at random intervals; 0 is unlimited",
+    },
+    Param {
+        name: "keys",
+        kind: int(5, 1, 100_000),
+        about: "number of keys; every watch covers all of them",
+    },
+    Param {
+        name: "delete-ratio",
+        kind: ParamKind::Ratio(0.3),
+        about: "share of the writes that delete their key",
+    },
+    Param {
+        name: "reconnect-every",
+        kind: interval("1s"),
+        about: "mean time after which a watcher moves to the next server; with 0s it stays until its watch ends",
+    },
+    Param {
+        name: "rewind",
+        kind: int(0, 0, 1_000_000),
+        about: "a watch resumes up to this many revisions early",
+    },
+    Param {
+        name: "skip",
+        kind: int(0, 0, 1_000_000),
+        about: "a watch resumes up to this many revisions late, possibly in the future",
+    },
+    Param {
+        name: "compact-every",
+        kind: interval("0s"),
+        about: "interval between compactions, each at the latest new delete or else the latest write; 0s disables them",
+    },
+    Param {
+        name: "request-progress",
+        kind: ParamKind::Bool(false),
+        about: "ask for a progress notification before every poll",
+    },
+    Param {
+        name: "extra-watches",
+        kind: int(0, 0, 10_000),
+        about: "identical, unrecorded watches that compete with each watch for its connection",
+    },
+];
+
+impl Workload for Watch {
+    fn name(&self) -> &'static str {
+        "watch"
+    }
+
+    fn about(&self) -> &'static str {
+        "Writes and deletes keys while watchers follow the changes and reconnect; detects missing, \
+         repeated and reordered events and wrong progress notifications."
+    }
+
+    fn details(&self) -> &'static str {
+        r#"| f | value of the invocation | value when ok |
+|---|---|---|
+| `write`, with its key | a unique v, or null to delete | {"revision"}, or null if nothing changed |
+| `watch`, with its node | {"from"}: the first revision wanted | null; replaces the thread's previous watch |
+| `multi-watch`, with its node | {"from", "extra"}; used instead with `extra-watches` | as `watch` |
+| `poll` | null | the watch's new messages in order; `fail`, `empty`, if there are none |
+| `request-progress` | null | null; a later `poll` may return the notification |
+| `compact` | the oldest revision to keep | null |
+
+| message | meaning |
+|---|---|
+| {"events": [{"revision", "key", "type", "value", "prev", "create"}]} | changes that arrived together; `type` is `put` or `delete`, and the last two fields are optional |
+| {"progress": r} | every change up to revision r has been delivered |
+| {"oldest": r} | the watch ended because the revisions before r were compacted |
+
+There is one watcher for each server, at least three and at most half of the threads; the other
+threads write, and `route` applies to them only. After any error but `empty`, a watcher resumes on
+the next server. conclave supports only `write`, `watch` and `poll`. An attached etcd is never compacted.
+
+Events are matched with acknowledged writes by revision only. A watch that falls silent is not a violation.
+"#
+    }
+
+    fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)> {
+        let mut functions = vec![
+            (WRITE, Meaning::Write),
+            (watch_function(params.int("extra-watches")), Meaning::Other),
+            (POLL, Meaning::Other),
+        ];
+        if params.bool(REQUEST_PROGRESS) {
+            functions.push((REQUEST_PROGRESS, Meaning::Other));
+        }
+        if params.duration_ns("compact-every") > 0 {
+            functions.push((COMPACT, Meaning::Other));
+        }
+        functions
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        if clients::placement(params).threads() < 2 {
+            return Err(Error::Param {
+                name: PROCESSES.name,
+                reason: "a watcher and a writer need two threads; raise `processes` or `clients`".to_owned(),
+            });
+        }
+        clients::validate(params)
+    }
+
+    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+        vec!["watch", "availability", "split-brain", "coverage"]
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        let required: Vec<&str> = self.functions(params).into_iter().map(|(f, _)| f).collect();
+        Map::from_iter([("required".to_owned(), json!(required))])
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        let seed = Seed::new(setup.seed).named("watch");
+        let watchers = setup.servers.len().max(3).min(setup.threads / 2);
+        let (keys, delete_ratio) = (params.int("keys"), params.ratio("delete-ratio"));
+        let mut random = seed.named("writes").stream();
+        let mut value = 0_u64;
+        let writes = from_fn(move |_| {
+            value += 1;
+            let write = op(WRITE).key(format!("k{}", random.below(keys)));
+            Some(write.value((!random.chance(delete_ratio)).then_some(value)))
+        })
+        .rate(params.int("rate"), seed.named("rate"))
+        .map(Route::new(params, setup).applied())
+        .on_threads((watchers..setup.threads).collect());
+        let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
+        any([writes.boxed(), watchers.boxed()]).boxed()
+    }
+}
+
+/// Multiplexing is a function of its own, so that a client without it is refused before the run.
+fn watch_function(extra_watches: u64) -> &'static str {
+    if extra_watches == 0 { WATCH } else { MULTI_WATCH }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generator::{Invocation, Outcome};
+    use crate::simulate::{Completion, simulate};
+
+    /// The watches of thread 0, as (first revision, server), if every poll ends in this way.
+    fn watches(reconnect_every: &str, poll: &Completion) -> Vec<(u64, usize)> {
+        let given = [("reconnect-every".to_owned(), json!(reconnect_every))];
+        let params = Params::resolve(PARAMS, given).unwrap();
+        let setup = Setup {
+            servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
+            threads: 6,
+            seed: 7,
+        };
+        let model = |_: u64, op: &Invocation| match op.f {
+            POLL => poll.clone(),
+            WRITE => ok(json!({"revision": 10})),
+            _ => ok(Value::Null),
+        };
+        simulate(Watch.generator(&params, &setup), 6, 5_000_000_000, model)
+            .invocations()
+            .filter(|event| event.f == WATCH && event.thread == 0)
+            .map(|event| (event.value["from"].as_u64().unwrap(), event.server.unwrap()))
+            .take(2)
+            .collect()
+    }
+
+    fn ok(value: Value) -> Completion {
+        Completion::after(1_000_000, Outcome::Ok).value(value)
+    }
+
+    #[test]
+    fn a_watcher_resumes_on_the_next_server_after_what_it_received() {
+        for (reconnect_every, message, from) in [
+            ("1s", json!({"events": [{"revision": 11}, {"revision": 12}]}), 13),
+            ("1s", json!({"progress": 20}), 21),
+            ("0s", json!({"oldest": 30}), 30),
+        ] {
+            assert_eq!(watches(reconnect_every, &ok(json!([message]))), [(10, 0), (from, 1)]);
+        }
+    }
+
+    #[test]
+    fn only_an_empty_poll_fails_without_ending_the_watch() {
+        let fail = |error| Completion::after(1_000_000, Outcome::Fail).error(error);
+        assert_eq!(watches("0s", &fail("empty")), [(10, 0)]);
+        assert_eq!(watches("0s", &fail("no-watch")), [(10, 0), (10, 1)]);
+    }
+}

@@ -1,0 +1,190 @@
+//! The watcher threads: each opens a watch, polls it, and resumes it on the next server. They also
+//! compact between polls.
+
+use params::Params;
+use serde_json::{Value, json};
+
+use super::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE, watch_function};
+use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
+use crate::random::{Random, Seed};
+use crate::{CLIENT_EXITED, Setup};
+
+/// The time between two watches, in which changes accumulate for the second to catch up on.
+const RESUME_AFTER_NS: u64 = 100_000_000;
+/// The time between two polls, in case a client does not wait for messages.
+const POLL_AFTER_NS: u64 = 10_000_000;
+
+/// Runs on the first threads, and must see the events of the writers too.
+#[derive(Debug, Clone)]
+pub(super) struct Watchers {
+    params: Params,
+    servers: usize,
+    watchers: Vec<Watcher>,
+    random: Random,
+    /// Whether each thread's latest write is a delete.
+    deleting: Vec<bool>,
+    /// The revision of the first acknowledged write. No watch starts earlier.
+    first_write: Option<u64>,
+    last_write: u64,
+    last_delete: u64,
+    compacted: u64,
+    compacted_at_ns: u64,
+}
+
+#[derive(Debug, Clone)]
+struct Watcher {
+    /// The next function; [`WATCH`] also stands for [`MULTI_WATCH`].
+    f: &'static str,
+    due_ns: u64,
+    reconnect_at_ns: u64,
+    server: usize,
+    /// The first revision that it has not received.
+    cursor: u64,
+    /// The first revision of its next watch.
+    from: u64,
+    /// Only after a poll, so that frequent compactions cannot starve the watch.
+    may_compact: bool,
+}
+
+impl Watchers {
+    pub(super) fn new(params: &Params, setup: &Setup, count: usize, seed: Seed) -> Watchers {
+        let watcher = |server| Watcher {
+            f: WATCH,
+            due_ns: 0,
+            reconnect_at_ns: u64::MAX,
+            server,
+            cursor: 0,
+            from: 0,
+            may_compact: false,
+        };
+        Watchers {
+            params: params.clone(),
+            servers: setup.servers.len(),
+            watchers: (0..count).map(watcher).collect(),
+            random: seed.stream(),
+            deleting: vec![false; setup.threads],
+            first_write: None,
+            last_write: 0,
+            last_delete: 0,
+            compacted: 0,
+            compacted_at_ns: 0,
+        }
+    }
+
+    /// The revision to compact at, if a compaction is due. A delete is the harder case for the
+    /// server: its key is gone, but its event must stay.
+    fn due_compaction(&self, now: u64) -> Option<u64> {
+        let every = self.params.duration_ns("compact-every");
+        let is_due = every > 0 && now >= self.compacted_at_ns + every;
+        [self.last_delete, self.last_write]
+            .into_iter()
+            .find(|&revision| is_due && revision > self.compacted)
+    }
+
+    fn on_write(&mut self, update: &Update<'_>) {
+        if update.outcome == Outcome::Invoked {
+            self.deleting[update.thread] = update.value.is_null();
+        } else if let Some(revision) = update.value["revision"].as_u64() {
+            self.first_write.get_or_insert(revision);
+            self.last_write = self.last_write.max(revision);
+            if self.deleting[update.thread] {
+                self.last_delete = self.last_delete.max(revision);
+            }
+        }
+    }
+
+    fn on_poll(&mut self, update: &Update<'_>) {
+        let watcher = &mut self.watchers[update.thread];
+        let mut oldest = None;
+        for message in update.value.as_array().into_iter().flatten() {
+            let last_event = message["events"].as_array().and_then(|events| events.last());
+            let revision = last_event.map_or(&message["progress"], |event| &event["revision"]);
+            if let Some(revision) = revision.as_u64() {
+                watcher.cursor = watcher.cursor.max(revision.saturating_add(1));
+            }
+            oldest = oldest.or(message["oldest"].as_u64());
+        }
+        if oldest.is_some() || update.time >= watcher.reconnect_at_ns {
+            self.resume(update, oldest);
+        } else {
+            self.poll(update.thread, update.time + POLL_AFTER_NS);
+        }
+    }
+
+    fn poll(&mut self, thread: usize, due_ns: u64) {
+        let watcher = &mut self.watchers[thread];
+        watcher.due_ns = due_ns;
+        watcher.f = if self.params.bool(REQUEST_PROGRESS) { REQUEST_PROGRESS } else { POLL };
+    }
+
+    /// Schedules a new watch; after a compaction, from exactly the oldest revision that is left.
+    fn resume(&mut self, update: &Update<'_>, oldest: Option<u64>) {
+        let (rewind, skip) = (self.params.int("rewind"), self.params.int("skip"));
+        let offset = self.random.below(rewind + skip + 1);
+        let watcher = &mut self.watchers[update.thread];
+        watcher.from = oldest.unwrap_or(watcher.cursor.saturating_add(offset).saturating_sub(rewind));
+        watcher.f = WATCH;
+        watcher.server += 1;
+        watcher.due_ns = update.time + RESUME_AFTER_NS;
+    }
+}
+
+impl Generator for Watchers {
+    fn next(&mut self, context: &Context) -> Next {
+        let earliest = (self.watchers.iter().enumerate())
+            .filter(|(thread, _)| context.free.contains(*thread))
+            .min_by_key(|(_, watcher)| watcher.due_ns);
+        let (Some((thread, watcher)), Some(first_write)) = (earliest, self.first_write) else {
+            return Next::PENDING;
+        };
+        let at = watcher.due_ns.max(context.time);
+        let (f, value) = match self.due_compaction(at) {
+            Some(revision) if watcher.may_compact => (COMPACT, json!(revision)),
+            _ if watcher.f == WATCH => {
+                let extra = self.params.int("extra-watches");
+                let mut value = json!({ "from": watcher.from.max(first_write) });
+                if extra > 0 {
+                    value["extra"] = extra.into();
+                }
+                (watch_function(extra), value)
+            }
+            _ => (watcher.f, Value::Null),
+        };
+        let server = watcher.server.checked_rem(self.servers);
+        let op = Invocation { thread, f, key: Value::Null, value, server };
+        Next::Op { at, op }
+    }
+
+    fn accept(&mut self) {}
+
+    fn update(&mut self, update: &Update<'_>) {
+        if update.f == WRITE {
+            return self.on_write(update);
+        }
+        let Some(watcher) = self.watchers.get_mut(update.thread) else {
+            return;
+        };
+        watcher.may_compact = update.f == POLL;
+        let is_empty = update.error.and_then(|error| error.split(':').next()) == Some("empty");
+        match (update.f, update.outcome) {
+            (COMPACT, Outcome::Invoked) => {
+                self.compacted = update.value.as_u64().unwrap_or(self.compacted);
+                self.compacted_at_ns = update.time;
+            }
+            (COMPACT, Outcome::Fail) => {}
+            (WATCH | MULTI_WATCH, Outcome::Ok) => {
+                let mean_ns = self.params.duration_ns("reconnect-every");
+                if mean_ns > 0 {
+                    watcher.reconnect_at_ns = update.time + self.random.uniform(mean_ns);
+                }
+                self.poll(update.thread, update.time);
+            }
+            (REQUEST_PROGRESS, Outcome::Ok) => watcher.f = POLL,
+            (POLL, Outcome::Ok) => self.on_poll(update),
+            (POLL, Outcome::Fail) if is_empty => self.on_poll(update),
+            // A new process needs a new watch: the checker follows one stream per process.
+            (CLIENT_EXITED, _) | (_, Outcome::Fail | Outcome::Info) => self.resume(update, None),
+            _ => {}
+        }
+    }
+}
