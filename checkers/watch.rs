@@ -190,7 +190,9 @@ fn explain(
             "{who} receives a progress notification for revision {}",
             broken.item.revision
         ),
-        _ if event.f() == "poll" => format!("then a poll includes revision {}", broken.item.revision),
+        _ if event.f() == "poll" => {
+            format!("then a poll includes revision {}", broken.item.revision)
+        }
         _ => format!("then it sees revision {}", broken.item.revision),
     };
     story.add(event, note);

@@ -319,6 +319,9 @@ pub struct PowerArgs {
     /// The random seed for cells that do not set one.
     #[arg(long)]
     pub seed: Option<u64>,
+    /// Repeat the suite until each seeded bug is detected once; exit with 3 if that takes longer.
+    #[arg(long, value_name = "DURATION", conflicts_with = "repeat")]
+    pub within: Option<String>,
     /// The number of runs per seeded bug.
     #[arg(long, default_value = "1", value_name = "TIMES", value_parser = times())]
     pub repeat: usize,

@@ -32,6 +32,7 @@ mod system;
 mod template;
 pub mod transport;
 mod vault;
+mod watch;
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

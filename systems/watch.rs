@@ -24,7 +24,10 @@ impl Default for Subscription {
 
 impl Subscription {
     /// Replaces the watch, and returns the result of the function `watch`.
-    pub(crate) fn replace(&mut self, opened: Result<ResponseLines, Failure>) -> Result<Value, Failure> {
+    pub(crate) fn replace(
+        &mut self,
+        opened: Result<ResponseLines, Failure>,
+    ) -> Result<Value, Failure> {
         self.0 = opened.map_err(Failure::harmless);
         self.0.as_ref().map(|_| Value::Null).map_err(Failure::clone)
     }
@@ -44,7 +47,7 @@ impl Subscription {
             let Ok(line) = timeout_at(deadline, lines.next_line()).await else {
                 break;
             };
-            bytes += line.as_ref().map_or(0, |line| line.len());
+            bytes += line.as_ref().map_or(0, bytes::Bytes::len);
             match line.and_then(|line| parse(&line)) {
                 Ok(message) => messages.extend(message),
                 Err(failure) => self.0 = Err(failure.harmless()),
@@ -60,5 +63,6 @@ impl Subscription {
 
 /// The first revision that a `watch` asks for.
 pub(crate) fn start_revision(op: &Op) -> Result<u64, Failure> {
-    op.int("from").ok_or_else(|| Failure::bad_argument(op, r#"{"from": revision}"#))
+    op.int("from")
+        .ok_or_else(|| Failure::bad_argument(op, r#"{"from": revision}"#))
 }

@@ -20,6 +20,7 @@ mod observed;
 mod readers;
 mod register;
 mod set;
+mod watch;
 
 use history::Meaning;
 use params::{Param, Params};
@@ -38,6 +39,7 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &set::Set,
     &ids::Ids,
     &counter::Counter,
+    &watch::Watch,
     &observed::Observed,
 ];
 

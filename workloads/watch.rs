@@ -23,11 +23,19 @@ const REQUEST_PROGRESS: &str = "request-progress";
 const COMPACT: &str = "compact";
 
 const fn int(default: u64, least: u64, most: u64) -> ParamKind {
-    ParamKind::Int { default, least, most }
+    ParamKind::Int {
+        default,
+        least,
+        most,
+    }
 }
 
 const fn interval(default: &'static str) -> ParamKind {
-    ParamKind::Duration { default, least: "0s", most: "1h" }
+    ParamKind::Duration {
+        default,
+        least: "0s",
+        most: "1h",
+    }
 }
 
 const PARAMS: &[Param] = &[
@@ -138,7 +146,8 @@ Events are matched with acknowledged writes by revision only. A watch that falls
         if clients::placement(params).threads() < 2 {
             return Err(Error::Param {
                 name: PROCESSES.name,
-                reason: "a watcher and a writer need two threads; raise `processes` or `clients`".to_owned(),
+                reason: "a watcher and a writer need two threads; raise `processes` or `clients`"
+                    .to_owned(),
             });
         }
         clients::validate(params)
@@ -178,7 +187,11 @@ Events are matched with acknowledged writes by revision only. A watch that falls
 
 /// Multiplexing is a function of its own, so that a client without it is refused before the run.
 fn watch_function(extra_watches: u64) -> &'static str {
-    if extra_watches == 0 { WATCH } else { MULTI_WATCH }
+    if extra_watches == 0 {
+        WATCH
+    } else {
+        MULTI_WATCH
+    }
 }
 
 #[cfg(test)]
@@ -216,11 +229,18 @@ mod tests {
     #[test]
     fn a_watcher_resumes_on_the_next_server_after_what_it_received() {
         for (reconnect_every, message, from) in [
-            ("1s", json!({"events": [{"revision": 11}, {"revision": 12}]}), 13),
+            (
+                "1s",
+                json!({"events": [{"revision": 11}, {"revision": 12}]}),
+                13,
+            ),
             ("1s", json!({"progress": 20}), 21),
             ("0s", json!({"oldest": 30}), 30),
         ] {
-            assert_eq!(watches(reconnect_every, &ok(json!([message]))), [(10, 0), (from, 1)]);
+            assert_eq!(
+                watches(reconnect_every, &ok(json!([message]))),
+                [(10, 0), (from, 1)]
+            );
         }
     }
 

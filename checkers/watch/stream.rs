@@ -226,8 +226,16 @@ impl Commits {
         let given = given.and_then(serde_json::Value::as_array);
         let mut commits: Vec<Commit> = Vec::new();
         for op in history.ops() {
-            if matches!(op.f(), "watch" | "multi-watch" | "request-progress" | "compact" | "read" | "get" | "final-read")
-                || op.outcome() != Outcome::Ok
+            if matches!(
+                op.f(),
+                "watch"
+                    | "multi-watch"
+                    | "request-progress"
+                    | "compact"
+                    | "read"
+                    | "get"
+                    | "final-read"
+            ) || op.outcome() != Outcome::Ok
             {
                 continue;
             }

@@ -12,7 +12,12 @@ use crate::{interrupt, output};
 
 /// Runs the plans of a suite against planted mistakes, and says which they find.
 pub async fn power(args: PowerArgs) -> Exit {
-    let within = match args.within.as_deref().map(params::parse_duration).transpose() {
+    let within = match args
+        .within
+        .as_deref()
+        .map(params::parse_duration)
+        .transpose()
+    {
         Ok(within) => within,
         Err(error) => {
             output::error(format_args!("--within: {error}"));

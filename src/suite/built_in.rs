@@ -7,6 +7,8 @@ pub static SUITES: &[(&str, &str)] = &[
     ("first", include_str!("../../suites/first.toml")),
     ("conclave", include_str!("../../suites/conclave.toml")),
     ("mutants", include_str!("../../suites/mutants.toml")),
+    ("random", include_str!("../../suites/random.toml")),
+    ("watch", include_str!("../../suites/watch.toml")),
     ("night", include_str!("../../suites/night.toml")),
     ("durability", include_str!("../../suites/durability.toml")),
     ("etcd", include_str!("../../suites/etcd.toml")),

@@ -1,6 +1,8 @@
 //! The client for conclave, schism's built-in coordination service. `system.toml` defines how the
 //! service starts; the crate `conclave` implements it.
 
+mod watch;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use serde_json::{Value, json};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
 use crate::http::{Answer, Endpoint};
 use crate::leases::{Grant, Leaseholder, Leases};
+use crate::watch::Subscription;
 
 /// `schism client conclave`.
 pub(crate) static PROGRAM: Program = Program {
@@ -25,6 +28,8 @@ pub(crate) static PROGRAM: Program = Program {
         "read-serializable",
         "write",
         "cas",
+        "watch",
+        "poll",
         "add",
         "final-read",
         "generate",
@@ -37,6 +42,7 @@ pub(crate) static PROGRAM: Program = Program {
                 nodes: Nodes::new(setup, thread),
                 published,
             },
+            watch: (setup.workload == "watch").then(Subscription::default),
             held: Leaseholder::default(),
             data: Data {
                 nodes: Nodes::new(setup, thread),
@@ -49,6 +55,7 @@ pub(crate) static PROGRAM: Program = Program {
 /// All that one worker does.
 struct Conclave {
     grants: Grants,
+    watch: Option<Subscription>,
     held: Leaseholder,
     data: Data,
     /// Whether `add` adds to a number, and not to a set.
@@ -58,6 +65,11 @@ struct Conclave {
 #[async_trait(?Send)]
 impl Client for Conclave {
     async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        if let Some(subscription) = &mut self.watch
+            && op.f != "status"
+        {
+            return watch::invoke(&mut self.data.nodes, subscription, op, op_timeout).await;
+        }
         match &*op.f {
             "acquire" | "renew" | "release" => {
                 self.held.invoke(&mut self.grants, op, op_timeout).await

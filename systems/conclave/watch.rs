@@ -16,7 +16,10 @@ pub(super) async fn invoke(
 ) -> Result<Value, Failure> {
     match &*op.f {
         "write" => {
-            let put = PutRequest { key: op.key_or(DEFAULT_KEY), value: op.value.clone() };
+            let put = PutRequest {
+                key: op.key_or(DEFAULT_KEY),
+                value: op.value.clone(),
+            };
             let Written { revision } = nodes.ask(op, "/kv/put", &put, op_timeout).await?;
             Ok(json!({ "revision": revision }))
         }
@@ -35,7 +38,11 @@ fn message(line: &[u8]) -> Result<Value, Failure> {
         .map_err(|error| Failure::definite(format!("bad-answer: {error}")))?;
     Ok(match line {
         WatchLine::Event(event) => {
-            let kind = if event.value.is_null() { "delete" } else { "put" };
+            let kind = if event.value.is_null() {
+                "delete"
+            } else {
+                "put"
+            };
             json!({ "events": [{
                 "revision": event.revision,
                 "key": event.key,

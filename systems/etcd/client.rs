@@ -5,6 +5,8 @@
 //! resends a request. etcd's own libraries are not used because they silently retry and switch
 //! members.
 
+pub(super) mod watch;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -13,6 +13,7 @@ use sha1::{Digest, Sha1};
 use crate::client::{Client, Failure, Node, Op, OpTimeout, Program};
 use crate::leases::Leaseholder;
 use crate::protocol::DELETE_PREFIX;
+use client::watch::WatchClient;
 use client::{Data, LeasedKeys, Members, key_prefix};
 
 pub(crate) use gateway::{ERRORS, ErrorClass};
@@ -34,6 +35,11 @@ pub(crate) static PROGRAM: Program = Program {
         "read-serializable",
         "write",
         "cas",
+        "watch",
+        "multi-watch",
+        "poll",
+        "request-progress",
+        "compact",
         "add",
         "final-read",
         "generate",
@@ -48,6 +54,7 @@ pub(crate) static PROGRAM: Program = Program {
         let members = || Members::new(setup, thread);
         Box::new(Etcd {
             leases: LeasedKeys::new(members(), prefix, thread),
+            watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
             held: Leaseholder::default(),
             data: Data::new(members()),
             counts: setup.workload == "counter",
@@ -60,6 +67,7 @@ pub(crate) static PROGRAM: Program = Program {
 /// All that one worker does.
 struct Etcd {
     leases: LeasedKeys,
+    watch: Option<WatchClient>,
     held: Leaseholder,
     data: Data,
     /// Whether `add` increments a counter instead of inserting into a set.
@@ -73,6 +81,11 @@ struct Etcd {
 #[async_trait(?Send)]
 impl Client for Etcd {
     async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        if let Some(watch) = &mut self.watch
+            && !matches!(&*op.f, "status" | DELETE_PREFIX)
+        {
+            return watch.invoke(op, op_timeout).await;
+        }
         match &*op.f {
             "acquire" | "renew" | "release" => {
                 self.held.invoke(&mut self.leases, op, op_timeout).await
@@ -150,6 +163,7 @@ mod tests {
         let members = || Members::new(&setup, 0);
         let etcd = Etcd {
             leases: LeasedKeys::new(members(), "lock", 0),
+            watch: None,
             held: Leaseholder::default(),
             data: Data::new(members()),
             counts: setup.workload == "counter",

@@ -64,7 +64,11 @@ impl ResponseLines {
             if self.buffer.len() > ANSWER_BYTES_MAX {
                 return Err(Failure::indefinite("bad-answer: a line is too long"));
             }
-            let frame = self.body.frame().await.ok_or_else(|| lost(&"the stream ended"))?;
+            let frame = self
+                .body
+                .frame()
+                .await
+                .ok_or_else(|| lost(&"the stream ended"))?;
             if let Some(data) = frame.map_err(|error| lost(&error))?.data_ref() {
                 self.buffer.extend_from_slice(data);
             }

@@ -97,7 +97,9 @@ impl Watchers {
         let watcher = &mut self.watchers[update.thread];
         let mut oldest = None;
         for message in update.value.as_array().into_iter().flatten() {
-            let last_event = message["events"].as_array().and_then(|events| events.last());
+            let last_event = message["events"]
+                .as_array()
+                .and_then(|events| events.last());
             let revision = last_event.map_or(&message["progress"], |event| &event["revision"]);
             if let Some(revision) = revision.as_u64() {
                 watcher.cursor = watcher.cursor.max(revision.saturating_add(1));
@@ -114,7 +116,11 @@ impl Watchers {
     fn poll(&mut self, thread: usize, due_ns: u64) {
         let watcher = &mut self.watchers[thread];
         watcher.due_ns = due_ns;
-        watcher.f = if self.params.bool(REQUEST_PROGRESS) { REQUEST_PROGRESS } else { POLL };
+        watcher.f = if self.params.bool(REQUEST_PROGRESS) {
+            REQUEST_PROGRESS
+        } else {
+            POLL
+        };
     }
 
     /// Schedules a new watch; after a compaction, from exactly the oldest revision that is left.
@@ -122,7 +128,8 @@ impl Watchers {
         let (rewind, skip) = (self.params.int("rewind"), self.params.int("skip"));
         let offset = self.random.below(rewind + skip + 1);
         let watcher = &mut self.watchers[update.thread];
-        watcher.from = oldest.unwrap_or(watcher.cursor.saturating_add(offset).saturating_sub(rewind));
+        watcher.from =
+            oldest.unwrap_or(watcher.cursor.saturating_add(offset).saturating_sub(rewind));
         watcher.f = WATCH;
         watcher.server += 1;
         watcher.due_ns = update.time + RESUME_AFTER_NS;
@@ -151,7 +158,13 @@ impl Generator for Watchers {
             _ => (watcher.f, Value::Null),
         };
         let server = watcher.server.checked_rem(self.servers);
-        let op = Invocation { thread, f, key: Value::Null, value, server };
+        let op = Invocation {
+            thread,
+            f,
+            key: Value::Null,
+            value,
+            server,
+        };
         Next::Op { at, op }
     }
 

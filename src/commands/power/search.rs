@@ -72,7 +72,11 @@ pub(super) async fn search(
         options.seed = options.seed.map(|seed| seed.wrapping_add(1));
     }
     show(&bugs, clock.now());
-    if queue.is_empty() { Exit::Passed } else { Exit::Inconclusive }
+    if queue.is_empty() {
+        Exit::Passed
+    } else {
+        Exit::Inconclusive
+    }
 }
 
 fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
@@ -80,13 +84,18 @@ fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
     let Some(progress) = bugs.get_mut(bug) else {
         return;
     };
-    progress.runs += u64::from(!matches!(result.outcome, Outcome::HarnessFailed | Outcome::Interrupted));
+    progress.runs += u64::from(!matches!(
+        result.outcome,
+        Outcome::HarnessFailed | Outcome::Interrupted
+    ));
     if result.outcome == Outcome::Violation {
         let violated: Vec<&str> = (result.properties.iter())
             .filter(|property| property.asserted && property.checked.verdict == Verdict::Invalid)
             .map(|property| property.name.as_str())
             .collect();
-        progress.detected.get_or_insert_with(|| (cell.to_owned(), violated.join(", ")));
+        progress
+            .detected
+            .get_or_insert_with(|| (cell.to_owned(), violated.join(", ")));
     }
 }
 

@@ -6,7 +6,9 @@ use tokio::sync::mpsc;
 
 use super::{Members, put, range_end, stored};
 use crate::client::{Failure, Op, OpTimeout};
-use crate::etcd::gateway::{DeleteRequest, DeleteResponse, Done, Header, PutResponse, decode, encode, int};
+use crate::etcd::gateway::{
+    DeleteRequest, DeleteResponse, Done, Header, PutResponse, decode, encode, int,
+};
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
 
@@ -22,15 +24,27 @@ pub(in crate::etcd) struct WatchClient {
 
 impl WatchClient {
     pub(in crate::etcd) fn new(members: Members) -> WatchClient {
-        WatchClient { members, subscription: Subscription::default(), requests: None }
+        WatchClient {
+            members,
+            subscription: Subscription::default(),
+            requests: None,
+        }
     }
 
-    pub(in crate::etcd) async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    pub(in crate::etcd) async fn invoke(
+        &mut self,
+        op: &Op,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
         let prefix = format!("{}{KIND}/", self.members.key_prefix);
         match &*op.f {
             "write" => self.write(op, op_timeout).await,
             "watch" | "multi-watch" => self.watch(op, &prefix, op_timeout).await,
-            "poll" => self.subscription.poll(op, |line| message(line, &prefix)).await,
+            "poll" => {
+                self.subscription
+                    .poll(op, |line| message(line, &prefix))
+                    .await
+            }
             "request-progress" => (self.requests.as_ref())
                 .and_then(|requests| requests.send(json!({ "progress_request": {} })).ok())
                 .map(|()| Value::Null)
@@ -44,8 +58,10 @@ impl WatchClient {
         let key = encode(self.members.key(KIND, op));
         let header = if op.value.is_null() {
             let delete = DeleteRequest { key };
-            let response: DeleteResponse =
-                self.members.ask(op, "/v3/kv/deleterange", &delete, op_timeout).await?;
+            let response: DeleteResponse = self
+                .members
+                .ask(op, "/v3/kv/deleterange", &delete, op_timeout)
+                .await?;
             if response.deleted == 0 {
                 // The header has the revision of some earlier write.
                 return Ok(Value::Null);
@@ -53,13 +69,19 @@ impl WatchClient {
             response.header
         } else {
             let put = put(key, &op.value);
-            let response: PutResponse = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+            let response: PutResponse =
+                self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
             response.header
         };
         Ok(json!({ "revision": header.revision }))
     }
 
-    async fn watch(&mut self, op: &Op, prefix: &str, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn watch(
+        &mut self,
+        op: &Op,
+        prefix: &str,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
         let create = json!({ "create_request": {
             "key": encode(prefix),
             "range_end": range_end(prefix),
@@ -71,7 +93,8 @@ impl WatchClient {
         let (body, requests) = RequestLines::new(watches);
         self.requests = Some(requests);
         let endpoint = &self.members.endpoints[self.members.route.choose(op.node)];
-        self.subscription.replace(endpoint.stream("/v3/watch", body, op_timeout).await)
+        self.subscription
+            .replace(endpoint.stream("/v3/watch", body, op_timeout).await)
     }
 
     async fn compact(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
@@ -80,9 +103,15 @@ impl WatchClient {
                 "bad-argument: compaction affects all keys of an attached cluster; remove `compact-every`",
             ));
         }
-        let revision = op.value.as_u64().ok_or_else(|| Failure::bad_argument(op, "a revision"))?;
+        let revision = op
+            .value
+            .as_u64()
+            .ok_or_else(|| Failure::bad_argument(op, "a revision"))?;
         let request = json!({ "revision": revision.to_string() });
-        let Done {} = self.members.ask(op, "/v3/kv/compaction", &request, op_timeout).await?;
+        let Done {} = self
+            .members
+            .ask(op, "/v3/kv/compaction", &request, op_timeout)
+            .await?;
         Ok(Value::Null)
     }
 }
@@ -184,7 +213,10 @@ mod tests {
             (json!({"watch_id": "-1"}), Some(json!({"progress": 9}))),
             (json!({"watch_id": "1"}), None),
             (json!({"created": true}), None),
-            (json!({"canceled": true, "compact_revision": "7"}), Some(json!({"oldest": 7}))),
+            (
+                json!({"canceled": true, "compact_revision": "7"}),
+                Some(json!({"oldest": 7})),
+            ),
         ] {
             assert_eq!(translate(result), Ok(expected));
         }
@@ -195,7 +227,8 @@ mod tests {
     #[test]
     fn puts_and_deletes_are_translated() {
         let key = encode("watch/k");
-        let created = json!({"key": key, "value": encode("5"), "mod_revision": "2", "version": "1"});
+        let created =
+            json!({"key": key, "value": encode("5"), "mod_revision": "2", "version": "1"});
         let events = json!([
             {"kv": created},
             {"type": "DELETE", "kv": {"key": key, "mod_revision": "3"}, "prev_kv": created},
