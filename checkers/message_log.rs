@@ -132,7 +132,7 @@ impl Checker for MessageLog {
         let found = &logs.found;
         let result = match found.gravest() {
             Some(wrong) => story::explain(history, &logs, wrong),
-            None => passed(&logs),
+            None => passed(history, &logs),
         };
         result
             .count("acknowledged", found.acknowledged)
@@ -151,7 +151,7 @@ impl Checker for MessageLog {
 }
 
 /// What remains to be said where nothing is wrong.
-fn passed(logs: &Logs<'_>) -> Checked {
+fn passed(history: &History, logs: &Logs<'_>) -> Checked {
     let found = &logs.found;
     let open = |why: String| Checked::unknown(Reason::Coverage(why));
     if found.missing > 0 {
@@ -165,6 +165,13 @@ fn passed(logs: &Logs<'_>) -> Checked {
             "{} delivered messages have no recorded send: they predate this history or are \
              spurious",
             found.unexpected
+        ));
+    }
+    // A run reads every log to its end. Other histories may stop anywhere.
+    if history.header.is_of_run() && found.unread > 0 {
+        return open(format!(
+            "{} acknowledged messages were never polled: no consumer reached the end of their log",
+            found.unread
         ));
     }
     Checked::valid()
@@ -250,6 +257,15 @@ mod tests {
         4-5 B send - [["send","x","c"]] -> [["send","x",[3,"c"]]]
         6-7 C poll - [["poll"]] -> [["poll",{"x":[[0,"a"],[1,"b"]]}]]
         8-9 C poll - [["poll"]] -> [["poll",{"x":[[3,"c"]]}]]"#;
+
+    #[test]
+    fn a_run_must_read_each_log_to_its_end() {
+        let mut history = script::history("log", &GOOD.replace(r#"[[3,"c"]]"#, "[]"));
+        let verdict = |history: &History| MessageLog.check(history, &Budget::unlimited()).verdict;
+        assert_eq!(verdict(&history), Verdict::Valid);
+        history.header = history.header.clone().with_end();
+        assert!(matches!(verdict(&history), Verdict::Unknown(_)));
+    }
 
     #[test]
     fn each_way_to_be_wrong_is_told() {

@@ -102,6 +102,8 @@ pub(super) struct Findings<'h> {
     pub(super) went_back: Class<'h>,
     pub(super) uncommitted: Class<'h>,
     pub(super) missing: u64,
+    /// Acknowledged messages that no consumer is known to have reached.
+    pub(super) unread: u64,
     pub(super) unexpected: u64,
 }
 
@@ -353,12 +355,13 @@ impl<'h> Logs<'h> {
     fn unpolled(&mut self, id: u32, message: Message<'h>) {
         let log = message.log as usize;
         let is_acknowledged = message.send.is_some_and(Op::is_ok);
-        let Some(offset) = message.offset.filter(|_| is_acknowledged) else {
+        let reached = message
+            .offset
+            .filter(|&offset| Some(offset) <= self.ends[log]);
+        let Some(offset) = reached.filter(|_| is_acknowledged) else {
+            self.found.unread += u64::from(is_acknowledged);
             return;
         };
-        if self.ends[log].is_none_or(|end| end < offset) {
-            return;
-        }
         let passed = &self.passed[log];
         let before = passed.partition_point(|&(from, _)| from < offset);
         let was_passed = before > 0 && passed[before - 1].1 > offset;
