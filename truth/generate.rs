@@ -69,6 +69,12 @@ pub fn case(seed: u64) -> Case {
     case
 }
 
+/// The workloads that run on conclave and whose verdicts the oracle can predict.
+fn supported_workloads() -> impl Iterator<Item = &'static dyn Workload> {
+    const NAMES: &[&str] = &["lock", "leader", "register", "set", "ids", "counter"];
+    workloads::driven().filter(|workload| NAMES.contains(&workload.name()))
+}
+
 fn has_holders(workload: &dyn Workload) -> bool {
     Params::resolve(workload.params(), []).is_ok_and(|params| workload.vault(&params).is_some())
 }
@@ -76,7 +82,7 @@ fn has_holders(workload: &dyn Workload) -> bool {
 fn workload(dice: &mut Dice) -> Value {
     // Only lock workloads have a record of accepted writes, so they get half of the suites.
     let locks = dice.percent(50);
-    let mut candidates = workloads::driven().collect::<Vec<_>>();
+    let mut candidates = supported_workloads().collect::<Vec<_>>();
     candidates.retain(|workload| has_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
     let given = dice.until_valid(|dice| {

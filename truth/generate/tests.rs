@@ -33,7 +33,7 @@ fn documented() -> BTreeSet<String> {
         paths.extend(params.iter().map(|param| format!("{owner}.{}", param.name)));
         paths.insert(owner);
     };
-    for workload in workloads::driven() {
+    for workload in supported_workloads() {
         add(format!("workloads.{}", workload.name()), workload.params());
     }
     for &fault in nemeses::FAULTS {
