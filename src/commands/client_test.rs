@@ -5,6 +5,7 @@
 
 mod command;
 mod mock_server;
+mod scripts;
 mod session;
 
 use std::error::Error;
@@ -38,6 +39,15 @@ const RESOURCE: &str = "resource";
 
 /// Tests the client program of a system and prints a table of what was tried.
 pub async fn client_test(mut args: ClientTestArgs) -> Exit {
+    let is_untested = |name: &&String| {
+        workloads::find(name).is_some() && !tested_workloads().any(|tested| tested == *name)
+    };
+    if let Some(name) = args.workload.iter().find(is_untested) {
+        output::error(format_args!(
+            "`client-test` has no checks for the workload `{name}`: run it without faults instead"
+        ));
+        return Exit::Nothing;
+    }
     let command = match ClientCommand::from_args(&args) {
         Ok(command) => command,
         Err(error) => {
@@ -262,8 +272,7 @@ impl TestCluster<'_> {
 
     async fn all(&mut self, wanted: &[String]) -> Result<Vec<Check>, StageError> {
         let mut checks = Vec::new();
-        for workload in workloads::driven() {
-            let name = workload.name();
+        for name in tested_workloads() {
             if !wanted.is_empty() && !wanted.iter().any(|wanted| wanted == name) {
                 continue;
             }
@@ -449,9 +458,15 @@ fn hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hel
         nodes,
         workload: if is_resource { "lock" } else { workload }.to_owned(),
         seed: 1,
-        params: serde_json::Map::new(),
+        params: scripts::hello_params(workload),
         vault: None,
     }
+}
+
+/// The workloads that have checks.
+fn tested_workloads() -> impl Iterator<Item = &'static str> {
+    let names = workloads::driven().map(|workload| workload.name());
+    names.filter(|name| NEEDS.iter().any(|(of, _)| of == name))
 }
 
 /// What a client must know at least for a workload.
@@ -469,4 +484,14 @@ const NEEDS: &[(&str, &str)] = &[
     ("ids", "generate"),
     ("counter", "add"),
     ("counter", "read"),
+    ("append", "txn"),
+    ("wr", "txn"),
+    ("bank", "transfer"),
+    ("bank", "read"),
+    ("queue", "enqueue"),
+    ("queue", "dequeue"),
+    ("queue", "drain"),
+    ("message-log", "send"),
+    ("message-log", "poll"),
+    ("message-log", "assign"),
 ];

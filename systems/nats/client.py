@@ -1,12 +1,12 @@
 import base64
 import json
-import socket
 import uuid
 
 import schism
+from jetstream import STORAGE, WORKLOADS, Connection, Streams
 
-HELLO = 'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n'
 BUCKET = {"name": "KV_it", "subjects": ["$KV.it.>"], "max_msgs_per_subject": 1, "discard": "new", "allow_direct": True}
+BUCKET["storage"] = STORAGE
 
 
 def node_of(server: str) -> str:
@@ -14,23 +14,15 @@ def node_of(server: str) -> str:
     return server.split("-")[0]
 
 
-class Client:
+class Client(Streams):
     def __init__(self, nodes):
         self._nodes, self._ttl_ms = nodes, None
 
     def _ask(self, op, subject, body=None, header=""):
-        """One request on a connection of its own, so that no late answer is taken for that of another one."""
-        try:
-            connection = socket.create_connection(self._nodes[op.node].split(":"), op.timeout)
-        except OSError as error:
-            raise schism.Fail(f"unreachable: {error}")
-        with connection, connection.makefile("rb") as lines:
-            inbox, head, body = "_INBOX.%s:%d" % connection.getsockname(), f"NATS/1.0\r\n{header}\r\n", json.dumps(body)
-            request = f"HPUB {subject} {inbox} {len(head)} {len(head + body)}\r\n{head}{body}\r\n"
-            connection.sendall(f"{HELLO}SUB {inbox} 1\r\n{request}".encode())
-            line = next(line for line in lines if line.startswith((b"MSG", b"HMSG")))
-            answer = lines.read(int(line.split()[-1])).decode()
-        return None if answer.startswith("NATS/1.0 404") else json.loads(answer.split("\r\n\r\n")[-1])
+        with Connection(self._nodes[op.node], op) as server:
+            server.publish(subject, json.dumps(body), header)
+            answer = server.receive()
+        return None if answer.headers.startswith("NATS/1.0 404") else json.loads(answer.body)
 
     def read(self, op, bucket="it"):
         """What the leader has."""
@@ -116,9 +108,12 @@ class Client:
         return [old, self.write(op, f"Nats-Expected-Last-Subject-Sequence: {op.revision}\r\n")]
 
     def status(self, op):
-        if op.value:  # whether it is ready
+        stream = schism.hello["workload"] if schism.hello["workload"] in WORKLOADS else "KV_it"
+        if op.value and stream in WORKLOADS:  # whether it is ready
+            self._create(op)
+        elif op.value:
             self._ask(op, "$JS.API.STREAM.CREATE.KV_it", {**BUCKET, "num_replicas": len(self._nodes)})
-        answer = self._ask(op, "$JS.API.STREAM.INFO.KV_it")
+        answer = self._ask(op, f"$JS.API.STREAM.INFO.{stream}")
         if "error" in answer:  # not enough servers have found each other to make it
             raise RuntimeError(answer)
         cluster = answer.get("cluster", {"leader": op.node})

@@ -5,13 +5,14 @@ import redis
 import schism
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from streams import Streams
 
 ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
 # Does a command if the key has the value that is expected.
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
 
 
-class Client:
+class Client(Streams):
     def __init__(self, nodes):
         self._host, self._port = nodes["n1"].split(":")
         self._pools, self._ids = {}, {}

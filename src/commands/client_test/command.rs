@@ -64,9 +64,15 @@ impl ClientCommand {
                     .into(),
             );
         }
-        let known = || workloads::driven().map(|workload| workload.name());
+        let known = super::tested_workloads;
         let mut workloads = Vec::new();
         for name in &args.workload {
+            if super::scripts::update(name, 1).is_some() {
+                return Err(format!(
+                    "testing `{name}` needs a real server: pass a system directory, not a command"
+                )
+                .into());
+            }
             let found = known().find(|known| known == name);
             workloads.push(found.ok_or_else(|| params::Error::unknown("workload", name, known()))?);
         }

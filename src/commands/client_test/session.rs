@@ -28,7 +28,7 @@ pub(super) struct Session<'a> {
 }
 
 impl Session<'_> {
-    async fn ask(
+    pub(super) async fn ask(
         &mut self,
         thread: u64,
         f: &str,
@@ -64,7 +64,7 @@ impl Session<'_> {
     }
 
     /// Notes what came out, if it is not as it must be.
-    fn expect(
+    pub(super) fn expect(
         &mut self,
         what: &str,
         said: &Result<Response, CallError>,
@@ -85,6 +85,10 @@ impl Session<'_> {
             "register" => self.register().await,
             "set" => self.set().await,
             "ids" => self.ids().await,
+            "append" | "wr" => self.transactions().await,
+            "bank" => self.bank().await,
+            "queue" => self.queue().await,
+            "message-log" => self.message_log().await,
             RESOURCE => self.guarded().await,
             _ => self.counter().await,
         }
@@ -266,7 +270,11 @@ impl Session<'_> {
             "lock" | "leader" => ("acquire", format!("S{value}"), json!({"ttl_ms": LEASE_MS})),
             "register" => ("write", "s".to_owned(), json!(value)),
             "ids" => ("generate", "i".to_owned(), Value::Null),
-            _ => ("add", "s".to_owned(), json!(value)),
+            workload => {
+                let (f, value) =
+                    super::scripts::update(workload, value).unwrap_or(("add", json!(value)));
+                (f, "s".to_owned(), value)
+            }
         };
         let question = Request {
             thread: 1,

@@ -1,0 +1,195 @@
+"""The workloads `queue` and `message-log`. Each has one stream, named after it and replicated on all nodes."""
+
+import base64
+import json
+import os
+import select
+import socket
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
+
+import schism
+
+WORKLOADS = ("queue", "message-log")
+STORAGE = os.environ.get("STORAGE", "file")
+HELLO = 'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n'
+CONSUMER = "queue.workers"
+BATCH = 200
+NO_MESSAGE = 10037
+
+
+class Message(NamedTuple):
+    reply_to: str
+    headers: str
+    body: str  # empty in a status message
+
+
+class Connection:
+    """Used for one operation, so that no late reply is mistaken for that of another."""
+
+    def __init__(self, address: str, op: schism.Op) -> None:
+        host, port = address.split(":")
+        try:
+            self._socket = socket.create_connection((host, int(port)), op.timeout)
+        except OSError as error:
+            raise schism.Fail(f"unreachable: {error}") from error
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._op, self._buffer, self._inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
+        self._socket.sendall(f"{HELLO}SUB {self._inbox} 1\r\n".encode())
+
+    def __enter__(self) -> "Connection":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._socket.close()
+
+    def publish(self, subject: str, body: str = "", header: str = "") -> None:
+        head = f"NATS/1.0\r\n{header}\r\n"
+        command = f"HPUB {subject} {self._inbox} {len(head)}"
+        self._socket.sendall(f"{command} {len(head + body)}\r\n{head}{body}\r\n".encode())
+
+    def receive(self, reserve: float = 0.001) -> Message:
+        """Raises TimeoutError when only `reserve` seconds of the operation's time are left."""
+        while True:
+            line, complete, rest = self._buffer.partition(b"\r\n")
+            if complete and not line.startswith((b"MSG", b"HMSG")):
+                self._buffer = rest
+                if line == b"PING":
+                    self._socket.sendall(b"PONG\r\n")
+            elif complete and len(rest) >= (size := int(line.split()[-1])):
+                self._buffer = rest[size:]
+                headers, _, body = rest[:size].decode().rpartition("\r\n\r\n")
+                return Message(line.split()[3].decode(), headers, body)
+            elif not self._op.wait(lambda seconds: select.select([self._socket], [], [], seconds)[0], -reserve):
+                raise TimeoutError("no reply")
+            elif data := self._socket.recv(65536):
+                self._buffer += data
+            else:
+                raise ConnectionError("closed by the server")
+
+    def reply(self, reserve: float = 0.001) -> Any:
+        message = self.receive(reserve)
+        return json.loads(message.body) if message.body else {"error": {"description": message.headers}}
+
+    def api(self, name: str, body: object = None) -> Any:
+        self.publish(f"$JS.API.{name}", "" if body is None else json.dumps(body))
+        return self.reply()
+
+
+def checked(reply: Any) -> Any:
+    if "error" in reply:
+        raise RuntimeError(reply["error"])
+    return reply
+
+
+def pull(server: Connection, count: int) -> list[Message]:
+    server.publish(f"$JS.API.CONSUMER.MSG.NEXT.{CONSUMER}", json.dumps({"batch": count, "no_wait": True}))
+    messages: list[Message] = []
+    while len(messages) < count and (message := server.receive()).body:
+        messages.append(message)
+    return messages
+
+
+def acknowledge(server: Connection, messages: list[Message]) -> list[int]:
+    """The messages were delivered even if this fails; NATS may then deliver them again."""
+    with suppress(OSError):
+        for message in messages:
+            server.publish(message.reply_to, "+ACK")
+        for _ in messages:
+            server.receive()
+    return [int(message.body) for message in messages]
+
+
+class Streams:
+    _nodes: dict[str, str]
+    _exists = False
+
+    @contextmanager
+    def _definite(self, op: schism.Op) -> Iterator[Connection]:
+        """For requests that neither add nor remove a message."""
+        try:
+            with Connection(self._nodes[op.node], op) as server:
+                yield server
+        except (OSError, RuntimeError) as error:
+            raise schism.Fail(f"unavailable: {error}") from error
+
+    def _create(self, op: schism.Op) -> None:
+        name = schism.hello["workload"]
+        with self._definite(op) as server:
+            if "error" in server.api(f"STREAM.INFO.{name}"):
+                stream = {"name": name, "subjects": [f"{name}.*"], "storage": STORAGE, "num_replicas": len(self._nodes)}
+                checked(server.api(f"STREAM.CREATE.{name}", stream))
+            if name == "queue" and "error" in server.api(f"CONSUMER.INFO.{CONSUMER}"):
+                wait = schism.hello["params"]["redeliver_after_ms"] * 1_000_000
+                config = {"durable_name": "workers", "ack_policy": "explicit", "ack_wait": wait, "max_ack_pending": -1}
+                checked(server.api(f"CONSUMER.DURABLE.CREATE.{CONSUMER}", {"stream_name": name, "config": config}))
+        Streams._exists = True
+
+    def _store(self, op: schism.Op, subject: str, value: int, resend: str = "never") -> int:
+        if not self._exists:
+            self._create(op)
+        header = f"Nats-Msg-Id: {uuid.uuid4()}\r\n" if resend == "idempotent" else ""
+        with Connection(self._nodes[op.node], op) as server:
+            if resend != "never":
+                server.publish(subject, str(value), header)
+                with suppress(TimeoutError):
+                    return int(checked(server.reply(op.timeout / 2))["seq"])
+            server.publish(subject, str(value), header)
+            return int(checked(server.reply())["seq"])
+
+    def enqueue(self, op: schism.Op) -> Any:
+        self._store(op, "queue.jobs", op.value)
+        return op.value
+
+    def dequeue(self, op: schism.Op) -> int:
+        with self._definite(op) as server:
+            if messages := pull(server, 1):
+                return acknowledge(server, messages)[0]
+        raise schism.Fail("no-message")
+
+    def drain(self, op: schism.Op) -> list[int]:
+        """Waits for redeliveries. It acknowledges last, so that an attempt that fails takes nothing."""
+        held: dict[str, Message] = {}
+        while op.timeout > 0.1:
+            with self._definite(op) as server:
+                batch = pull(server, BATCH)
+            # $JS.ACK.stream.consumer.deliveries.sequence...
+            held.update((message.reply_to.split(".")[5], message) for message in batch)
+            with self._definite(op) as server:
+                state = checked(server.api(f"CONSUMER.INFO.{CONSUMER}"))
+                stream = checked(server.api("STREAM.INFO.queue"))
+                led = len(self._nodes) == 1 or all(info.get("cluster", {}).get("leader") for info in (state, stream))
+                at_end = state["delivered"]["stream_seq"] >= stream["state"]["last_seq"]
+                if led and at_end and state["num_ack_pending"] <= len(held):
+                    return acknowledge(server, list(held.values()))
+            if not batch:
+                time.sleep(0.05)
+        raise schism.Fail("unavailable: messages are still pending; `op-timeout` must exceed `redeliver-after`")
+
+    def send(self, op: schism.Op) -> list[Any]:
+        [[_, log, value]] = op.value
+        return [["send", log, [self._store(op, f"message-log.{log}", value, schism.hello["params"]["resend"]), value]]]
+
+    def poll(self, op: schism.Op) -> list[Any]:
+        """A log is a subject, and offsets are the stream's sequence numbers."""
+        [[_, log, start]] = op.value
+        messages: list[list[int]] = []
+        reserve = op.timeout / 2
+        with self._definite(op) as server:
+            while len(messages) < BATCH and op.timeout > reserve:
+                reply = server.api("STREAM.MSG.GET.message-log", {"seq": start, "next_by_subj": f"message-log.{log}"})
+                if reply.get("error", {}).get("err_code") == NO_MESSAGE:
+                    break
+                message = checked(reply)["message"]
+                # Two servers may answer one request during an election.
+                if message["seq"] < start:
+                    break
+                messages.append([message["seq"], int(base64.b64decode(message["data"]))])
+                start = message["seq"] + 1
+        return [["poll", {log: messages}]]
+
+    def assign(self, op: schism.Op) -> None:
+        """Each poll names its offset, so there is no position to reset."""

@@ -1,0 +1,114 @@
+//! `bank`: transfers between accounts, and reads of all balances.
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::generator::{Generator, each_ok, from_fn, op};
+use crate::random::Seed;
+use crate::transactions::{self, ISOLATION, RATE};
+use crate::{Error, Placement, Setup, Workload};
+
+const TRANSFER: &str = "transfer";
+const READ: &str = "read";
+
+const OPENING_BALANCE: u64 = 20;
+const AMOUNT_MAX: u64 = 5;
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    PROCESSES,
+    ROUTE_FIXED,
+    RATE,
+    ISOLATION,
+    Param {
+        name: "accounts",
+        kind: ParamKind::Int {
+            default: 5,
+            least: 2,
+            most: 64,
+        },
+        about: "the number of accounts; fewer accounts cause more conflicts",
+    },
+];
+
+/// The workload `bank`.
+pub(crate) struct Bank;
+
+impl Workload for Bank {
+    fn name(&self) -> &'static str {
+        "bank"
+    }
+
+    fn about(&self) -> &'static str {
+        "Transfers money between accounts and reads all balances; detects lost updates and read \
+         skew as a wrong total."
+    }
+
+    fn details(&self) -> &'static str {
+        r#"| f | value of the invocation | value when ok |
+|---|---|---|
+| `transfer` | `{"from": "a0", "to": "a1", "amount": 3}` | the same |
+| `read` | null | `{"a0": 17, "a1": 23, ...}` |
+
+See [transactions](transactions.md).
+"#
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        vec![(TRANSFER, Meaning::Write), (READ, Meaning::Read)]
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        clients::validate(params)
+    }
+
+    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+        vec!["bank", "availability", "split-brain", "coverage"]
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        let count = params.int("accounts");
+        let mut header = transactions::header_params(params, &[TRANSFER, READ]);
+        header.insert("accounts".to_owned(), (0..count).map(account).collect());
+        header.insert("opening_balance".to_owned(), json!(OPENING_BALANCE));
+        header.insert("total_amount".to_owned(), json!(count * OPENING_BALANCE));
+        header
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        let seed = Seed::new(setup.seed).named("bank");
+        let count = params.int("accounts");
+        let mut random = seed.stream();
+        let ops = from_fn(move |_| {
+            if random.chance(0.4) {
+                return Some(op(READ));
+            }
+            let from = random.below(count);
+            let to = (from + 1 + random.below(count - 1)) % count;
+            let amount = 1 + random.below(AMOUNT_MAX);
+            let transfer = json!({"from": account(from), "to": account(to), "amount": amount});
+            Some(op(TRANSFER).value(transfer))
+        });
+        ops.rate(params.int("rate"), seed)
+            .map(Route::new(params, setup).applied())
+            .boxed()
+    }
+
+    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        Some(each_ok([op(READ)], 20, 500_000_000).boxed())
+    }
+}
+
+fn account(index: u64) -> String {
+    format!("a{index}")
+}

@@ -1,0 +1,282 @@
+//! `message-log`: producers and independent consumers of append-only logs.
+//!
+//! The generator keeps the consumers' positions, so a restarted client or a lost reply cannot look
+//! like a skipped or repeated message.
+
+use std::collections::BTreeMap;
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::generator::{Context, Generator, Next, Op, Outcome, Update, each_ok, op, phases};
+use crate::random::{Random, Seed};
+use crate::{Error, Placement, Setup, Workload};
+
+const SEND: &str = "send";
+const POLL: &str = "poll";
+const ASSIGN: &str = "assign";
+
+/// The last message of each log. Only a later message proves that an earlier one was lost.
+const END_MARKER: u64 = 0;
+const ATTEMPTS: u64 = 20;
+const PAUSE_NS: u64 = 500_000_000;
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    PROCESSES,
+    ROUTE_FIXED,
+    Param {
+        name: "rate",
+        kind: ParamKind::Int {
+            default: 50,
+            least: 0,
+            most: 100_000,
+        },
+        about: "operations per second across all clients, at random intervals; 0 is unlimited",
+    },
+    Param {
+        name: "logs",
+        kind: ParamKind::Int {
+            default: 2,
+            least: 1,
+            most: 64,
+        },
+        about: "the number of logs",
+    },
+    Param {
+        name: "resend",
+        kind: ParamKind::Choice(&["never", "plain", "idempotent"]),
+        about: "whether a producer sends a message again after half of `op-timeout` without a reply; \
+                `idempotent` adds an id by which the broker discards the copy",
+    },
+];
+
+/// The workload `message-log`.
+pub(crate) struct MessageLog;
+
+impl Workload for MessageLog {
+    fn name(&self) -> &'static str {
+        "message-log"
+    }
+
+    fn about(&self) -> &'static str {
+        "Sends unique messages to logs that every client consumes; detects lost, duplicated and \
+         reordered messages."
+    }
+
+    fn details(&self) -> &'static str {
+        r#"| f | value of the invocation | value when ok |
+|---|---|---|
+| `send` | `[["send", log, v]]` | `[["send", log, [offset, v]]]` |
+| `poll` | `[["poll", log, offset]]` | `[["poll", {log: [[offset, v], ...]}]]` |
+| `assign` | null | null |
+
+After healing, the message 0 is sent to each log, and one consumer reads all logs from the start. See [messaging](messaging.md).
+"#
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        vec![
+            (SEND, Meaning::Add),
+            (POLL, Meaning::Read),
+            (ASSIGN, Meaning::Other),
+        ]
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        clients::validate(params)
+    }
+
+    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+        vec!["message-log", "availability", "split-brain", "coverage"]
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        Map::from_iter([
+            ("required".to_owned(), json!([SEND, POLL])),
+            ("resend".to_owned(), json!(params.text("resend"))),
+        ])
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        let seed = Seed::new(setup.seed).named("message-log");
+        let traffic = Traffic {
+            random: seed.stream(),
+            logs: params.int("logs"),
+            positions: vec![Positions::default(); setup.threads],
+            log: 0,
+            message: 1,
+            is_send: true,
+        };
+        traffic
+            .rate(params.int("rate"), seed)
+            .map(Route::new(params, setup).applied())
+            .boxed()
+    }
+
+    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        let logs = 0..params.int("logs");
+        let markers = logs.clone().map(|log| send(log, END_MARKER));
+        let start = [
+            each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
+            op(ASSIGN).on_thread(0).boxed(),
+        ];
+        let replays = logs.map(|log| {
+            Replay {
+                log,
+                ..Replay::default()
+            }
+            .boxed()
+        });
+        Some(phases(start.into_iter().chain(replays)).boxed())
+    }
+}
+
+fn log_name(log: u64) -> String {
+    format!("log{log}")
+}
+
+fn send(log: u64, message: u64) -> Op {
+    op(SEND).value(json!([[SEND, log_name(log), message]]))
+}
+
+/// The next offset that one consumer wants from each log.
+#[derive(Debug, Clone, Default)]
+struct Positions(BTreeMap<String, u64>);
+
+impl Positions {
+    fn poll(&self, log: u64) -> Op {
+        let name = log_name(log);
+        let offset = self.0.get(&name).copied().unwrap_or(0);
+        op(POLL).value(json!([[POLL, name, offset]]))
+    }
+
+    /// Moves past the messages of a successful poll, and returns them if that was a step forward.
+    fn advance<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
+        let (name, messages) = update.value[0][1].as_object()?.iter().next()?;
+        let messages = messages.as_array()?;
+        let next = messages.last()?[0].as_u64()?.saturating_add(1);
+        (self.0.insert(name.clone(), next) < Some(next)).then_some(messages.as_slice())
+    }
+}
+
+/// Sends and polls in equal shares.
+#[derive(Debug, Clone)]
+struct Traffic {
+    random: Random,
+    logs: u64,
+    /// By thread.
+    positions: Vec<Positions>,
+    /// This and the following fields describe the next operation.
+    log: u64,
+    message: u64,
+    is_send: bool,
+}
+
+impl Generator for Traffic {
+    fn next(&mut self, context: &Context) -> Next {
+        let Some(thread) = context.some_free() else {
+            return Next::PENDING;
+        };
+        let op = match self.is_send {
+            true => send(self.log, self.message),
+            false => self.positions[thread].poll(self.log),
+        };
+        op.on_thread(thread).next(context)
+    }
+
+    fn accept(&mut self) {
+        self.message += u64::from(self.is_send);
+        self.log = self.random.below(self.logs);
+        self.is_send = self.random.chance(0.5);
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        if update.outcome == Outcome::Ok && update.f == POLL {
+            self.positions[update.thread].advance(update);
+        }
+    }
+}
+
+/// Reads one log on thread 0, until a poll after the end marker is empty.
+#[derive(Debug, Clone, Default)]
+struct Replay {
+    log: u64,
+    positions: Positions,
+    saw_marker: bool,
+    is_done: bool,
+    /// Polls that failed or were empty.
+    misses: u64,
+    due: u64,
+}
+
+impl Generator for Replay {
+    fn next(&mut self, context: &Context) -> Next {
+        if self.is_done {
+            Next::Done
+        } else if context.time < self.due {
+            Next::Pending { until: self.due }
+        } else {
+            self.positions.poll(self.log).on_thread(0).next(context)
+        }
+    }
+
+    fn accept(&mut self) {}
+
+    fn update(&mut self, update: &Update<'_>) {
+        if !update.outcome.is_completion() || update.f != POLL {
+            return;
+        }
+        if let Some(messages) = self.positions.advance(update) {
+            self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
+        } else {
+            self.misses += 1;
+            self.due = update.time + PAUSE_NS;
+            self.is_done =
+                self.misses >= ATTEMPTS || self.saw_marker && update.outcome == Outcome::Ok;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generator::Invocation;
+    use crate::simulate::{Completion, StopReason, simulate};
+
+    /// The offsets that the final consumer requests when it receives these batches, then nothing.
+    fn replay(batches: Vec<Value>) -> Vec<u64> {
+        let mut batches = batches.into_iter();
+        let model = move |_: u64, _: &Invocation| {
+            let batch = batches.next().unwrap_or(json!([]));
+            Completion::after(1_000, Outcome::Ok).value(json!([[POLL, {"log0": batch}]]))
+        };
+        let trace = simulate(Replay::default(), 2, 60_000_000_000, model);
+        assert_eq!(trace.ended, StopReason::Done);
+        trace
+            .invocations()
+            .map(|op| op.value[0][2].as_u64().unwrap())
+            .collect()
+    }
+
+    #[test]
+    fn the_final_consumer_waits_for_the_end_marker() {
+        let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
+        assert_eq!(replay(batches), [0, 5, 5, 7]);
+    }
+
+    #[test]
+    fn the_final_consumer_gives_up_on_an_empty_log() {
+        assert_eq!(replay(Vec::new()), [0; 20]);
+    }
+}

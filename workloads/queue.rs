@@ -1,0 +1,127 @@
+//! `queue`: producers and competing consumers of one queue, which is drained at the end.
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::generator::{Generator, each_ok, from_fn, op};
+use crate::random::Seed;
+use crate::{Error, Placement, Setup, Workload};
+
+const ENQUEUE: &str = "enqueue";
+const DEQUEUE: &str = "dequeue";
+const DRAIN: &str = "drain";
+
+/// The share of dequeues. It is below half, so that a fault finds a backlog to lose.
+const DEQUEUES: f64 = 0.4;
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    PROCESSES,
+    ROUTE_FIXED,
+    Param {
+        name: "rate",
+        kind: ParamKind::Int {
+            default: 50,
+            least: 0,
+            most: 100_000,
+        },
+        about: "operations per second across all clients, at random intervals; 0 is unlimited",
+    },
+    Param {
+        name: "redeliver-after",
+        kind: ParamKind::Duration {
+            default: "2s",
+            least: "1ms",
+            most: "10m",
+        },
+        about: "how long the broker waits for a consumer's acknowledgement; keep it below `op-timeout`",
+    },
+];
+
+/// The workload `queue`.
+pub(crate) struct Queue;
+
+impl Workload for Queue {
+    fn name(&self) -> &'static str {
+        "queue"
+    }
+
+    fn about(&self) -> &'static str {
+        "Enqueues and dequeues unique messages, then drains the queue; detects lost messages and, \
+         on request, duplicate deliveries."
+    }
+
+    fn details(&self) -> &'static str {
+        r#"| f | value of the invocation | value when ok |
+|---|---|---|
+| `enqueue` | a unique v | v |
+| `dequeue` | null | v |
+| `drain`, after healing | null | [v, ...], all remaining messages |
+
+Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. See [messaging](messaging.md).
+"#
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        vec![
+            (ENQUEUE, Meaning::Add),
+            (DEQUEUE, Meaning::Other),
+            (DRAIN, Meaning::Read),
+        ]
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        clients::validate(params)
+    }
+
+    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+        vec![
+            "total-queue",
+            "queue",
+            "availability",
+            "split-brain",
+            "coverage",
+        ]
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        Map::from_iter([
+            ("required".to_owned(), json!([ENQUEUE, DEQUEUE, DRAIN])),
+            ("delivery".to_owned(), json!("at-least-once")),
+            (
+                "redeliver_after_ms".to_owned(),
+                json!(params.duration_ms("redeliver-after")),
+            ),
+        ])
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        let seed = Seed::new(setup.seed).named("queue");
+        let mut random = seed.stream();
+        let mut last = 0_u64;
+        let ops = from_fn(move |_| {
+            if random.chance(DEQUEUES) {
+                return Some(op(DEQUEUE));
+            }
+            last += 1;
+            Some(op(ENQUEUE).value(last))
+        });
+        ops.rate(params.int("rate"), seed)
+            .map(Route::new(params, setup).applied())
+            .boxed()
+    }
+
+    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        Some(each_ok([op(DRAIN)], 20, 500_000_000).boxed())
+    }
+}

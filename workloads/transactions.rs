@@ -1,0 +1,255 @@
+//! The transaction generator of `append` and `wr`, and the parameters that `bank` shares.
+//!
+//! Transactions contend for a small group of keys. A group that has had all its writes is read
+//! until a read succeeds, so that an outage cannot hide the loss of the writes just before it.
+
+use std::ops::Range;
+
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::Setup;
+use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::generator::{Context, Generator, Next, Op, Outcome, Update, each_ok, op};
+use crate::random::{Random, Seed};
+
+pub(crate) const TXN: &str = "txn";
+const READ: &str = "r";
+
+/// The share of transactions that read the whole group.
+const GROUP_READS: f64 = 0.3;
+
+pub(crate) const ISOLATION: Param = Param {
+    name: "isolation",
+    kind: ParamKind::Choice(&["serializable", "snapshot-isolation", "read-committed"]),
+    about: "the isolation level that clients request; it does not change what is checked",
+};
+
+pub(crate) const RATE: Param = Param {
+    name: "rate",
+    kind: ParamKind::Int {
+        default: 200,
+        least: 0,
+        most: 100_000,
+    },
+    about: "operations per second across all clients, at random intervals; 0 is unlimited",
+};
+
+pub(crate) const PARAMS: &[Param] = &[
+    CLIENTS,
+    PROCESSES,
+    ROUTE_FIXED,
+    RATE,
+    ISOLATION,
+    Param {
+        name: "keys",
+        kind: ParamKind::Int {
+            default: 4,
+            least: 1,
+            most: 64,
+        },
+        about: "keys in use at a time; fewer keys cause more conflicts",
+    },
+    Param {
+        name: "writes-per-key",
+        kind: ParamKind::Int {
+            default: 32,
+            least: 1,
+            most: 10_000,
+        },
+        about: "writes attempted on each key before the keys are replaced",
+    },
+    Param {
+        name: "max-length",
+        kind: ParamKind::Int {
+            default: 4,
+            least: 1,
+            most: 64,
+        },
+        about: "the maximum number of steps in a transaction that writes",
+    },
+];
+
+pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, Value> {
+    Map::from_iter([
+        ("required".to_owned(), json!(required)),
+        (
+            "txn_isolation".to_owned(),
+            json!(params.text(ISOLATION.name)),
+        ),
+    ])
+}
+
+/// Transactions whose writing step is named `write`.
+pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named(TXN);
+    let mut transactions = Transactions {
+        write,
+        random: seed.stream(),
+        max_length: params.int("max-length"),
+        writes_per_key: params.int("writes-per-key"),
+        first_key: 0,
+        writes: vec![0; clients::count(params, "keys")],
+        has_committed: false,
+        upcoming: op(TXN),
+    };
+    transactions.draw();
+    transactions
+        .rate(params.int(RATE.name), seed)
+        .map(Route::new(params, setup).applied())
+        .boxed()
+}
+
+/// Reads the oldest keys, whose values must have survived every fault.
+pub(crate) fn final_read(params: &Params) -> Box<dyn Generator> {
+    each_ok(
+        [op(TXN).value(reads(0..params.int("keys")))],
+        20,
+        500_000_000,
+    )
+    .boxed()
+}
+
+fn reads(keys: Range<u64>) -> Vec<Value> {
+    keys.map(|key| json!([READ, key, null])).collect()
+}
+
+#[derive(Debug, Clone)]
+struct Transactions {
+    write: &'static str,
+    random: Random,
+    max_length: u64,
+    writes_per_key: u64,
+    first_key: u64,
+    /// The number of writes of each key of the group, which is also its latest value.
+    writes: Vec<u64>,
+    /// Until then every transaction writes, so that a system cannot pass by refusing all writes.
+    has_committed: bool,
+    upcoming: Op,
+}
+
+impl Transactions {
+    fn keys(&self) -> Range<u64> {
+        self.first_key..self.first_key + self.writes.len() as u64
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.writes
+            .iter()
+            .all(|&count| count == self.writes_per_key)
+    }
+
+    fn replace_keys(&mut self) {
+        self.first_key = self.keys().end;
+        self.writes.fill(0);
+    }
+
+    fn draw(&mut self) {
+        if !self.has_committed && self.is_exhausted() {
+            self.replace_keys();
+        }
+        let is_read = self.has_committed && self.random.chance(GROUP_READS);
+        let mut steps = if is_read || self.is_exhausted() {
+            reads(self.keys())
+        } else {
+            let length = 1 + self.random.below(self.max_length);
+            (0..length).map(|index| self.step(index == 0)).collect()
+        };
+        let first = self.random.below(steps.len() as u64);
+        steps.rotate_left(first as usize);
+        self.upcoming = op(TXN).value(steps);
+    }
+
+    fn step(&mut self, must_write: bool) -> Value {
+        let count = self.writes.len();
+        let start = self.random.below(count as u64) as usize;
+        let writable = (start..count)
+            .chain(0..start)
+            .find(|&index| self.writes[index] < self.writes_per_key);
+        match writable.filter(|_| must_write || self.random.chance(0.3)) {
+            Some(index) => {
+                self.writes[index] += 1;
+                json!([
+                    self.write,
+                    self.first_key + index as u64,
+                    self.writes[index]
+                ])
+            }
+            None => json!([READ, self.first_key + start as u64, null]),
+        }
+    }
+
+    fn is_group_read(&self, value: &Value) -> bool {
+        let reads_group =
+            |step: &Value| step[0] == READ && step[1].as_u64() >= Some(self.first_key);
+        value
+            .as_array()
+            .is_some_and(|steps| steps.iter().all(reads_group))
+    }
+}
+
+impl Generator for Transactions {
+    fn next(&mut self, context: &Context) -> Next {
+        self.upcoming.next(context)
+    }
+
+    fn accept(&mut self) {
+        self.draw();
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        if update.outcome == Outcome::Ok {
+            self.has_committed = true;
+            if self.is_exhausted() && self.is_group_read(update.value) {
+                self.replace_keys();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::generator::Invocation;
+    use crate::simulate::{Completion, simulate};
+
+    /// The keys and values that each transaction writes, if only the first `commits` succeed.
+    fn writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
+        let params = Params::resolve(PARAMS, []).unwrap();
+        let setup = Setup {
+            servers: vec!["n1".to_owned()],
+            threads: 3,
+            seed: 7,
+        };
+        let mut outcomes = std::iter::repeat_n(Outcome::Ok, commits);
+        let model = move |_: u64, _: &Invocation| {
+            Completion::after(1_000, outcomes.next().unwrap_or(Outcome::Fail))
+        };
+        let trace = simulate(generator("w", &params, &setup), 3, 5_000_000_000, model);
+        let write = |step: &Value| step[1].as_u64().zip(step[2].as_u64());
+        let steps = trace.invocations().map(|op| op.value.as_array().unwrap());
+        steps
+            .map(|steps| steps.iter().filter_map(write).collect())
+            .collect()
+    }
+
+    #[test]
+    fn writes_are_unique_and_limited_per_key() {
+        let writes = writes(usize::MAX).concat();
+        assert!(writes.len() > 500);
+        assert_eq!(writes.iter().collect::<BTreeSet<_>>().len(), writes.len());
+        assert_eq!(writes.iter().map(|write| write.1).max(), Some(32));
+    }
+
+    #[test]
+    fn keys_are_not_replaced_during_an_outage() {
+        assert_eq!(writes(5).concat().len(), 4 * 32);
+    }
+
+    #[test]
+    fn every_transaction_writes_until_one_commits() {
+        assert_eq!(writes(0).iter().map(Vec::len).min(), Some(1));
+    }
+}
