@@ -88,6 +88,16 @@ pub static PAGES: &[Page] = &[
         text: Text::Generated(workloads::docs::markdown),
     },
     Page {
+        topic: "transactions",
+        about: "test isolation levels",
+        text: Text::Written(include_str!("../docs/transactions.md")),
+    },
+    Page {
+        topic: "messaging",
+        about: "test queues and logs for lost and duplicated messages",
+        text: Text::Written(include_str!("../docs/messaging.md")),
+    },
+    Page {
         topic: "faults",
         about: "faults and how each is verified",
         text: Text::Generated(nemeses::markdown),

@@ -21,10 +21,11 @@ type BuiltIn = (&'static str, &'static [(&'static str, &'static str)]);
 static FOLDERS: &[BuiltIn] = &[
     folder!("conclave": "system.toml", "claims.toml"),
     folder!("etcd": "system.toml", "claims.toml"),
-    folder!("redis": "system.toml", "claims.toml", "client.py"),
+    folder!("redis": "system.toml", "claims.toml", "client.py", "streams.py"),
     folder!("redis-sentinel": "system.toml", "claims.toml", "client.py"),
     folder!("zookeeper": "system.toml", "claims.toml", "client.py"),
-    folder!("nats": "system.toml", "claims.toml", "client.py"),
+    folder!("nats": "system.toml", "claims.toml", "client.py", "jetstream.py"),
+    folder!("postgres": "system.toml", "client.py"),
     folder!("postgres-lease": "system.toml", "claims.toml", "client.py"),
     folder!("kubernetes-lease": "system.toml", "api.py", "events.py"),
     folder!("locked-job": "system.toml", "job.sh", "report.sh"),

@@ -10,17 +10,23 @@ pub mod driver;
 pub mod generator;
 pub mod simulate;
 
+mod append;
+mod bank;
 mod clients;
 mod counter;
 mod holder;
 mod ids;
 mod leader;
 mod lock;
+mod message_log;
 mod observed;
+mod queue;
 mod readers;
 mod register;
 mod set;
+mod transactions;
 mod watch;
+mod wr;
 
 use history::Meaning;
 use params::{Param, Params};
@@ -40,6 +46,11 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &ids::Ids,
     &counter::Counter,
     &watch::Watch,
+    &append::Append,
+    &wr::Wr,
+    &bank::Bank,
+    &queue::Queue,
+    &message_log::MessageLog,
     &observed::Observed,
 ];
 
@@ -186,7 +197,13 @@ mod tests {
                 text.lines()
                     .any(|line| line.starts_with("impl Workload for "))
             })
-            .map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
+            .map(|path| {
+                path.file_stem()
+                    .unwrap()
+                    .to_str()
+                    .unwrap()
+                    .replace('_', "-")
+            })
             .collect();
         let listed: BTreeSet<String> = WORKLOADS
             .iter()

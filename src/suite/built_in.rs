@@ -31,11 +31,17 @@ pub static SUITES: &[(&str, &str)] = &[
         "nats-sessions",
         include_str!("../../suites/nats-sessions.toml"),
     ),
+    ("postgres", include_str!("../../suites/postgres.toml")),
     ("patroni", include_str!("../../suites/patroni.toml")),
     (
         "postgres-lease",
         include_str!("../../suites/postgres-lease.toml"),
     ),
+    (
+        "transactions",
+        include_str!("../../suites/transactions.toml"),
+    ),
+    ("messaging", include_str!("../../suites/messaging.toml")),
     ("vm", include_str!("../../suites/vm.toml")),
     ("redis", include_str!("../../suites/redis.toml")),
     (

@@ -54,7 +54,7 @@ impl Members {
         format!("{}{kind}/{}", self.key_prefix, op.key_or(DEFAULT_KEY))
     }
 
-    async fn ask<T: Serialize, R: DeserializeOwned>(
+    pub(super) async fn ask<T: Serialize, R: DeserializeOwned>(
         &mut self,
         op: &Op,
         path: &'static str,
@@ -382,7 +382,7 @@ fn put(key: String, value: &Value) -> PutRequest {
     }
 }
 
-fn stored(value: &str) -> Result<Value, Failure> {
+pub(super) fn stored(value: &str) -> Result<Value, Failure> {
     let value = decode(value).and_then(|text| serde_json::from_slice(&text).ok());
     value.ok_or_else(|| Failure::definite("bad-answer: cannot decode the stored value"))
 }

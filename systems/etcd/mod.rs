@@ -3,6 +3,7 @@
 
 mod client;
 mod gateway;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -40,6 +41,8 @@ pub(crate) static PROGRAM: Program = Program {
         "poll",
         "request-progress",
         "compact",
+        "txn",
+        "transfer",
         "add",
         "final-read",
         "generate",
@@ -52,7 +55,7 @@ pub(crate) static PROGRAM: Program = Program {
             _ => "lock",
         };
         let members = || Members::new(setup, thread);
-        Box::new(Etcd {
+        let etcd = Box::new(Etcd {
             leases: LeasedKeys::new(members(), prefix, thread),
             watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
             held: Leaseholder::default(),
@@ -60,7 +63,8 @@ pub(crate) static PROGRAM: Program = Program {
             counts: setup.workload == "counter",
             unidentified: key_prefix(setup).map(|_| setup.names()),
             ids: setup.nodes.iter().map(member_of).collect(),
-        })
+        });
+        transactions::Transactions::wrap(setup, thread, etcd)
     },
 };
 
