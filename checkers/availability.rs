@@ -201,7 +201,8 @@ struct Analysis<'h> {
     history: &'h History,
     writes: Writes<'h>,
     gaps: Gaps,
-    leaderless: Spans,
+    /// The leaderless periods of all groups, which may overlap.
+    leaderless: Vec<(u64, u64)>,
     leaderless_bound: Option<u64>,
     /// Time before the first write, after the last one, or without a majority.
     excluded: Spans,
@@ -212,7 +213,7 @@ impl<'h> Analysis<'h> {
     fn of(history: &'h History) -> Option<Analysis<'h>> {
         let writes = Writes::of(history);
         let first = writes.asked.first()?.time();
-        let (faults, leaders) = (faults(history), Leaders::of(history));
+        let (faults, leaders) = (faults(history), Leaders::per_group(history));
         let mut excluded = match connected_by_header(history) {
             Some(spans) => complement(&spans),
             None => without_majority(&faults),
@@ -231,7 +232,10 @@ impl<'h> Analysis<'h> {
             history,
             gaps: Gaps::of(history, &writes, &faults, &topologies, &leaders),
             writes,
-            leaderless: leaders.leaderless,
+            leaderless: leaders
+                .into_iter()
+                .flat_map(|group| group.leaderless)
+                .collect(),
             leaderless_bound: history.header.param_ms("leaderless_bound_ms"),
             excluded,
         })

@@ -199,7 +199,10 @@ impl<'h> Tally<'h> {
             landed: landed.iter().map(|fault| fault.begin.f()).collect(),
             faults_landed: landed.len() as u64,
             faults_unverified: unverified.len() as u64,
-            leader_changes: Leaders::of(history).changes().count() as u64,
+            leader_changes: Leaders::per_group(history)
+                .iter()
+                .flat_map(|group| group.changes())
+                .count() as u64,
         };
         seen.operations(history, &hurt);
         seen

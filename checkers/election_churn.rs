@@ -3,7 +3,7 @@
 use history::{EventRef, History};
 
 use crate::host::{self, Host};
-use crate::leaders::{Leaders, views};
+use crate::leaders::{Leaders, View, views};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
@@ -93,12 +93,16 @@ fn check_with(history: &History, host: &Host) -> Checked {
             "the history has no leader observations".to_owned(),
         ));
     }
-    let seen = Leaders::of(history);
+    let groups = Leaders::per_group(history);
     // Servers that could not run elect anew.
-    let rises = seen.terms.iter().filter(|rise| !host.may_elect(rise.at));
-    let rises: Vec<Step<'_>> = rises.map(|rise| (rise.at, rise.by, rise.event)).collect();
-    let leaders = seen.changes().filter(|led| !host.may_elect(led.from));
-    let leaders: Vec<Step<'_>> = leaders.map(|led| (led.from, 1, led.event)).collect();
+    let rises = worst_group(groups.iter().map(|group| {
+        let rises = group.terms.iter().filter(|rise| !host.may_elect(rise.at));
+        rises.map(|rise| (rise.at, rise.by, rise.event)).collect()
+    }));
+    let leaders = worst_group(groups.iter().map(|group| {
+        let changes = group.changes().filter(|led| !host.may_elect(led.from));
+        changes.map(|led| (led.from, 1, led.event)).collect()
+    }));
     let terms = busiest(&rises);
     let changed = busiest(&leaders);
     let max_terms = history.header.param_u64("max_terms");
@@ -124,6 +128,13 @@ fn check_with(history: &History, host: &Host) -> Checked {
 
 /// When something changed, how much that counts, and the answer that shows it.
 type Step<'h> = (u64, u64, EventRef<'h>);
+
+/// The steps of the consensus group with the busiest minute.
+fn worst_group<'h>(groups: impl Iterator<Item = Vec<Step<'h>>>) -> Vec<Step<'h>> {
+    groups
+        .max_by_key(|steps| busiest(steps).sum)
+        .unwrap_or_default()
+}
 
 fn sum(steps: &[Step<'_>]) -> u64 {
     steps
@@ -179,7 +190,11 @@ fn explain(
             (None, None) => String::new(),
         };
         let node = event.node().unwrap_or("a node");
-        story.add(event, format!("{node} reports {leader} as leader{term}"));
+        let group = View::of(event).group_suffix();
+        story.add(
+            event,
+            format!("{node} reports {leader} as leader{group}{term}"),
+        );
     }
     story.add_faults_within(history);
     let lasted = within[within.len() - 1].0 - within[0].0;

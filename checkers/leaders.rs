@@ -1,9 +1,14 @@
 //! Reconstructs the sequence of leaders from status observations.
 //!
-//! Checkers, report headlines and charts all use [`Leaders::of`]. An observation is dated by its
+//! Checkers, report headlines and charts all use [`Leaders`]. An observation is dated by its
 //! request, not its response. A leader change requires a newer term or a majority of all polled
 //! members, because a deposed leader or a node that was paused may report the old leader
 //! indefinitely.
+//!
+//! The key of an observation names its consensus group. Leaders and terms of different groups are
+//! unrelated.
+
+use std::collections::BTreeMap;
 
 use history::{EventRef, History, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -66,6 +71,21 @@ impl<'h> View<'h> {
         self.leader.is_some() && named.is_some() && named == self.event.node()
     }
 
+    /// ` of group NAME`, or nothing in a system without groups.
+    pub fn group_suffix(&self) -> String {
+        let group = self.event.key().map(words::value);
+        group.map_or_else(String::new, |name| format!(" of group {name}"))
+    }
+
+    /// Whether the node no longer has a replica of the group.
+    fn has_left(&self) -> bool {
+        self.event
+            .value()
+            .get("replica")
+            .and_then(ValueRef::as_bool)
+            == Some(false)
+    }
+
     /// A term that there was: that of the leader, or one that is no later.
     pub fn known_term(&self) -> Option<i128> {
         self.term.or(self.applied_term)
@@ -85,6 +105,22 @@ pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
     order.sort_unstable();
     let events = order.into_iter().map(|(_, index)| history.event(index));
     events.map(View::of)
+}
+
+/// The event indexes of each group's observations, in the order of [`views`].
+pub(crate) fn groups(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
+    let mut groups: BTreeMap<Option<u32>, Vec<usize>> = BTreeMap::new();
+    let mut has_unnamed_group = false;
+    for view in views(history) {
+        let group = view.event.key_id();
+        has_unnamed_group |= group.is_none() && view.leader.is_some();
+        groups.entry(group).or_default().push(view.event.index());
+    }
+    // The observations of a node that has reported no group yet have no key.
+    if groups.len() > 1 && !has_unnamed_group {
+        groups.remove(&None);
+    }
+    groups
 }
 
 /// Selects the answers that prove who led in a term.
@@ -121,10 +157,10 @@ impl<'h> TermProof<'h> {
 /// For how long an answer is believed after it was given, in ns, and the usual time between two
 /// questions to one node, the median; 0 if nobody was asked twice.
 pub fn sampling(history: &History) -> (u64, u64) {
-    let mut last: FxHashMap<&str, u64> = FxHashMap::default();
+    let mut last: FxHashMap<(&str, Option<u32>), u64> = FxHashMap::default();
     let mut steps: Vec<u64> = Vec::new();
     for view in views(history) {
-        if let Some(before) = last.insert(view.node(), view.asked) {
+        if let Some(before) = last.insert((view.node(), view.event.key_id()), view.asked) {
             steps.push(view.asked - before);
         }
     }
@@ -205,7 +241,7 @@ pub struct Rise<'h> {
     pub event: EventRef<'h>,
 }
 
-/// Who led when.
+/// Who led one consensus group, and when.
 #[derive(Default)]
 pub struct Leaders<'h> {
     /// The leaderships, in order. One lasts until the next.
@@ -215,6 +251,8 @@ pub struct Leaders<'h> {
     /// When it is certain that no leader was named by a majority of the members that were ever
     /// asked, in ns. Who did not answer may have named any.
     pub leaderless: Vec<(u64, u64)>,
+    /// The key of the group.
+    group: Option<u32>,
     /// The first leader of each term that was told.
     by_term: FxHashMap<i128, (Ident, EventRef<'h>)>,
     /// Terms for which another leader was named too, and since when, in ns.
@@ -222,10 +260,36 @@ pub struct Leaders<'h> {
 }
 
 impl<'h> Leaders<'h> {
-    /// Reads off a history who led when.
+    /// The leaders of the only group, or of the first one with the most elections.
     pub fn of(history: &'h History) -> Leaders<'h> {
+        let groups = Leaders::per_group(history).into_iter().rev();
+        groups
+            .max_by_key(|group| group.leaderships.len())
+            .unwrap_or_default()
+    }
+
+    /// The leaders of each group. There is always at least one entry.
+    pub fn per_group(history: &'h History) -> Vec<Leaders<'h>> {
+        let groups = groups(history);
+        if groups.is_empty() {
+            return vec![Leaders::default()];
+        }
+        let membership = Membership::of(history);
+        let leaders = groups.into_iter().map(|(group, events)| Leaders {
+            group,
+            ..Leaders::of_events(history, &membership, &events)
+        });
+        leaders.collect()
+    }
+
+    fn of_events(
+        history: &'h History,
+        membership: &Membership<'h>,
+        events: &[usize],
+    ) -> Leaders<'h> {
+        let views = || events.iter().map(|&index| View::of(history.event(index)));
         let mut places: FxHashMap<&str, usize> = FxHashMap::default();
-        for view in views(history) {
+        for view in views() {
             let next = places.len();
             places.entry(view.node()).or_insert(next);
         }
@@ -234,17 +298,24 @@ impl<'h> Leaders<'h> {
             damaged: DamagedNodes::of(history),
             ..Election::default()
         };
-        let membership = Membership::of(history);
-        for view in views(history) {
-            let absent = membership.absent_at(view.asked);
-            election.set_absent(
-                absent
-                    .filter_map(|node| places.get(node).copied())
-                    .collect(),
-            );
-            election.hear(places[view.node()], view);
+        let mut departed: Vec<usize> = Vec::new();
+        for view in views() {
+            let place = places[view.node()];
+            departed.retain(|&other| other != place);
+            departed.extend(view.has_left().then_some(place));
+            let absent = membership
+                .absent_at(view.asked)
+                .filter_map(|node| places.get(node).copied())
+                .filter(|other| !departed.contains(other));
+            election.set_absent(absent.chain(departed.iter().copied()).collect());
+            election.hear(place, view);
         }
         election.finish(history.end())
+    }
+
+    /// Whether an observation is about this group.
+    pub fn includes(&self, view: &View<'_>) -> bool {
+        view.event.key_id() == self.group
     }
 
     /// The leaderships of a node other than the one that led before.
@@ -444,5 +515,7 @@ impl<'h> Election<'h> {
     }
 }
 
+#[cfg(test)]
+mod group_tests;
 #[cfg(test)]
 mod tests;

@@ -234,9 +234,12 @@ struct Sweep<'h> {
 
 impl<'h> Sweep<'h> {
     fn new(history: &'h History, host: &'h Host, expiry_factor: f64) -> Sweep<'h> {
-        let seen = Leaders::of(history);
-        let mut leaders: Vec<u64> = seen.changes().map(|led| led.from).collect();
-        leaders.extend(seen.terms.iter().skip(1).map(|rise| rise.at));
+        let groups = Leaders::per_group(history);
+        let mut leaders: Vec<u64> = Vec::new();
+        for group in &groups {
+            leaders.extend(group.changes().map(|led| led.from));
+            leaders.extend(group.terms.iter().skip(1).map(|rise| rise.at));
+        }
         leaders.sort_unstable();
         let faults = faults(history);
         let spans = faults
@@ -248,7 +251,9 @@ impl<'h> Sweep<'h> {
         let degrading = faults
             .iter()
             .filter(|fault| fault.degrades() && fault.affects_servers());
-        outages.extend(degrading.flat_map(|fault| seen.led_by_target(fault)));
+        for fault in degrading {
+            outages.extend(groups.iter().flat_map(|group| group.led_by_target(fault)));
+        }
         // Where the machine was in the way, a server may count anew as after an outage, and a
         // request may have waited as under a fault.
         let breaks = host.breaks();

@@ -22,7 +22,7 @@ use crate::damaged_nodes::DamagedNodes;
 use crate::holds::{Hold, Holds};
 use crate::ident::Ident;
 use crate::intervals::{Interval, Overlap, overlap};
-use crate::leaders::{Claim, TermProof, claims, views};
+use crate::leaders::{Claim, TermProof, View, claims, views};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{
@@ -46,7 +46,8 @@ impl Checker for SplitBrain {
 
     fn method(&self) -> &'static str {
         "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` \
-         workload the grants by key and term (or token). Two leaders in one group are a violation. \
+         workload the grants by key and term (or token). Each consensus group is checked \
+         separately. Two leaders in one term are a violation. \
          So is a node that leads after a restart in a term older than one that already had a \
          leader, unless it led that older term before. After a fault damaged a node's data, \
          earlier terms may be used again, but not by two leaders at once. \
@@ -171,14 +172,26 @@ fn violations(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Vec<
 /// Why a history without a violation cannot pass.
 fn doubt(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Option<String> {
     let needs_terms = claims.both.episodes > 0 && history.header.param_ms(LEADERS_BOUND).is_none();
-    let is_all_hearsay =
-        terms.observations > 0 && terms.first.is_empty() && claims.claims.is_empty();
-    let hearsay =
-        "no node ever named itself as the leader; `status` must return the leader's node name";
     blind_spots::find(history)
         .or_else(|| needs_terms.then(|| doubts::unordered_claims(history, &claims.claims))?)
         .or_else(|| doubts::conflicting_reports(history))
-        .or_else(|| is_all_hearsay.then(|| hearsay.to_owned()))
+        .or_else(|| hearsay(history, terms, claims))
+}
+
+/// A consensus group whose leaders were only ever named by other nodes.
+fn hearsay(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Option<String> {
+    if terms.first.keys().any(|term| term.0 != Group::Observed) {
+        return None;
+    }
+    let key = |event: EventRef<'_>| event.key_id().unwrap_or(NONE);
+    let mut proven: FxHashSet<u32> = terms.first.keys().map(|term| term.1).collect();
+    proven.extend(claims.claims.iter().map(|claim| key(claim.first)));
+    let view =
+        views(history).find(|view| view.leader.is_some() && !proven.contains(&key(view.event)))?;
+    Some(format!(
+        "no node ever named itself as the leader{}; `status` must return the leader's node name",
+        view.group_suffix()
+    ))
 }
 
 /// What a term number belongs to: observed terms, terms of grants, tokens of grants.
@@ -296,8 +309,12 @@ impl Split<'_> {
             );
         }
         story.add_faults_within(history);
+        let suffix = match group {
+            Group::Observed => View::of(self.first).group_suffix(),
+            Group::Granted | Group::Token => String::new(),
+        };
         story.finish(format!(
-            "Two leaders in {word} {term}: {} and {}",
+            "Two leaders in {word} {term}: {} and {}{suffix}",
             name(self.first),
             name(self.second)
         ))
@@ -308,6 +325,8 @@ impl Split<'_> {
 struct Claims<'h> {
     claims: Vec<Claim<'h>>,
     both: Overlap,
+    /// The consensus group with the longest overlap.
+    worst_group: Option<u32>,
 }
 
 impl<'h> Claims<'h> {
@@ -330,10 +349,19 @@ impl<'h> Claims<'h> {
                 .push(interval);
         }
         let mut both = Overlap::default();
-        for intervals in by_key.values() {
+        let mut worst_group = None;
+        for (&group, intervals) in &by_key {
+            let before = both.longest;
             both.add(overlap(intervals));
+            if both.longest != before {
+                worst_group = group;
+            }
         }
-        Claims { claims, both }
+        Claims {
+            claims,
+            both,
+            worst_group,
+        }
     }
 
     fn longest(&self) -> u64 {
@@ -355,18 +383,24 @@ impl<'h> Claims<'h> {
 
     fn explain(&self, history: &History, bound: u64) -> Counterexample {
         let (from, to) = self.both.longest;
-        let lasted = |claim: &&Claim<'_>| claim.first.time() <= from && claim.until >= to;
+        let lasted = |claim: &&Claim<'_>| {
+            claim.first.key_id() == self.worst_group
+                && claim.first.time() <= from
+                && claim.until >= to
+        };
         let mut story = Story::default();
         let mut names = Vec::new();
+        let mut suffix = String::new();
         for claim in self.claims.iter().filter(lasted).take(2) {
             let node = claim.first.node().unwrap_or("a node");
             names.push(node);
+            suffix = View::of(claim.first).group_suffix();
             story.add(claim.first, format!("{node} claims leadership"));
             story.add(claim.last, format!("{node} still claims leadership"));
         }
         story.add_faults_within(history);
         story.finish(format!(
-            "Two leaders at once for {} (bound {}): {}",
+            "Two leaders at once for {} (bound {}): {}{suffix}",
             words::span(to - from),
             words::span(bound),
             names.join(" and ")

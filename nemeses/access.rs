@@ -2,6 +2,8 @@
 //! they can be tested against a fake cluster that fails or misreports. The real implementation is
 //! in `live.rs`.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use cluster::actions::{ActionCall, ActionReport};
 use cluster::{
@@ -118,6 +120,11 @@ pub trait Targets: Send + Sync {
     /// The server that leads, as most nodes see it now.
     async fn leader(&self) -> Option<String>;
 
+    /// The consensus groups by name; empty in a system with a single leader.
+    fn groups(&self) -> BTreeMap<String, ConsensusGroup> {
+        BTreeMap::new()
+    }
+
     /// The client node whose process holds the lock now.
     async fn holder(&self) -> Option<String>;
 
@@ -135,4 +142,13 @@ pub trait Targets: Send + Sync {
 
     /// The processes on a node that a fault may hit: names of its services or client programs.
     fn processes(&self, node: &str) -> Vec<String>;
+}
+
+/// The current state of one of a system's consensus groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsensusGroup {
+    /// The leader according to most replicas.
+    pub leader: Option<String>,
+    /// The servers that report the group.
+    pub replicas: Vec<String>,
 }

@@ -46,7 +46,7 @@ mod target;
 mod timing;
 mod trigger;
 
-pub use access::{ClusterAccess, DropCounts, Targets};
+pub use access::{ClusterAccess, ConsensusGroup, DropCounts, Targets};
 #[expect(deprecated, reason = "kept for compatibility")]
 pub use capability::Refused;
 pub use capability::{Capabilities, Capability, Lack, UnsupportedFaultError, refuse};

@@ -11,6 +11,7 @@ use random::Seed;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::access::ConsensusGroup;
 use crate::active_faults::{Hit, harmed_by};
 use crate::effect::Effect;
 use crate::error::Error;
@@ -228,7 +229,7 @@ impl PlannedFault {
         let isolates = matches!(
             links,
             LinkTarget::Shape(Shape::Isolate | Shape::LeaderMinority)
-                | LinkTarget::Apart(NodeTarget::Leader)
+                | LinkTarget::Apart(NodeTarget::Leader | NodeTarget::LeaderOf(_))
         );
         isolates
             && self.effect() == Effect::Cut
@@ -395,7 +396,16 @@ impl Plan {
 
     /// What a fault hits if this server leads and the first client holds the lock.
     fn hit_if(&self, planned: &PlannedFault, leader: &str) -> Option<Hit> {
+        let group = ConsensusGroup {
+            leader: Some(leader.to_owned()),
+            replicas: self.roster.servers.clone(),
+        };
+        let groups = questions(&planned.target, &planned.params, &self.roster).groups;
         let now = Situation {
+            groups: groups
+                .into_iter()
+                .map(|name| (name, group.clone()))
+                .collect(),
             leader: Some(leader.to_owned()),
             holder: self.roster.clients.first().cloned(),
             trigger: Vec::new(),

@@ -1,12 +1,13 @@
 //! Resolves a target to nodes or links at injection time, as a pure function of the known cluster
 //! state and the plan's random number generator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use params::Params;
 use random::Dice;
 
+use crate::access::ConsensusGroup;
 use crate::links::{Side, clients_side, direction_is_from, shape_node};
 use crate::shapes::{self, Cut};
 use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
@@ -16,6 +17,7 @@ use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
 pub(crate) struct Situation {
     pub(crate) leader: Option<String>,
     pub(crate) holder: Option<String>,
+    pub(crate) groups: BTreeMap<String, ConsensusGroup>,
     pub(crate) trigger: Vec<String>,
 }
 
@@ -32,11 +34,12 @@ pub(crate) enum Victims {
 pub(crate) type ResolveError = String;
 
 /// The roles to look up before a target can be resolved.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RequiredRoles {
     pub(crate) leader: bool,
     pub(crate) holder: bool,
     pub(crate) trigger: bool,
+    pub(crate) groups: Vec<String>,
 }
 
 /// What to ask before [`resolve`]: asking takes time while servers are harmed, and a fault that
@@ -53,12 +56,19 @@ pub(crate) fn questions(target: &Target, params: &Params, roster: &Roster) -> Re
             LinkTarget::Shape(shape) => turns_around(*shape, params, roster).into_iter().collect(),
         },
     };
+    let groups = nodes.iter().filter_map(|node| match node {
+        NodeTarget::LeaderOf(group) | NodeTarget::FollowerOf(group) => Some(group.clone()),
+        _ => None,
+    });
+    let groups: Vec<String> = groups.collect();
     RequiredRoles {
-        leader: nodes
-            .iter()
-            .any(|n| matches!(n, NodeTarget::Leader | NodeTarget::Follower)),
+        leader: !groups.is_empty()
+            || nodes
+                .iter()
+                .any(|n| matches!(n, NodeTarget::Leader | NodeTarget::Follower)),
         holder: nodes.contains(&NodeTarget::Holder),
         trigger: nodes.contains(&NodeTarget::Trigger),
+        groups,
     }
 }
 
@@ -116,6 +126,25 @@ impl Resolver<'_> {
             .ok_or_else(|| "no leader is known".to_owned())
     }
 
+    /// The leader and the replicas of a consensus group.
+    fn group(&self, name: &str) -> Result<(String, &[String]), ResolveError> {
+        let groups = &self.now.groups;
+        if groups.is_empty() {
+            return Err(
+                "the system's `status` reports no `groups`; use `leader` or `follower`".to_owned(),
+            );
+        }
+        let group = groups.get(name).ok_or_else(|| {
+            params::Error::unknown("group", name, groups.keys().map(String::as_str)).to_string()
+        })?;
+        let leader = group
+            .leader
+            .clone()
+            .filter(|leader| self.roster.is_server(leader));
+        let leader = leader.ok_or_else(|| format!("no leader of {name} is known"))?;
+        Ok((leader, &group.replicas))
+    }
+
     /// The nodes of a target, none of them among `taken`.
     fn nodes(
         &mut self,
@@ -133,6 +162,13 @@ impl Resolver<'_> {
         let (from, count) = match target {
             NodeTarget::Leader => (vec![self.leader()?], 1),
             NodeTarget::Follower => (free(Some(&self.leader()?)), 1),
+            NodeTarget::LeaderOf(group) => (vec![self.group(group)?.0], 1),
+            NodeTarget::FollowerOf(group) => {
+                let (leader, replicas) = self.group(group)?;
+                let mut followers = free(Some(&leader));
+                followers.retain(|node| replicas.contains(node));
+                (followers, 1)
+            }
             NodeTarget::One => (free(None), 1),
             NodeTarget::Minority => (free(None), n.saturating_sub(1) / 2),
             NodeTarget::Majority => (free(None), n / 2 + 1),
@@ -188,6 +224,7 @@ impl Resolver<'_> {
                 (
                     NodeTarget::Named(_)
                     | NodeTarget::Leader
+                    | NodeTarget::LeaderOf(_)
                     | NodeTarget::Holder
                     | NodeTarget::Trigger,
                     _,
@@ -356,6 +393,45 @@ mod tests {
         let target = Target::parse(target, fault.target_kind(), fault.name(), &roster).unwrap();
         let RequiredRoles { leader, holder, .. } = questions(&target, &params, &roster);
         (leader, holder)
+    }
+
+    #[test]
+    fn group_targets_select_replicas_of_their_group() {
+        let roster = Roster {
+            servers: (1..=5).map(|at| format!("n{at}")).collect(),
+            ..Roster::default()
+        };
+        let group = ConsensusGroup {
+            leader: Some("n2".to_owned()),
+            replicas: vec!["n2".to_owned(), "n4".to_owned()],
+        };
+        let now = Situation {
+            leader: Some("n1".to_owned()),
+            groups: [("range-1".to_owned(), group)].into(),
+            ..Situation::default()
+        };
+        for (fault, text, expected) in [
+            ("kill", "leader of range-1", "n2"),
+            ("kill", "follower of range-1", "n4"),
+            ("cut", "leader of range-1-n5", "n2-n5"),
+            ("cut", "leader of range-1-follower of range-1", "n2-n4"),
+            (
+                "kill",
+                "leader of range-2",
+                "unknown group `range-2`; did you mean `range-1`?",
+            ),
+        ] {
+            let fault = find(fault).unwrap();
+            let params = Params::resolve(&declared(fault), []).unwrap();
+            let target = Target::parse(text, fault.target_kind(), fault.name(), &roster).unwrap();
+            assert_eq!(target.to_string(), text);
+            let mut dice = random::Seed::new(1).dice("test");
+            let found = resolve(&target, &params, &roster, &now, &mut dice);
+            assert_eq!(
+                found.map_or_else(|why| why, |victims| victims.to_string()),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! ```text
 //! nodes   leader | follower | one | minority | majority | all | holder | clients | n1 | n1,n3
 //!         ROLE | one of ROLE | minority of ROLE | majority of ROLE
+//!         leader of GROUP | follower of GROUP
 //! links   a>b (one way) | a-b (both ways), a and b being nodes as above: n1>n2, leader-n1
 //!         halves | isolate | majority-ring | bridge | partial | one-way | leader-minority
 //!         nodes as above: they are cut from the rest
@@ -31,6 +32,10 @@ pub(crate) enum NodeTarget {
     Named(Vec<String>),
     /// `one`, `minority`, `majority` or `all` of the nodes of a role.
     OfRole(Box<NodeTarget>, String),
+    /// The leader of a consensus group.
+    LeaderOf(String),
+    /// Another replica of a consensus group.
+    FollowerOf(String),
 }
 
 /// Which links.
@@ -178,12 +183,16 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
 ];
 
 /// Each word for nodes and what it means, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 12] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 13] = [
     (
         "leader",
         "the leader according to most servers at injection time",
     ),
     ("follower", "a server that does not lead"),
+    (
+        "`leader of s1`, `follower of s1`",
+        "the same within the [consensus group](systems.md#consensus-groups) `s1`",
+    ),
     ("one", "any one server"),
     ("minority", "the largest minority of servers"),
     ("majority", "the smallest majority of servers"),
@@ -282,7 +291,7 @@ impl Target {
                 between.from.needs(roster)?;
                 between.to.needs(roster)?;
                 match between.from {
-                    NodeTarget::One | NodeTarget::Follower => Ok(()),
+                    NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
                     NodeTarget::OfRole(..) if between.from.is_single() => Ok(()),
                     _ if between.from != between.to => Ok(()),
                     _ => Err("both ends are the same".to_owned()),
@@ -305,6 +314,8 @@ impl NodeTarget {
         match self {
             NodeTarget::Leader
             | NodeTarget::Follower
+            | NodeTarget::LeaderOf(_)
+            | NodeTarget::FollowerOf(_)
             | NodeTarget::One
             | NodeTarget::Holder
             | NodeTarget::Trigger => true,
@@ -327,10 +338,12 @@ impl NodeTarget {
 
     fn needs(&self, roster: &Roster) -> Result<(), String> {
         match self {
-            NodeTarget::Leader | NodeTarget::One | NodeTarget::Majority | NodeTarget::All => {
-                enough_servers(roster, 1)
-            }
-            NodeTarget::Follower => enough_servers(roster, 2),
+            NodeTarget::Leader
+            | NodeTarget::LeaderOf(_)
+            | NodeTarget::One
+            | NodeTarget::Majority
+            | NodeTarget::All => enough_servers(roster, 1),
+            NodeTarget::Follower | NodeTarget::FollowerOf(_) => enough_servers(roster, 2),
             NodeTarget::Minority => enough_servers(roster, 3),
             NodeTarget::OfRole(part, role) => part.needs(&roster.of_role(role)),
             // Without clients, the holders are the replicas of an observed application.
@@ -433,6 +446,22 @@ impl Parser<'_> {
         (known && distinct)
             .then_some(NodeTarget::Named(names))
             .or_else(|| self.of_role(text))
+            .or_else(|| self.of_group(text))
+    }
+
+    /// Groups are unknown before the run, so any word is accepted unless it is a role or ends a link.
+    fn of_group(&self, text: &str) -> Option<NodeTarget> {
+        let (word, group) = text.split_once(" of ")?;
+        let is_word = !group.is_empty() && !group.contains([' ', ',', '>']);
+        let is_link = group
+            .match_indices('-')
+            .any(|(at, _)| self.nodes(&group[at + 1..]).is_some());
+        match word {
+            _ if !is_word || is_link || self.of_role(group).is_some() => None,
+            "leader" => Some(NodeTarget::LeaderOf(group.to_owned())),
+            "follower" => Some(NodeTarget::FollowerOf(group.to_owned())),
+            _ => None,
+        }
     }
 
     fn of_role(&self, text: &str) -> Option<NodeTarget> {
@@ -510,14 +539,16 @@ impl Parser<'_> {
 
 impl fmt::Display for NodeTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let NodeTarget::Named(names) = self {
-            return f.write_str(&names.join(","));
+        match self {
+            NodeTarget::Named(names) => f.write_str(&names.join(",")),
+            NodeTarget::OfRole(part, role) => write!(f, "{part} of {role}"),
+            NodeTarget::LeaderOf(group) => write!(f, "leader of {group}"),
+            NodeTarget::FollowerOf(group) => write!(f, "follower of {group}"),
+            _ => {
+                let word = ROLES.iter().find(|(_, role)| role == self);
+                f.write_str(word.map_or("", |(word, _)| word))
+            }
         }
-        if let NodeTarget::OfRole(part, role) = self {
-            return write!(f, "{part} of {role}");
-        }
-        let word = ROLES.iter().find(|(_, role)| role == self);
-        f.write_str(word.map_or("", |(word, _)| word))
     }
 }
 

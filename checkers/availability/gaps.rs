@@ -61,7 +61,7 @@ impl Gaps {
         writes: &Writes<'_>,
         faults: &[Fault<'_>],
         topologies: &[(u64, Topology<'_>)],
-        leaders: &Leaders<'_>,
+        leaders: &[Leaders<'_>],
     ) -> Gaps {
         let header = &history.header;
         let servers: Vec<&str> = header.nodes.iter().map(String::as_str).collect();
@@ -89,6 +89,9 @@ impl Gaps {
             && !header.params.contains_key(crate::actors::THREADS.name)
             && !super::writes::of_locks(history);
         let electing = phases.iter().filter(|phase| phase.leader.node().is_none());
+        let rises = leaders.iter().flat_map(|group| group.terms.iter().skip(1));
+        let mut terms: Vec<u64> = rises.map(|rise| rise.at).collect();
+        terms.sort_unstable();
         Gaps {
             bound,
             election,
@@ -99,7 +102,7 @@ impl Gaps {
             },
             restarts,
             electing: join(electing.map(|phase| (phase.from, phase.to)).collect()),
-            terms: leaders.terms.iter().skip(1).map(|rise| rise.at).collect(),
+            terms,
         }
     }
 

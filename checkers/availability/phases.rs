@@ -4,7 +4,7 @@
 use history::{History, ValueRef};
 
 use super::topology::Topology;
-use crate::leaders::views;
+use crate::leaders::{groups, views};
 
 /// Which server can serve writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,11 +90,15 @@ pub(super) fn phases<'h>(
     phases
 }
 
-/// Time, server index and new status. Empty if no server ever claimed to lead.
+/// Time, server index and new status. Empty if no server ever claimed to lead, or if there are
+/// several consensus groups, because the group that serves a write is unknown.
 fn status_changes<'h>(
     history: &'h History,
     servers: &[&str],
 ) -> Vec<(u64, usize, Option<Status<'h>>)> {
+    if groups(history).len() > 1 {
+        return Vec::new();
+    }
     let mut latest = vec![None; servers.len()];
     let mut changes = Vec::new();
     let mut has_leaders = false;

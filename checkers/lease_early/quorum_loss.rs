@@ -81,11 +81,15 @@ fn signs_of_quorum(history: &History, membership: &Membership<'_>) -> Spans {
     for view in views(history) {
         // A paused node answers with its old status when it resumes; that is no vote meanwhile.
         let is_prompt = view.event.time() - view.asked < LENGTH_MIN;
-        latest.insert(view.node(), view.leader.clone().filter(|_| is_prompt));
+        let group = view.event.key_id();
+        latest.insert(
+            (view.node(), group),
+            view.leader.clone().filter(|_| is_prompt),
+        );
         let members = membership.at(view.asked);
         let votes = members
             .iter()
-            .filter(|&node| latest.get(node) == Some(&view.leader));
+            .filter(|&&node| latest.get(&(node, group)) == Some(&view.leader));
         if view.leader.is_some() && votes.count() * 2 > members.len() {
             signs.push((view.asked, view.asked));
         }

@@ -49,9 +49,10 @@ pub(super) fn unordered_claims(history: &History, claims: &[Claim<'_>]) -> Optio
             }
             if to - from > step_down || covered(&failovers, from, to) == 0 {
                 return Some(format!(
-                    "{node} and {} both claimed to lead for {} from {}, and no term shows that one \
+                    "{node} and {}{} both claimed to lead for {} from {}, and no term shows that one \
                      was deposed; report `term` in `status`, or set the checker parameter {LEADERS_BOUND}",
                     view.node(),
+                    view.group_suffix(),
                     words::span(to - from),
                     words::at(from)
                 ));
@@ -66,10 +67,12 @@ pub(super) fn unordered_claims(history: &History, claims: &[Claim<'_>]) -> Optio
 /// from another term.
 pub(super) fn conflicting_reports(history: &History) -> Option<String> {
     // The only term in which each leader was named; `None` if there were several.
-    let mut only_term: FxHashMap<Ident, Option<i128>> = FxHashMap::default();
+    let mut only_term: FxHashMap<(Option<u32>, Ident), Option<i128>> = FxHashMap::default();
     for view in views(history) {
         if let Some(leader) = view.leader {
-            let term = only_term.entry(leader).or_insert(view.term);
+            let term = only_term
+                .entry((view.event.key_id(), leader))
+                .or_insert(view.term);
             *term = term.filter(|_| *term == view.term);
         }
     }
@@ -77,7 +80,7 @@ pub(super) fn conflicting_reports(history: &History) -> Option<String> {
     let damaged = DamagedNodes::of(history);
     views(history).find_map(|view| {
         let (leader, term) = (view.leader.as_ref()?, view.term?);
-        if only_term[leader].is_none() && !view.is_claim() {
+        if only_term[&(view.event.key_id(), leader.clone())].is_none() && !view.is_claim() {
             return None;
         }
         let entry = first.entry((view.event.key_id(), term));

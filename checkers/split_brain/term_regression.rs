@@ -30,7 +30,7 @@ impl<'h> TermRegression<'h> {
             .collect();
         seen.sort_by_key(|view| view.event.index());
         let mut term_max = None;
-        let mut looked_at: FxHashSet<(&str, Option<i128>, usize)> = FxHashSet::default();
+        let mut looked_at: FxHashSet<_> = FxHashSet::default();
         for (at, older) in seen.iter().enumerate() {
             term_max = term_max.max(older.term);
             if !older.is_claim() || older.term.is_none() || older.term == term_max {
@@ -45,11 +45,18 @@ impl<'h> TermRegression<'h> {
             else {
                 continue;
             };
-            if !looked_at.insert((older.node(), older.term, restart.index())) {
+            if !looked_at.insert((
+                older.node(),
+                older.event.key_id(),
+                older.term,
+                restart.index(),
+            )) {
                 continue;
             }
             let is_erased = |view: &View<'_>| {
-                view.term > older.term && damaged.is_between(view.event, older.event)
+                view.event.key_id() == older.event.key_id()
+                    && view.term > older.term
+                    && damaged.is_between(view.event, older.event)
             };
             if seen[..at].iter().any(is_erased) {
                 continue;

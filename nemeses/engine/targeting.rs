@@ -185,6 +185,7 @@ impl Nemesis {
             Situation {
                 leader,
                 holder,
+                groups: self.targets.groups(),
                 trigger: trigger.to_vec(),
             }
         };

@@ -2,7 +2,7 @@
 //!
 //! [`checkers::leaders`] determines who led when, for both verdicts and charts. A node's response
 //! applies until its next one, for at most a few polling intervals. After that the node counts as
-//! not observed.
+//! not observed. Of several consensus groups, the one with the most elections is shown.
 
 use std::collections::{HashMap, HashSet};
 
@@ -141,9 +141,10 @@ impl Track {
 
     fn see(&mut self, view: &View<'_>, state: State, hold: u64) {
         self.advance(view.asked, hold);
+        let group = view.group_suffix();
         let label = match (state, view.term) {
-            (State::Leader, Some(term)) => format!("LEADER term {term}"),
-            (State::Leader, None) => "LEADER".to_owned(),
+            (State::Leader, Some(term)) => format!("LEADER{group} term {term}"),
+            (State::Leader, None) => format!("LEADER{group}"),
             (State::StaleLeader | State::Split, Some(term)) => {
                 format!("{}, term {term}", state.word())
             }
@@ -154,7 +155,7 @@ impl Track {
             (Some(leader), Some(term)) => format!("{leader} / term {term}"),
             (Some(leader), None) => leader,
             (None, _) => "none".to_owned(),
-        };
+        } + &group;
         if self.views.said.last().is_none_or(|(_, last)| *last != said) {
             self.views.said.push((view.asked, said));
         }
@@ -279,6 +280,9 @@ pub fn of(
     };
     let mut last_answer = 0;
     for view in views(history).filter(|view| view.event.node().is_some()) {
+        if !reigns.leaders.includes(&view) {
+            continue;
+        }
         let node = view.node();
         let at = *places.entry(node.to_owned()).or_insert_with(|| {
             tracks.push(Track::new(node));

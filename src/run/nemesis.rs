@@ -1,6 +1,7 @@
 //! Runs the nemesis concurrently with the workload: supplies its cluster, targets and ledger, and
 //! converts its reports into history events and fault outcomes.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +12,8 @@ use cluster::Cluster;
 use history::Event;
 use history::clock::Clock;
 use nemeses::{
-    Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan, Targets,
+    ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
+    Targets,
 };
 use report::result::FaultOutcome;
 use tokio::sync::{mpsc, oneshot};
@@ -255,6 +257,10 @@ impl Targets for LiveTargets {
             Some(application) if !self.leaders.was_ever() => application.holder(),
             _ => self.leaders.leader(),
         }
+    }
+
+    fn groups(&self) -> BTreeMap<String, ConsensusGroup> {
+        self.leaders.groups()
     }
 
     async fn holder(&self) -> Option<String> {

@@ -4,9 +4,12 @@
 //! hide that node's view. If a node does not respond, the reason is recorded. Responses can be
 //! slow, so each is recorded with the time of its request.
 
-use std::collections::BTreeMap;
+mod board;
+mod report;
+
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use checkers::leaders::MALFORMED_STATUS;
@@ -14,10 +17,11 @@ use cluster::{Node, ServiceSpec};
 use history::clock::Clock;
 use history::{Event, Kind, Process};
 use serde_json::Value;
-use systems::Status;
 use systems::protocol::{Hello, NodeAddr};
 use tokio::sync::mpsc;
 
+pub use self::board::LeaderBoard;
+use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::{ClientError, greet};
 
@@ -28,51 +32,6 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 pub const OBSERVER: &str = "observer";
 /// The function that it is asked.
 pub const STATUS: &str = "status";
-
-/// What the servers last said about who leads.
-#[derive(Debug, Clone, Default)]
-pub struct LeaderBoard(Arc<Mutex<LeaderViews>>);
-
-/// The latest status of each server.
-#[derive(Debug, Default)]
-struct LeaderViews {
-    by_node: BTreeMap<String, Status>,
-    /// The most recent leader. Not every system has one.
-    last: Option<String>,
-}
-
-impl LeaderBoard {
-    /// The leader that most servers name; of two that are named equally often, the one that names
-    /// itself in the higher term.
-    pub fn leader(&self) -> Option<String> {
-        let seen = self.0.lock().ok()?;
-        let mut votes: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
-        for status in seen.by_node.values() {
-            if let Some(Some(leader)) = &status.leader {
-                let vote = votes.entry(leader).or_default();
-                vote.0 += 1;
-                vote.1 = vote.1.max(status.term.unwrap_or(0));
-            }
-        }
-        votes
-            .into_iter()
-            .max_by_key(|&(_, vote)| vote)
-            .map(|(leader, _)| leader.to_owned())
-    }
-
-    /// Takes a server's status, and returns the leader if it changed.
-    pub(super) fn set(&self, node: &str, status: Status) -> Option<String> {
-        self.0.lock().ok()?.by_node.insert(node.to_owned(), status);
-        let leader = self.leader()?;
-        let previous = self.0.lock().ok()?.last.replace(leader.clone())?;
-        (previous != leader).then_some(leader)
-    }
-
-    /// Whether a leader was ever named.
-    pub fn was_ever(&self) -> bool {
-        self.0.lock().is_ok_and(|seen| seen.last.is_some())
-    }
-}
 
 /// Why a status request or readiness check failed.
 #[derive(Debug, thiserror::Error)]
@@ -157,7 +116,7 @@ impl Observer {
     pub async fn is_ready(&mut self, within: Duration) -> Result<(), StatusError> {
         if self.knows_status() {
             let status = self.status(true, within).await?;
-            return match status.ready {
+            return match status.node.ready {
                 Some(false) => Err(StatusError::Refused(
                     "the server reports that it is not ready".to_owned(),
                 )),
@@ -174,7 +133,11 @@ impl Observer {
     ///
     /// # Errors
     /// Why nothing is known.
-    pub async fn status(&mut self, ready: bool, within: Duration) -> Result<Status, StatusError> {
+    pub async fn status(
+        &mut self,
+        ready: bool,
+        within: Duration,
+    ) -> Result<StatusReport, StatusError> {
         let question = Request {
             thread: 0,
             node: Some(self.node.name()),
@@ -188,7 +151,7 @@ impl Observer {
             timeout: within,
         };
         match self.talk.ask(&question, within).await {
-            Ok(Response::Ok(value)) => serde_json::from_value(value)
+            Ok(Response::Ok(value)) => StatusReport::parse(value)
                 .map_err(|error| StatusError::Refused(format!("{MALFORMED_STATUS}: {error}"))),
             Ok(Response::Fail(why) | Response::Info(why)) => Err(StatusError::Refused(why)),
             Err(CallError::Ended) => {
@@ -211,6 +174,7 @@ pub async fn watch(
     let name = observer.lock().await.node().name().to_owned();
     let mut ticks = tokio::time::interval(SAMPLE_EVERY);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut groups = BTreeSet::new();
     loop {
         ticks.tick().await;
         let mut observer = observer.lock().await;
@@ -219,15 +183,17 @@ pub async fn watch(
         drop(observer);
         let (status, error) = match answer {
             Ok(status) => (status, None),
-            Err(error) => (Status::default(), Some(error.to_string())),
+            Err(error) => (StatusReport::silent(&groups), Some(error.to_string())),
         };
-        let mut value = status.to_value();
-        value["asked_ns"] = asked_ns.into();
-        let mut event =
-            Event::new(0, Process::observer(), Kind::Info, "leader", value).with_node(&name);
-        event.error = error;
-        if sink.send(event).is_err() {
-            return;
+        for (group, mut value) in status.observations(&mut groups) {
+            value["asked_ns"] = asked_ns.into();
+            let mut event =
+                Event::new(0, Process::observer(), Kind::Info, "leader", value).with_node(&name);
+            event.key = group.map(Value::from);
+            event.error.clone_from(&error);
+            if sink.send(event).is_err() {
+                return;
+            }
         }
     }
 }

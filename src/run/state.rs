@@ -63,12 +63,8 @@ impl RunState {
         let Some(node) = &event.node else { return };
         match event.f.as_str() {
             "leader" => {
-                let status = systems::Status {
-                    leader: Some(event.value["leader"].as_str().map(str::to_owned)),
-                    term: event.value["term"].as_u64(),
-                    ..Default::default()
-                };
-                if let Some(leader) = self.leaders.set(node, status) {
+                let group = event.key.as_ref().and_then(serde_json::Value::as_str);
+                if let Some(leader) = self.leaders.set(node, group, &event.value) {
                     self.occurrences
                         .record(TriggerEvent::LeaderChange, event.time, vec![leader]);
                 }

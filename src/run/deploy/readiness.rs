@@ -1,5 +1,6 @@
 //! Waits until servers are ready, at startup and after faults.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,23 +42,21 @@ pub(super) async fn wait_ready(
     }
 }
 
-/// Whether a server names a leader, if leaders are something that they speak of.
+/// Whether each reported consensus group has a leader. True in a system without leaders.
 pub(super) async fn has_leader(observers: &Observers) -> bool {
-    let mut speaks = false;
+    let mut groups: BTreeMap<Option<String>, bool> = BTreeMap::new();
     for observer in observers {
         let mut observer = observer.lock().await;
         if !observer.knows_status() {
             continue;
         }
         if let Ok(status) = observer.status(false, ANSWER_WITHIN).await {
-            match status.leader {
-                Some(Some(_)) => return true,
-                Some(None) => speaks = true,
-                None => {}
+            for (group, is_known) in status.known_leaders() {
+                *groups.entry(group).or_default() |= is_known;
             }
         }
     }
-    !speaks
+    groups.values().all(|&is_known| is_known)
 }
 
 pub(super) async fn wait_for_port(
@@ -112,7 +111,7 @@ pub async fn settle(
             }
         }
         why = "no leader is known".to_owned();
-        while leaders.was_ever() && leaders.leader().is_none_or(|leader| down.contains(&leader)) {
+        while leaders.lacks_leader(down) {
             tokio::time::sleep(POLL).await;
         }
     };

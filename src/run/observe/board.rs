@@ -1,0 +1,97 @@
+//! The current leader of each consensus group, for targets, triggers and recovery.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use nemeses::ConsensusGroup;
+use serde_json::Value;
+
+/// A system with a single leader has one group, without a name.
+type Groups = BTreeMap<Option<String>, GroupViews>;
+
+/// What the servers last said about who leads.
+#[derive(Debug, Clone, Default)]
+pub struct LeaderBoard(Arc<Mutex<Groups>>);
+
+#[derive(Debug, Default)]
+struct GroupViews {
+    /// The leader and term that each replica last reported.
+    by_node: BTreeMap<String, Option<(String, u64)>>,
+    /// The most recent leader. Not every system has one.
+    last: Option<String>,
+}
+
+impl GroupViews {
+    /// The leader that most replicas name; the higher term breaks a tie.
+    fn leader(&self) -> Option<String> {
+        let mut votes: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
+        for (leader, term) in self.by_node.values().flatten() {
+            let vote = votes.entry(leader).or_default();
+            *vote = (vote.0 + 1, vote.1.max(*term));
+        }
+        let (leader, _) = votes.into_iter().max_by_key(|&(_, vote)| vote)?;
+        Some(leader.to_owned())
+    }
+
+    /// Whether the group has had a leader and still exists.
+    fn expects_leader(&self) -> bool {
+        self.last.is_some() && !self.by_node.is_empty()
+    }
+}
+
+impl LeaderBoard {
+    fn lock(&self) -> MutexGuard<'_, Groups> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The leader of the only group, or of the first one by name.
+    pub fn leader(&self) -> Option<String> {
+        self.lock()
+            .values()
+            .find(|group| group.expects_leader())?
+            .leader()
+    }
+
+    /// The named groups.
+    pub fn groups(&self) -> BTreeMap<String, ConsensusGroup> {
+        let groups = self.lock();
+        let named = groups.iter().filter_map(|(name, views)| {
+            let group = ConsensusGroup {
+                leader: views.leader(),
+                replicas: views.by_node.keys().cloned().collect(),
+            };
+            Some((name.clone()?, group))
+        });
+        named.collect()
+    }
+
+    /// Whether a group has lost its leader, or follows one that is `down`.
+    pub fn lacks_leader(&self, down: &[String]) -> bool {
+        self.lock().values().any(|group| {
+            group.expects_leader() && group.leader().is_none_or(|leader| down.contains(&leader))
+        })
+    }
+
+    /// Takes the value of a `leader` event, and returns the group's leader if it changed.
+    pub fn set(&self, node: &str, group: Option<&str>, value: &Value) -> Option<String> {
+        let mut groups = self.lock();
+        let views = groups.entry(group.map(str::to_owned)).or_default();
+        if value["replica"].as_bool() == Some(false) {
+            views.by_node.remove(node);
+        } else {
+            let term = value["term"].as_u64().unwrap_or(0);
+            let named = value["leader"]
+                .as_str()
+                .map(|leader| (leader.to_owned(), term));
+            views.by_node.insert(node.to_owned(), named);
+        }
+        let leader = views.leader()?;
+        let previous = views.last.replace(leader.clone())?;
+        (previous != leader).then_some(leader)
+    }
+
+    /// Whether a leader was ever named.
+    pub fn was_ever(&self) -> bool {
+        self.lock().values().any(|group| group.last.is_some())
+    }
+}

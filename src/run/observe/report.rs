@@ -1,0 +1,134 @@
+//! Parses a reply to `status`, and splits it into one observation per consensus group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::de::Error as _;
+use serde_json::{Error, Value, json};
+use systems::Status;
+
+/// A server's reply to `status`.
+#[derive(Debug)]
+pub struct StatusReport {
+    pub(super) node: Status,
+    /// The groups of which the server has a replica.
+    groups: BTreeMap<String, Status>,
+}
+
+impl StatusReport {
+    pub(super) fn parse(mut value: Value) -> Result<StatusReport, Error> {
+        let groups = value
+            .as_object_mut()
+            .and_then(|fields| fields.remove("groups"));
+        let node: Status = serde_json::from_value(value)?;
+        let groups: BTreeMap<String, Status> = groups
+            .map(serde_json::from_value)
+            .transpose()?
+            .unwrap_or_default();
+        if !groups.is_empty()
+            && (node.leader.is_some() || node.term.or(node.applied_term).is_some())
+        {
+            return Err(Error::custom(
+                "with `groups`, each leader and term must be inside a group",
+            ));
+        }
+        for (name, group) in &groups {
+            if name.is_empty() || name.contains([' ', ',', '>']) {
+                return Err(Error::custom(format!(
+                    "the group name `{name}` must be one word without `,` or `>`"
+                )));
+            }
+            if group.leader.is_none() || group.ready.is_some() {
+                return Err(Error::custom(format!(
+                    "group `{name}` must have `leader`, and cannot have `ready`"
+                )));
+            }
+        }
+        Ok(StatusReport { node, groups })
+    }
+
+    /// Stands in for a missing reply from a replica of these groups.
+    pub(super) fn silent(groups: &BTreeSet<String>) -> StatusReport {
+        let groups = groups.iter().map(|name| (name.clone(), Status::default()));
+        StatusReport {
+            node: Status::default(),
+            groups: groups.collect(),
+        }
+    }
+
+    /// Each group that can have a leader, and whether the server knows one.
+    pub fn known_leaders(&self) -> impl Iterator<Item = (Option<String>, bool)> {
+        let groups = self
+            .groups
+            .iter()
+            .map(|(name, status)| (Some(name.clone()), status));
+        groups
+            .chain([(None, &self.node)])
+            .filter_map(|(group, status)| Some((group, status.leader.as_ref()?.is_some())))
+    }
+
+    /// The key and value of each `leader` event. Replaces `previous` by the groups of this reply.
+    pub(super) fn observations(
+        self,
+        previous: &mut BTreeSet<String>,
+    ) -> Vec<(Option<String>, Value)> {
+        let mut all = Vec::new();
+        for group in std::mem::take(previous) {
+            if !self.groups.contains_key(&group) {
+                all.push((Some(group), json!({"leader": null, "replica": false})));
+            }
+        }
+        if self.groups.is_empty() {
+            all.push((None, self.node.to_value()));
+        }
+        for (group, status) in self.groups {
+            previous.insert(group.clone());
+            all.push((Some(group), status.to_value()));
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::observe::LeaderBoard;
+
+    #[test]
+    fn ambiguous_groups_are_malformed() {
+        for (reply, message) in [
+            (
+                json!({"leader": "n1", "groups": {"a": {"leader": "n1"}}}),
+                "inside a group",
+            ),
+            (json!({"groups": {"a b": {"leader": "n1"}}}), "one word"),
+            (json!({"groups": {"a": {"term": 1}}}), "must have `leader`"),
+            (json!({"groups": {"a": {"leadr": "n1"}}}), "`leadr`"),
+        ] {
+            let error = StatusReport::parse(reply).unwrap_err().to_string();
+            assert!(error.contains(message), "{error}");
+        }
+    }
+
+    #[test]
+    fn each_group_is_tracked_until_its_last_replica_leaves() {
+        let (board, mut previous) = (LeaderBoard::default(), BTreeSet::new());
+        let mut changes = |groups: Value| -> Vec<String> {
+            let report = StatusReport::parse(json!({"groups": groups})).unwrap();
+            let observations = report.observations(&mut previous).into_iter();
+            observations
+                .filter_map(|(group, value)| board.set("n1", group.as_deref(), &value))
+                .collect()
+        };
+        assert!(changes(json!({})).is_empty());
+        assert!(changes(json!({"a": {"leader": "n1"}, "b": {"leader": "n2"}})).is_empty());
+        assert_eq!(board.leader().as_deref(), Some("n1"));
+        assert_eq!(
+            changes(json!({"a": {"leader": null}, "b": {"leader": "n3"}})),
+            ["n3"]
+        );
+        assert!(board.lacks_leader(&[]));
+        assert!(changes(json!({"b": {"leader": "n3"}})).is_empty());
+        assert!(!board.lacks_leader(&[]));
+        assert!(board.lacks_leader(&["n3".to_owned()]));
+    }
+}
