@@ -66,8 +66,8 @@ const PARAMS: &[Param] = &[
     Param {
         name: "check-reads",
         kind: ParamKind::Choice(&["linearizable", "all"]),
-        about: "which reads must be linearizable; with `all` serializable ones too, so that \
-                each stale one is reported as a violation",
+        about: "which reads are checked; `all` includes serializable ones, and is the default in \
+                a cell that asserts a session guarantee, `causal` or `sequential`",
     },
 ];
 
@@ -97,6 +97,10 @@ one through every server (up to two, since a follower that does not forward reje
 
 While all other threads of a server wait for writes, its last thread only reads, so that an
 isolated leader is still read.
+
+`asserts` can also name `read-your-writes`, `monotonic-reads`, `monotonic-writes`,
+`writes-follow-reads`, `causal` and `sequential`, which need `values = \"unique\"`. The suite
+`consistency` has examples.
 "
     }
 

@@ -15,6 +15,15 @@ use super::{Cell, Expect};
 const GENERAL: &[&str] = &["split-brain", "election-churn", "availability", "stats"];
 /// It only counts elections unless the cell sets a limit.
 const CHURN: &str = "election-churn";
+/// Models weaker than linearizability, which serializable reads may satisfy.
+const WEAK_MODELS: &[&str] = &[
+    "read-your-writes",
+    "monotonic-reads",
+    "monotonic-writes",
+    "writes-follow-reads",
+    "causal",
+    "sequential",
+];
 
 impl Cell {
     /// The checkers that run: the workload's, those of every run, and those that the cell asserts
@@ -122,6 +131,31 @@ impl Context<'_> {
         }
         cell.known = self.known(raw.known.as_ref(), cell)?;
         drop_unused(raw, cell, usage);
+        self.check_serializable_reads(raw, cell)
+    }
+
+    /// Derives `check-reads`, so that a weak model does not pass by ignoring the serializable reads.
+    fn check_serializable_reads(&self, raw: &RawCell, cell: &mut Cell) -> Result<(), SpecError> {
+        let model = WEAK_MODELS.iter().find(|name| cell.is_asserted(name));
+        let (Some(model), Some(kind)) = (model, raw.workload_params.get("read-kind")) else {
+            return Ok(());
+        };
+        if cell.workload.name() != "register"
+            || kind.get_ref().as_str() == Some("linearizable")
+            || raw.workload_params.contains_key("check-reads")
+            || cell.checker_params.contains_key("reads")
+        {
+            return Ok(());
+        }
+        if cell.is_asserted("linearizable") {
+            let message = format!(
+                "`{model}` checks serializable reads by default, but `linearizable` does not"
+            );
+            return Err(self
+                .at(kind.span(), message)
+                .help("assert them in separate cells, or set `check-reads` for both"));
+        }
+        cell.set_workload_param("check-reads", "all");
         Ok(())
     }
 

@@ -6,6 +6,8 @@
 mod assertions;
 pub mod built_in;
 mod cell;
+#[cfg(test)]
+mod checker_tests;
 mod context;
 mod custom_checkers;
 mod defaults;
