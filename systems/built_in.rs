@@ -33,6 +33,8 @@ static FOLDERS: &[BuiltIn] = &[
     folder!("consul": "system.toml", "client.py"),
     folder!("hashicorp-vault": "system.toml", "client.py"),
     folder!("mongodb": "system.toml", "client.py", "initiate.py"),
+    folder!("nats-streams": "system.toml", "client.py"),
+    folder!("id-service": "system.toml", "client.py", "replica.py"),
     folder!("kafka": "system.toml", "client.py"),
 ];
 
@@ -57,6 +59,11 @@ pub static PROGRAMS: &[&Program] = &[
     &crate::vault::PROGRAM,
     &crate::client::NONE,
 ];
+
+/// Whether a built-in definition was written from documentation and has never been run.
+pub fn is_untested(name: &str) -> bool {
+    name == "kafka"
+}
 
 /// The system with this name.
 pub fn find(name: &str) -> Option<Arc<System>> {

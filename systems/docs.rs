@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::etcd::{ERRORS, ErrorClass};
 use crate::folder::DESCRIPTION;
-use crate::{SYSTEMS, System};
+use crate::{SYSTEMS, System, is_untested};
 
 /// The page as Markdown.
 pub fn markdown() -> String {
@@ -13,11 +13,15 @@ pub fn markdown() -> String {
         "\n# The systems that come with schism\n\nEach is a directory in `systems/` that you can \
          copy and adapt. This page is written by `schism docs --write docs`.\n",
     );
-    for system in SYSTEMS.iter() {
+    for system in SYSTEMS.iter().filter(|system| !is_untested(system.name())) {
         describe(&mut page, system);
         if system.name() == "etcd" {
             etcd_notes(&mut page);
         }
+    }
+    page.push_str("\n# Untested templates\n\nThese are not supported. Copy one with `schism init --from NAME`.\n");
+    for system in SYSTEMS.iter().filter(|system| is_untested(system.name())) {
+        describe(&mut page, system);
     }
     page
 }

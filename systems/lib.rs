@@ -40,7 +40,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find};
+pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested};
 pub use crate::folder::{Folder, FolderError};
 pub use crate::system::{System, hooks, roles, services};
 pub use crate::template::quote;

@@ -12,8 +12,11 @@ use crate::suite::{self, built_in};
 use crate::{compose, output};
 
 const SUITE: &str = "suite.toml";
-/// The suites of built-in systems that are not built in themselves.
-const OTHER_SUITES: &[(&str, &str)] = &[("kafka", include_str!("../../suites/kafka.toml"))];
+/// The suites of built-in systems that have no built-in suite of the same name.
+const OTHER_SUITES: &[(&str, &str)] = &[
+    ("id-service", include_str!("../../suites/lessons.toml")),
+    ("kafka", include_str!("../../suites/kafka.toml")),
+];
 
 /// Writes the directory of a new system, and prints the next steps.
 pub fn init(args: &InitArgs) -> Exit {

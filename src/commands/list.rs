@@ -31,7 +31,14 @@ pub fn list(args: &ListArgs) -> Exit {
         return Exit::Passed;
     }
     let width = std::io::stdout().is_terminal().then(terminal::width);
+    let (templates, rows): (Vec<_>, Vec<_>) = rows
+        .into_iter()
+        .partition(|row| matches!(args.what, ListWhat::Systems) && systems::is_untested(&row[0]));
     output::print(terminal::list(&rows, width));
+    if !templates.is_empty() {
+        output::line("");
+        output::print(terminal::list(&templates, width));
+    }
     Exit::Passed
 }
 

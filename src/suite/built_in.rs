@@ -5,6 +5,12 @@ use std::path::Path;
 /// Each by its name, which is that of its file in `suites/`, with its text.
 pub static SUITES: &[(&str, &str)] = &[
     ("first", include_str!("../../suites/first.toml")),
+    ("lessons", include_str!("../../suites/lessons.toml")),
+    ("consistency", include_str!("../../suites/consistency.toml")),
+    (
+        "nats-streams",
+        include_str!("../../suites/nats-streams.toml"),
+    ),
     ("conclave", include_str!("../../suites/conclave.toml")),
     ("mutants", include_str!("../../suites/mutants.toml")),
     ("random", include_str!("../../suites/random.toml")),
