@@ -21,7 +21,7 @@ impl Checker for JobOnce {
 
     fn method(&self) -> &'static str {
         "Indexes successful runs by job and firing time: O(n). Runs with an unknown outcome are \
-         counted, not checked. Missed firings are not checked. Source: ShedLock issue 231, Quartz \
+         counted, not checked. `job-skipped` finds missed firings. Source: ShedLock issue 231, Quartz \
          issue 548."
     }
 
@@ -87,18 +87,23 @@ impl Checker for JobOnce {
 }
 
 /// The firing time, as asked, else as answered.
-fn due(op: Op<'_>) -> Option<ValueRef<'_>> {
+pub(crate) fn due(op: Op<'_>) -> Option<ValueRef<'_>> {
     Some(op.input())
         .filter(|due| !due.is_null())
         .or_else(|| op.output().filter(|due| !due.is_null()))
 }
 
+/// The job of a run, in words.
+pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
+    run.key_id().map_or("the job".to_owned(), |key| {
+        format!("job {}", words::value(history.key_value(key)))
+    })
+}
+
 fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
     let mut story = Story::default();
     let firing = due(first).map_or_else(String::new, words::value);
-    let job = first.key_id().map_or("the job".to_owned(), |key| {
-        format!("job {}", words::value(history.key_value(key)))
-    });
+    let job = job_name(history, first);
     for op in [first, second] {
         let who = words::who(op.invoke);
         story.add(op.invoke, format!("{who} begins {job} for {firing}"));

@@ -25,6 +25,7 @@
 //! teams test their own holders.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -37,12 +38,12 @@ use crate::Error;
 use crate::child::{Child, Errors, Events};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::driver::{Greet, Handshake};
-use crate::leases::NOT_HELD;
+use crate::leases::{NOT_HELD, find_lease};
 use crate::outbox::Outbox;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr};
 
 /// What a holder does on the resource, beside what its system's client does.
-pub const FUNCTIONS: &[&str] = &["put", "get", "delete", "fence", "act"];
+pub const FUNCTIONS: &[&str] = &["put", "get", "delete", "fence", "act", "run"];
 
 /// The first half of a `put`: checks the lease, and responds instead of writing.
 pub const BARRIER_CHECK: &str = "barrier-check";
@@ -67,6 +68,7 @@ impl Greet for Holders {
     async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error> {
         let trust = Trust::of(&hello.params)?;
         let pause = pause(&hello.params)?;
+        let record = record_function(&hello.params);
         let nodes: Vec<String> = hello.nodes.iter().map(|node| node.id.clone()).collect();
         let (system, events) = start(&self.client)?;
         let said = system.greet(&hello, HELLO_WITHIN).await?;
@@ -119,11 +121,20 @@ impl Greet for Holders {
                     outbox: Rc::clone(&outbox),
                     trust,
                     pause,
-                    held: Vec::new(),
+                    record,
+held: BTreeMap::new(),
                     checked: None,
                 })
             }),
         })
+    }
+}
+
+/// The function of the resource with which a holder records the `run` of a job.
+pub fn record_function(params: &Map<String, Value>) -> &'static str {
+    match params.get("unique") {
+        Some(Value::Bool(true)) => "insert",
+        _ => "put",
     }
 }
 
@@ -201,7 +212,6 @@ impl Trust {
 /// A lease that a worker believes it holds.
 #[derive(Debug, Clone, PartialEq)]
 struct HeldLease {
-    key: String,
     /// Many locks have none.
     token: Option<u64>,
     ttl: Duration,
@@ -216,7 +226,10 @@ struct Holder {
     outbox: Rc<Outbox>,
     trust: Trust,
     pause: Duration,
-    held: Vec<HeldLease>,
+    /// The function of the resource that records a job's run.
+    record: &'static str,
+    /// By key.
+    held: BTreeMap<String, HeldLease>,
     /// The argument of a write that has passed its check and waits at the barrier.
     checked: Option<Value>,
 }
@@ -229,10 +242,7 @@ impl Holder {
             return Ok(granted);
         }
         let ttl = ttl_of(&granted).or(ttl_of(&op.value)).unwrap_or(FOREVER);
-        let key = op.key_or(DEFAULT_KEY);
-        self.held.retain(|held| held.key != key);
-        self.held.push(HeldLease {
-            key,
+        self.held.insert(op.key_or(DEFAULT_KEY), HeldLease {
             token: granted.get("token").and_then(Value::as_u64),
             ttl,
             deadline: sent + ttl.min(FOREVER),
@@ -242,59 +252,44 @@ impl Holder {
 
     async fn renew(&mut self, op: &Op) -> Result<Value, Failure> {
         let sent = Instant::now();
-        let index = self.index(op).ok_or(NOT_HELD)?;
+        let key = self.find(op).ok_or(NOT_HELD)?;
         let renewed = self.system.ask(op, &op.f, &op.value).await;
-        // Whoever held it may have lost it meanwhile.
-        let Some(index) = self
-            .index(op)
-            .or(Some(index))
-            .filter(|&at| at < self.held.len())
-        else {
-            return renewed;
-        };
-        match &renewed {
-            Ok(reply) => {
-                let held = &mut self.held[index];
+        match (&renewed, self.held.get_mut(&key)) {
+            (Ok(reply), Some(held)) => {
                 held.ttl = ttl_of(reply).unwrap_or(held.ttl);
                 held.deadline = sent + held.ttl.min(FOREVER);
             }
-            Err(failure) if is_not_held(failure) => self.lose(op, index),
-            Err(_) => {}
+            (Err(failure), _) if is_not_held(failure) => self.lose(op, key),
+            _ => {}
         }
         renewed
     }
 
     async fn release(&mut self, op: &Op) -> Result<Value, Failure> {
-        let index = self.index(op).ok_or(NOT_HELD)?;
+        let key = self.find(op).ok_or(NOT_HELD)?;
         let released = self.system.ask(op, &op.f, &op.value).await;
         if released.is_ok() || released.as_ref().is_err_and(is_not_held) {
-            self.held.remove(index);
+            self.held.remove(&key);
         }
         released
     }
 
-    /// The lease that an operation is about: that with its token, or of its key.
-    fn index(&self, op: &Op) -> Option<usize> {
-        let (key, token) = (op.key_or(DEFAULT_KEY), op.int("token"));
-        let same = |held: &HeldLease| match (held.token, token) {
-            (Some(held), Some(token)) => held == token,
-            _ => held.key == key,
-        };
-        self.held.iter().position(same)
+    fn find(&self, op: &Op) -> Option<String> {
+        find_lease(&self.held, op, |held| held.token)
     }
 
     /// Applies the safeguard, and returns the argument of the write with its token.
     fn check(&mut self, op: &Op) -> Result<Value, Failure> {
-        let index = self.index(op);
-        let held = index.and_then(|index| self.held[index].token);
+        let key = self.find(op);
+        let held = key.as_ref().and_then(|key| self.held[key].token);
         let token = op.int("token").or(held);
-        match (self.trust, index) {
+        match (self.trust, key) {
             (Trust::Nothing, None) if token.is_none() => return Err(NOT_HELD),
             (Trust::Nothing, _) => {}
             (Trust::Deadline, None) => return Err(NOT_HELD),
-            (Trust::Deadline, Some(index)) => {
-                if Instant::now() >= self.held[index].deadline {
-                    self.lose(op, index);
+            (Trust::Deadline, Some(key)) => {
+                if Instant::now() >= self.held[&key].deadline {
+                    self.lose(op, key);
                     return Err(Failure::definite("deadline-passed"));
                 }
             }
@@ -314,14 +309,26 @@ impl Holder {
         Ok(value)
     }
 
-    fn lose(&mut self, op: &Op, index: usize) {
-        let lost = self.held.remove(index);
+    fn lose(&mut self, op: &Op, key: String) {
+        let token = self.held.remove(&key).and_then(|lost| lost.token);
         self.outbox.event(ClientEvent {
             f: Cow::Borrowed("lost"),
             process: Some(op.process),
-            key: Value::from(lost.key),
-            value: json!({ "token": lost.token.or(op.int("token")) }),
+            key: Value::from(key),
+            value: json!({ "token": token.or(op.int("token")) }),
         });
+    }
+
+    /// Runs a job: records its firing in the resource, under a key of its own.
+    async fn run(&mut self, op: &Op) -> Result<Value, Failure> {
+        let token = self.check_and_sleep(op).await?["token"].as_u64();
+        let row = Op {
+            key: format!("{}/{}", op.key_or(DEFAULT_KEY), op.value).into(),
+            value: json!({"v": op.value, "token": token.unwrap_or(0)}),
+            ..op.clone()
+        };
+        self.resource.ask(&row, self.record, &row.value).await?;
+        Ok(op.value.clone())
     }
 
     /// A guarded operation: the token goes along, whoever named it.
@@ -359,6 +366,7 @@ impl Client for Holder {
             "renew" => self.renew(op).await,
             "release" => self.release(op).await,
             "put" | "delete" | "fence" => self.guarded(op).await,
+            "run" => self.run(op).await,
             "get" => self.resource.ask(op, &op.f, &op.value).await,
             "act" => self.check_and_sleep(op).await.map(|_| Value::Null),
             _ => self.system.ask(op, &op.f, &op.value).await,

@@ -2,6 +2,7 @@
 //! each lease that a worker holds. Guarded operations are in `holder.rs`.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -64,7 +65,7 @@ pub trait Leases {
 /// The leases that a worker has, as far as it knows.
 #[derive(Debug, Default)]
 pub struct Leaseholder {
-    held: Vec<(String, Grant)>,
+    held: BTreeMap<String, Grant>,
 }
 
 impl Leaseholder {
@@ -81,15 +82,15 @@ impl Leaseholder {
         if op.f == "acquire" {
             return self.acquire(leases, op, op_timeout).await;
         }
-        let index = self.index(op).ok_or(NOT_HELD)?;
-        let grant = self.held[index].1;
+        let key = find_lease(&self.held, op, |grant| Some(grant.token)).ok_or(NOT_HELD)?;
+        let grant = self.held[&key];
         let ended = match &*op.f {
             "renew" => leases.renew(op, grant, op_timeout).await,
             "release" => leases.release(op, grant, op_timeout).await,
             _ => return Err(Failure::unknown_function(op)),
         };
         if ended == Err(NOT_HELD) || op.f == "release" && ended.is_ok() {
-            self.held.remove(index);
+            self.held.remove(&key);
         }
         ended.map(|()| match &*op.f {
             "renew" => json!({ "ttl_ms": millis(grant.ttl) }),
@@ -109,9 +110,7 @@ impl Leaseholder {
         let sent = Instant::now();
         let ttl = Duration::from_millis(asked);
         let grant = leases.acquire(op, ttl, op_timeout).await?;
-        let key = op.key_or(DEFAULT_KEY);
-        self.held.retain(|(held, _)| *held != key);
-        self.held.push((key, grant));
+        self.held.insert(op.key_or(DEFAULT_KEY), grant);
         let left = left(grant.ttl, sent.elapsed());
         Ok(if left == ttl {
             json!({ "token": grant.token })
@@ -119,16 +118,21 @@ impl Leaseholder {
             json!({ "token": grant.token, "ttl_ms": millis(left) })
         })
     }
+}
 
-    /// The lease that an operation is about: that with its token, or of its key.
-    fn index(&self, op: &Op) -> Option<usize> {
-        let key = op.key_or(DEFAULT_KEY);
-        let token = op.int("token");
-        self.held.iter().position(|(held, grant)| match token {
-            Some(token) => grant.token == token,
-            None => *held == key,
-        })
+/// The key of the lease that an operation is about. Tokens of different locks may be equal, so the
+/// token alone decides only if the operation does not name a lock.
+pub(crate) fn find_lease<L>(held: &BTreeMap<String, L>, op: &Op, token_of: impl Fn(&L) -> Option<u64>) -> Option<String> {
+    let (key, token) = (op.key_or(DEFAULT_KEY), op.int("token"));
+    let fits = |lease: &L| token_of(lease).zip(token).is_none_or(|(own, named)| own == named);
+    if held.get(&key).is_some_and(fits) {
+        return Some(key);
     }
+    if token.is_none() || !op.key.is_null() && matches!(&*op.f, "renew" | "release") {
+        return None;
+    }
+    let found = held.iter().find(|(_, lease)| token_of(lease) == token);
+    found.map(|(key, _)| key.clone())
 }
 
 fn millis(ttl: Duration) -> u64 {
@@ -142,5 +146,25 @@ fn left(ttl: Duration, since: Duration) -> Duration {
         ttl.saturating_sub(since)
     } else {
         ttl
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locks_with_equal_tokens_are_told_apart() {
+        let held = BTreeMap::from([("T1".to_owned(), 7), ("T2".to_owned(), 7)]);
+        for (f, key, token, expected) in [
+            ("renew", "T2", 7, Some("T2")),
+            ("renew", "T2", 6, None),
+            ("release", "T3", 7, None),
+            ("put", "table", 7, Some("T1")),
+        ] {
+            let op = Op { id: 0, process: 0, thread: 0, node: None, f: f.to_owned(), key: key.into(), value: json!({ "token": token }), timeout: Duration::ZERO };
+            let found = find_lease(&held, &op, |&token| Some(token));
+            assert_eq!(found.as_deref(), expected, "{f} {key} {token}");
+        }
     }
 }

@@ -1,10 +1,10 @@
-//! The lease holder shared by the `lock` and `leader` workloads.
+//! The lease holder of `lock` and `leader`, on which `job`, `tablets` and `herd` build.
 //!
 //! Each thread is a state machine: it waits, acquires, then writes to the protected resource and
 //! renews its lease until it has written enough or learns that the lease is gone. The rules that
 //! matter when histories are checked are in [`DETAILS`].
 
-mod settings;
+pub(crate) mod settings;
 
 use history::Meaning;
 use params::Params;
@@ -221,6 +221,12 @@ pub fn is_grant(answer: &Value) -> bool {
     *answer != Value::Bool(false)
 }
 
+/// Whether an `acquire` was refused because another client has the lock.
+pub(crate) fn is_held(update: &Update<'_>) -> bool {
+    let code = update.error.and_then(|error| error.split(':').next());
+    code == Some("held") || !is_grant(update.value)
+}
+
 impl Holders {
     /// Holders for all threads, of keys named `prefix` and a number.
     pub(crate) fn new(params: &Params, setup: &Setup, prefix: &str) -> Holders {
@@ -258,6 +264,15 @@ impl Holders {
             plan,
             next_value: 1,
             proposed: 0,
+        }
+    }
+
+    /// Moves a thread's next write or `acquire` to this time. Renewals and releases keep theirs.
+    pub(crate) fn reschedule(&mut self, thread: usize, time: u64) {
+        match &mut self.holders[thread].state {
+            State::Idle { at, .. } => *at = time,
+            State::Holding(hold) if hold.writes_left > 0 => hold.write_at = time,
+            State::Holding(_) => {}
         }
     }
 

@@ -15,7 +15,7 @@ use super::holders::HolderBoard;
 /// The longest that a write waits at the barrier.
 const BARRIER_NS_MAX: u64 = 2_000_000_000;
 
-/// The [`Interceptor`] of the `lock` and `leader` workloads.
+/// The [`Interceptor`] of the workloads with lock holders.
 pub struct LockInterceptor {
     header: Header,
     holders: HolderBoard,

@@ -1,5 +1,5 @@
-//! The client for the vault, schism's built-in protected resource: `put`, `get`, `delete` and
-//! `fence`, with the holder's fencing token.
+//! The client for the vault, schism's built-in protected resource: `put`, `insert`, `get`,
+//! `delete` and `fence`, with the holder's fencing token.
 
 use async_trait::async_trait;
 use conclave::api::{VaultAck, VaultFence, VaultKey, VaultPut, VaultValue};
@@ -14,7 +14,7 @@ use crate::http::Endpoint;
 /// `schism client vault`.
 pub(crate) static PROGRAM: Program = Program {
     name: "vault",
-    can: &["put", "get", "delete", "fence"],
+    can: &["put", "get", "delete", "fence", "insert"],
     client: |setup, _| Box::new(Vault(Endpoint::new(setup.nodes[0].addr))),
 };
 
@@ -46,12 +46,13 @@ impl Client for Vault {
             return Err(Failure::bad_argument(op, "{\"token\": N}"));
         };
         let path = match &*op.f {
-            "put" => {
+            "put" | "insert" => {
                 let Some(v) = op.value.get("v").cloned() else {
                     return Err(Failure::bad_argument(op, "{\"v\": ..., \"token\": N}"));
                 };
                 let put = VaultPut { key, v, token };
-                let VaultAck { seq } = self.ask("/put", &put, op_timeout).await?;
+                let path = if op.f == "put" { "/put" } else { "/insert" };
+let VaultAck { seq } = self.ask(path, &put, op_timeout).await?;
                 return Ok(json!({ "v": put.v, "token": token, "seq": seq }));
             }
             "delete" => "/delete",

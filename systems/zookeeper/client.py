@@ -3,6 +3,7 @@ import re
 import socket
 import threading
 import uuid
+from typing import Any
 
 import schism
 from kazoo.client import KazooClient
@@ -52,14 +53,119 @@ def commit(op, transaction):
             raise result
 
 
+class Candidate:
+    """An entry in an election queue: an ephemeral sequential node, whose number gives its fencing token."""
+
+    def __init__(self, session: Session, op: schism.Op) -> None:
+        self.session, self._election = session, "/" + op.key
+        self._fired, self._watched, self._deleted = threading.Event(), "", ""
+        session.await_connection(op)
+        self.path = reply(op, session.create_async(self._election + "/", ephemeral=True, sequence=True, makepath=True))
+
+    @staticmethod
+    def _token(path: str) -> int:
+        return int(path.rpartition("/")[2]) + 1
+
+    def _notify(self, event: Any) -> None:
+        """kazoo also calls a watch, with the type NONE, when it drops it with the connection."""
+        if event.type == "DELETED":
+            self._deleted = event.path
+        self._fired.set()
+
+    def campaign(self, op: schism.Op) -> int | None:
+        """Returns the token if this entry is the first. Otherwise it sets a watch."""
+        while True:
+            self._fired.clear()
+            names = self.session.ask(op, "get_children")
+            queue = sorted(f"{self._election}/{name}" for name in names)
+            if self.path not in queue:
+                raise NoNodeError
+            if self.path == queue[0]:
+                self.confirm(op)
+                return self._token(self.path)
+            self._watched = queue[0 if op.value.get("watch") == "leader" else queue.index(self.path) - 1]
+            try:
+                reply(op, self.session.get_async(self._watched, self._notify))
+                return None
+            except NoNodeError:
+                continue  # it left after the queue was read
+
+    def confirm(self, op: schism.Op) -> None:
+        """Asks a quorum whether the entry exists. A write to the entry itself would fire its watches."""
+        transaction = self.session.transaction()
+        transaction.check(self.path, 0)
+        transaction.set_data(self._election, b"")
+        commit(op, transaction)
+
+    def wait(self, op: schism.Op) -> dict[str, int] | None:
+        if not self._fired.wait(min(op.value["wait_ms"] / 1000, op.timeout / 2)):
+            return None
+        if self._deleted != self._watched:
+            raise schism.Fail("unavailable: the watch was dropped")
+        return {"token": self._token(self._watched)}
+
+
+class Elections:
+    """The functions of the workload `herd`. Each candidate has its own session."""
+
+    def __init__(self, nodes: dict[str, str]) -> None:
+        self._nodes = nodes
+        self._candidates: dict[str, Candidate] = {}
+
+    def _candidate(self, op: schism.Op, error: str) -> Candidate:
+        if op.key not in self._candidates:
+            raise schism.Fail(error)
+        return self._candidates[op.key]
+
+    def acquire(self, op: schism.Op) -> dict[str, int]:
+        candidate = self._candidates.pop(op.key, None)
+        session = candidate.session if candidate else Session(",".join(self._nodes.values()), op.value["ttl_ms"] / 1000)
+        try:
+            candidate = candidate or Candidate(session, op)
+            token = candidate.campaign(op)
+        except Exception as error:
+            session.discard()
+            raise schism.Fail("no-session") if isinstance(error, (NoNodeError, SessionExpiredError)) else error
+        self._candidates[op.key] = candidate
+        if token is None:
+            raise schism.Fail("held")
+        return {"token": token, "ttl_ms": session.ttl_ms}
+
+    def wait(self, op: schism.Op) -> dict[str, int] | None:
+        return self._candidate(op, "no-session").wait(op)
+
+    def renew(self, op: schism.Op) -> dict[str, int]:
+        candidate = self._candidate(op, "not-held")
+        try:
+            candidate.confirm(op)
+        except (NoNodeError, SessionExpiredError):
+            raise schism.Fail("not-held")
+        return {"ttl_ms": candidate.session.ttl_ms}
+
+    def release(self, op: schism.Op) -> None:
+        candidate = self._candidate(op, "not-held")
+        try:
+            reply(op, candidate.session.delete_async(candidate.path))
+        except (NoNodeError, SessionExpiredError):
+            raise schism.Fail("not-held")
+        finally:
+            self._candidates.pop(op.key).session.discard()
+
+
 class Client:
     """A lock is an ephemeral node. After an expiry kazoo silently opens a new session, so a second ephemeral node
     with a unique name, created and deleted together with the lock, proves that it is still ours."""
 
     def __init__(self, nodes):
         self._nodes, self._sessions, self._locks = nodes, {}, {}  # lock -> (session, path of the proof)
+        self._elections, self._queues = Elections(nodes), schism.hello.get("workload") == "herd"
+
+    def wait(self, op: schism.Op) -> dict[str, int] | None:
+        return self._elections.wait(op)
 
     def acquire(self, op):
+        if self._queues:
+            return self._elections.acquire(op)
         if op.key in self._locks:
             self._locks.pop(op.key)[0].discard()
         session = Session(",".join(self._nodes.values()), op.value["ttl_ms"] / 1000)
@@ -84,6 +190,8 @@ class Client:
 
     def renew(self, op):
         """kazoo renews the session. This confirms it by a write, which unlike sync needs a quorum."""
+        if self._queues:
+            return self._elections.renew(op)
         session, proof = self._lock(op)
         session.await_connection(op)
         try:
@@ -93,6 +201,8 @@ class Client:
         return {"ttl_ms": session.ttl_ms}
 
     def release(self, op):
+        if self._queues:
+            return self._elections.release(op)
         session, proof = self._lock(op)
         try:
             both = session.transaction()

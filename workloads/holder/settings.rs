@@ -1,9 +1,65 @@
-//! The parameters of the `lock` and `leader` workloads.
+//! The parameters of the `lock` and `leader` workloads, some of which other workloads share.
 
 use params::{Param, ParamKind, Params};
+use serde_json::Value;
 
 use crate::Error;
 use crate::clients::{self, CLIENTS, ROUTE_ANY, count};
+
+pub(crate) const TTL: Param = Param {
+    name: "ttl",
+    kind: ParamKind::Duration {
+        default: "3s",
+        least: "100ms",
+        most: "1h",
+    },
+    about: "lease duration after a grant or renewal",
+};
+
+pub(crate) const HOLDER: Param = Param {
+    name: "holder",
+    kind: ParamKind::Choice(&["naive", "deadline", "fenced"]),
+    about: "the safeguard against stale writes: none, the holder's clock, or a resource that \
+            checks fencing tokens",
+};
+
+pub(crate) const HANDOVERS: Param = Param {
+    name: "handovers",
+    kind: ParamKind::Text(""),
+    about: "times at which every lock is released early, such as \"500ms,9s\"; unless \
+            `writes-per-hold` is set, a suite derives one before its faults and one after them",
+};
+
+pub(crate) const BACKOFF: Param = Param {
+    name: "backoff",
+    kind: ParamKind::Duration {
+        default: "200ms",
+        least: "1ms",
+        most: "1h",
+    },
+    about: "mean interval between acquire attempts",
+};
+
+pub(crate) const DRIFT: Param = Param {
+    name: "drift",
+    kind: ParamKind::Duration {
+        default: "500ms",
+        least: "0s",
+        most: "1h",
+    },
+    about: "tolerance for clock error and delay at lease expiry; by \
+            default at most a quarter of the ttl",
+};
+
+pub(crate) const NOTICE_BOUND: Param = Param {
+    name: "notice-bound",
+    kind: ParamKind::Duration {
+        default: "1s",
+        least: "0s",
+        most: "1h",
+    },
+    about: "how long after the end of its lease a holder with a deadline may still act",
+};
 
 pub(crate) const PARAMS: &[Param] = &[
     CLIENTS,
@@ -17,21 +73,8 @@ pub(crate) const PARAMS: &[Param] = &[
         about: "holders in each client process; with more than one they are paused together",
     },
     ROUTE_ANY,
-    Param {
-        name: "ttl",
-        kind: ParamKind::Duration {
-            default: "3s",
-            least: "100ms",
-            most: "1h",
-        },
-        about: "lease duration after a grant or renewal",
-    },
-    Param {
-        name: "holder",
-        kind: ParamKind::Choice(&["naive", "deadline", "fenced"]),
-        about: "the safeguard against stale writes: none, the holder's clock, or a resource that \
-                checks fencing tokens",
-    },
+    TTL,
+    HOLDER,
     Param {
         name: "check-to-write-pause",
         kind: ParamKind::Duration {
@@ -60,12 +103,7 @@ pub(crate) const PARAMS: &[Param] = &[
         },
         about: "mean number of writes before a release",
     },
-    Param {
-        name: "handovers",
-        kind: ParamKind::Text(""),
-        about: "times at which every lock is released early, such as \"500ms,9s\"; unless \
-                `writes-per-hold` is set, a suite derives one before its faults and one after them",
-    },
+    HANDOVERS,
     Param {
         name: "write-every",
         kind: ParamKind::Duration {
@@ -89,35 +127,24 @@ pub(crate) const PARAMS: &[Param] = &[
         kind: ParamKind::Ratio(0.1),
         about: "the fraction of reads of the resource among a holder's reads and writes",
     },
-    Param {
-        name: "backoff",
-        kind: ParamKind::Duration {
-            default: "200ms",
-            least: "1ms",
-            most: "1h",
-        },
-        about: "mean interval between acquire attempts",
-    },
-    Param {
-        name: "drift",
-        kind: ParamKind::Duration {
-            default: "500ms",
-            least: "0s",
-            most: "1h",
-        },
-        about: "tolerance for clock error and delay at lease expiry; by \
-                default at most a quarter of the ttl",
-    },
-    Param {
-        name: "notice-bound",
-        kind: ParamKind::Duration {
-            default: "1s",
-            least: "0s",
-            most: "1h",
-        },
-        about: "how long after the end of its lease a holder with a deadline may still act",
-    },
+    BACKOFF,
+    DRIFT,
+    NOTICE_BOUND,
 ];
+
+/// The `writes-per-hold` of a holder that releases only at `handovers`.
+pub(crate) const UNTIL_HANDOVER: u64 = 1_000_000_000;
+
+/// The holder parameters of a workload that builds on holders: those that it declares itself,
+/// overridden by the entries of the object `fixed`.
+pub(crate) fn derive(params: &Params, fixed: &Value) -> Params {
+    let given = PARAMS.iter().filter_map(|param| {
+        let own = params.iter().find(|(name, _)| *name == param.name);
+        let value = fixed.get(param.name).or(own.map(|(_, value)| value))?;
+        Some((param.name.to_owned(), value.clone()))
+    });
+    Params::resolve(PARAMS, given).expect("shared parameters have the bounds of the holder's")
+}
 
 /// Whether the parameters make sense together.
 pub(crate) fn validate(params: &Params) -> Result<(), Error> {

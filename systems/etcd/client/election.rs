@@ -1,0 +1,153 @@
+//! The election queues of the workload `herd`. Each candidate has a leased key under the
+//! election's prefix. Its creation revision is the fencing token, and the oldest key leads.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::{LeasedKeys, range_end};
+use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
+use crate::etcd::gateway::{Header, PutRequest, PutResponse, encode, int};
+use crate::http::stream::{RequestLines, ResponseLines};
+use crate::leases::{Grant, Leases, NOT_HELD};
+
+/// The candidacies of one worker. After an error, a candidacy is left to expire.
+pub(in crate::etcd) struct Elections {
+    keys: LeasedKeys,
+    /// By election.
+    waiting: BTreeMap<String, Candidate>,
+}
+
+struct Candidate {
+    entry: Grant,
+    /// The token of the entry that it watches.
+    watched: u64,
+    responses: ResponseLines,
+    /// Keeps the stream open.
+    _requests: mpsc::UnboundedSender<Value>,
+}
+
+#[derive(Deserialize)]
+struct Entries {
+    header: Header,
+    #[serde(default)]
+    kvs: Vec<Entry>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    key: String,
+    #[serde(deserialize_with = "int")]
+    create_revision: u64,
+}
+
+impl Elections {
+    pub(in crate::etcd) fn new(keys: LeasedKeys) -> Elections {
+        Elections { keys, waiting: BTreeMap::new() }
+    }
+
+    fn prefix(&self, op: &Op) -> String {
+        self.keys.members.key(self.keys.prefix, op) + "/"
+    }
+
+    /// Renews this worker's entry, or creates one.
+    async fn enter(&mut self, op: &Op, ttl: Duration, op_timeout: &mut OpTimeout) -> Result<Grant, Failure> {
+        if let Some(Candidate { entry, .. }) = self.waiting.remove(&op.key_or(DEFAULT_KEY)) {
+            match self.keys.renew(op, entry, op_timeout).await {
+                Err(failure) if failure == NOT_HELD => {}
+                renewed => return renewed.map(|()| entry),
+            }
+        }
+        let lease = self.keys.grant_lease(op, ttl, op_timeout).await?;
+        let put = PutRequest {
+            key: encode(format!("{}{:x}", self.prefix(op), lease.id)),
+            value: encode(self.keys.thread.to_string()),
+            lease: lease.id.to_string(),
+        };
+        let written: PutResponse = self.keys.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+        Ok(Grant { token: written.header.revision, session: lease.id, ttl: Duration::from_secs(lease.ttl) })
+    }
+
+    /// The function `wait`.
+    pub(in crate::etcd) async fn wait(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let wait_ms = op.int("wait_ms").ok_or_else(|| Failure::bad_argument(op, r#"{"wait_ms": N}"#))?;
+        let Some(candidate) = self.waiting.get_mut(&op.key_or(DEFAULT_KEY)) else {
+            return Err(Failure::definite("no-session"));
+        };
+        let limit = Duration::from_millis(wait_ms).min(op.timeout / 2);
+        let deleted = tokio::time::timeout(limit, deletion(&mut candidate.responses));
+        let woken = match op_timeout.wait(deleted).await {
+            Ok(Ok(Ok(()))) => json!({ "token": candidate.watched }),
+            Ok(Ok(Err(failure))) => return Err(failure.harmless()),
+            Ok(Err(_)) | Err(_) => Value::Null,
+        };
+        // A watch outlives its candidate's lease, and then duplicates the watch of its successor.
+        // Renewing last keeps such a wake-up from being reported.
+        self.keys.renew(op, candidate.entry, op_timeout).await?;
+        Ok(woken)
+    }
+}
+
+/// Waits until the watched key is deleted.
+async fn deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
+    loop {
+        let line = responses.next_line().await?;
+        let message: Value = serde_json::from_slice(&line).unwrap_or_default();
+        let result = &message["result"];
+        if result.is_null() || result["canceled"] == true {
+            return Err(Failure::definite(format!("unavailable: the watch ended: {message}")));
+        }
+        if result["events"][0]["type"] == "DELETE" {
+            return Ok(());
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Leases for Elections {
+    async fn acquire(&mut self, op: &Op, ttl: Duration, op_timeout: &mut OpTimeout) -> Result<Grant, Failure> {
+        let entry = self.enter(op, ttl, op_timeout).await?;
+        let prefix = self.prefix(op);
+        let order = if op.value["watch"] == "leader" { "ASCEND" } else { "DESCEND" };
+        let range = json!({
+            "key": encode(&prefix),
+            "range_end": range_end(&prefix),
+            "max_create_revision": entry.token.to_string(),
+            "sort_target": "CREATE",
+            "sort_order": order,
+            "limit": "2",
+        });
+        let members = &mut self.keys.members;
+        let found: Entries = members.ask(op, "/v3/kv/range", &range, op_timeout).await?;
+        if found.kvs.is_empty() {
+            return Err(Failure::definite("no-session"));
+        }
+        let Some(ahead) = found.kvs.iter().find(|other| other.create_revision != entry.token) else {
+            return Ok(entry);
+        };
+        let start = (found.header.revision + 1).to_string();
+        let create = json!({"create_request": {"key": ahead.key, "start_revision": start}});
+        let (body, requests) = RequestLines::new([create]);
+        let endpoint = &members.endpoints[members.route.choose(op.node)];
+        let candidate = Candidate {
+            entry,
+            watched: ahead.create_revision,
+            responses: endpoint.stream("/v3/watch", body, op_timeout).await?,
+            _requests: requests,
+        };
+        self.waiting.insert(op.key_or(DEFAULT_KEY), candidate);
+        Err(Failure::definite("held"))
+    }
+
+    async fn renew(&mut self, op: &Op, grant: Grant, op_timeout: &mut OpTimeout) -> Result<(), Failure> {
+        self.keys.renew(op, grant, op_timeout).await
+    }
+
+    async fn release(&mut self, op: &Op, grant: Grant, op_timeout: &mut OpTimeout) -> Result<(), Failure> {
+        self.keys.release(op, grant, op_timeout).await
+    }
+}

@@ -1,0 +1,194 @@
+//! `herd`: candidates queue for a leadership, and sleep until a watch wakes them.
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, ROUTE_ANY};
+use crate::generator::{Context, Generator, Next, Outcome, Update};
+use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
+use crate::holder::{self, Holders};
+use crate::{Error, Placement, Setup, Vault, Workload};
+
+/// The workload `herd`.
+pub(crate) struct Herd;
+
+const KEY_PREFIX: &str = "H";
+const WAIT: &str = "wait";
+
+const PARAMS: &[Param] = &[
+    Param {
+        name: "clients",
+        kind: ParamKind::Int { default: 4, least: 1, most: 100 },
+        about: "client nodes, each with one client process",
+    },
+    Param {
+        name: "processes",
+        kind: ParamKind::Int { default: 25, least: 1, most: 64 },
+        about: "candidates in each client process",
+    },
+    ROUTE_ANY,
+    Param {
+        name: "watch",
+        kind: ParamKind::Choice(&["predecessor", "leader"]),
+        about: "whose entry a waiting candidate watches",
+    },
+    Param {
+        name: "writes-per-hold",
+        kind: ParamKind::Int { default: 40, least: 1, most: 1_000_000_000 },
+        about: "mean number of writes, 50 ms apart, before a leader resigns",
+    },
+    TTL,
+    HANDOVERS,
+    BACKOFF,
+    DRIFT,
+];
+
+fn holder_params(params: &Params) -> Params {
+    settings::derive(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
+}
+
+impl Workload for Herd {
+    fn name(&self) -> &'static str {
+        "herd"
+    }
+
+    fn about(&self) -> &'static str {
+        "100 candidates queue for a leadership and watch the leader or their predecessor; counts \
+         the wake-ups per failover."
+    }
+
+    fn details(&self) -> &'static str {
+        "\
+The leader of `H0` works like a `fenced` holder in `lock`, resigns, and queues again. The other
+candidates do not poll: after a refused `acquire`, they call `wait` until their watch fires.
+
+| f | value of the invocation | result |
+|---|---|---|
+| `acquire` | `{\"ttl_ms\",\"watch\"}` | `{\"token\"}` for the first in the queue; `fail` `held` for the others |
+| `wait` | `{\"wait_ms\"}` | `{\"token\"}` of the candidate that left; null if the watch did not fire |
+
+`wake-ups` allows one wake-up per failover; set `max_wake_ups` in `checker-params` for another limit.
+The [client protocol](client-protocol.md#election-queues) specifies both functions.
+"
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        [holder::FUNCTIONS, &[(WAIT, Meaning::Other)]].concat()
+    }
+
+    fn checkers(&self, params: &Params) -> Vec<&'static str> {
+        let mut checkers = vec!["wake-ups"];
+        checkers.extend(holder::checkers(&holder_params(params)));
+        // A queue refuses a free lock to all but its first candidate.
+        checkers.retain(|&name| name != "lease-stuck");
+        checkers
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        holder::header_params(&holder_params(params))
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        holder::validate(&holder_params(params))
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn vault(&self, params: &Params) -> Option<Vault> {
+        Some(holder::vault(&holder_params(params)))
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        Candidates::new(params, setup).boxed()
+    }
+
+    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
+        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
+    }
+
+    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        Some(holder::final_reads(&holder_params(params), KEY_PREFIX).boxed())
+    }
+}
+
+/// Holders that wait for a watch instead of repeating `acquire`.
+#[derive(Debug, Clone)]
+struct Candidates {
+    holders: Holders,
+    watch: Value,
+    wait_ms: u64,
+    /// Whether each thread has a watch that has not fired.
+    watching: Vec<bool>,
+}
+
+impl Candidates {
+    fn new(params: &Params, setup: &Setup) -> Candidates {
+        Candidates {
+            holders: Holders::new(&holder_params(params), setup, KEY_PREFIX),
+            watch: params.text("watch").into(),
+            wait_ms: params.duration_ms("ttl") / 3,
+            watching: vec![false; setup.threads],
+        }
+    }
+}
+
+impl Generator for Candidates {
+    fn next(&mut self, context: &Context) -> Next {
+        let mut next = self.holders.next(context);
+        if let Next::Op { op, .. } = &mut next
+            && op.f == "acquire"
+        {
+            if self.watching[op.thread] {
+                (op.f, op.value) = (WAIT, json!({ "wait_ms": self.wait_ms }));
+            } else {
+                op.value["watch"] = self.watch.clone();
+            }
+        }
+        next
+    }
+
+    fn accept(&mut self) {
+        self.holders.accept();
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        let waited = update.f == WAIT && update.outcome == Outcome::Ok;
+        // To the holder, a wait is an `acquire` that was not granted.
+        let outcome = if waited { Outcome::Fail } else { update.outcome };
+        self.holders.update(&Update { outcome, ..*update });
+        if outcome.is_completion() {
+            let queued = update.f == "acquire" && holder::is_held(update);
+            self.watching[update.thread] = queued || waited && update.value.is_null();
+            if queued || waited {
+                self.holders.reschedule(update.thread, update.time);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::simulate::{Completion, simulate};
+
+    #[test]
+    fn a_candidate_acquires_again_only_after_a_wake_up_or_an_error() {
+        let params = Params::resolve(PARAMS, []).unwrap();
+        let setup = Setup { servers: Vec::new(), threads: 1, seed: 1 };
+        let ok = |value| Completion::after(1_000, Outcome::Ok).value(value);
+        let fail = |error| Completion::after(1_000, Outcome::Fail).error(error);
+        let mut replies = [fail("held"), ok(Value::Null), fail("no-session"), fail("held")].into_iter();
+        let trace = simulate(Herd.generator(&params, &setup), 1, 1_000_000_000, |_, _| {
+            replies.next().unwrap_or_else(|| ok(json!({"token": 1})))
+        });
+        let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(7).collect();
+        assert_eq!(calls, ["acquire", WAIT, WAIT, "acquire", WAIT, "acquire", "put"]);
+    }
+}

@@ -1,0 +1,233 @@
+//! `job`: the holder of a lock runs a periodic job, and records each run in the protected resource.
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, ROUTE_ANY};
+use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, op};
+use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL, UNTIL_HANDOVER};
+use crate::holder::{self, Holders};
+use crate::{Error, Placement, Setup, Vault, Workload};
+
+/// The workload `job`.
+pub(crate) struct Job;
+
+const KEY_PREFIX: &str = "J";
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    ROUTE_ANY,
+    Param {
+        name: "every",
+        kind: ParamKind::Duration { default: "500ms", least: "10ms", most: "800ms" },
+        about: "the time between two firings; short, so that a fault on the holder can wait for one",
+    },
+    Param {
+        name: "unique",
+        kind: ParamKind::Bool(true),
+        about: "whether the protected resource has a unique constraint on the firing",
+    },
+    Param {
+        name: "catch-up",
+        kind: ParamKind::Bool(true),
+        about: "whether a scheduler runs overdue firings, or only the latest one",
+    },
+    TTL,
+    HANDOVERS,
+    BACKOFF,
+    DRIFT,
+];
+
+fn holder_params(params: &Params) -> Params {
+    let fixed = json!({"writes-per-hold": UNTIL_HANDOVER, "write-every": "1ms", "get-ratio": 0.0});
+    settings::derive(params, &fixed)
+}
+
+/// The key under which the resource records a firing.
+fn row(firing: u64) -> Value {
+    format!("{KEY_PREFIX}0/{firing}").into()
+}
+
+impl Workload for Job {
+    fn name(&self) -> &'static str {
+        "job"
+    }
+
+    fn about(&self) -> &'static str {
+        "Schedulers compete for a lock, and its holder runs a periodic job; detects firings that \
+         run twice or are skipped."
+    }
+
+    fn details(&self) -> &'static str {
+        "\
+Each client is a scheduler that acquires and renews the lock `J0` as in `lock`, so it needs no
+further functions and no fencing tokens. Firings are numbered from 0, starting at the first grant.
+When one is due, the holder looks it up in the protected resource, and runs it if it is absent.
+
+| f | key | value of the invocation | result |
+|---|---|---|---|
+| `get` | `J0/7` | null | `{\"v\"}`, which is null unless firing 7 was recorded |
+| `run` | `J0` | 7 | ok once recorded; `fail` `duplicate` if the unique constraint rejects it |
+
+`freeze` pauses the `holder` between the two. With `unique = false`, it and its successor then run
+the same firing. With `catch-up = false`, firings are skipped until a dead holder's lease expires.
+"
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        let mut functions = holder::FUNCTIONS.to_vec();
+        functions.retain(|&(f, _)| f != "put");
+        functions.push(("run", Meaning::Guarded));
+        functions
+    }
+
+    fn checkers(&self, params: &Params) -> Vec<&'static str> {
+        let mut checkers = vec!["job-once", "job-skipped"];
+        checkers.extend(holder::checkers(&holder_params(params)));
+        checkers.retain(|&name| name != "stale-writes");
+        checkers
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        let mut header = holder::header_params(&holder_params(params));
+        header.insert("required".to_owned(), json!(["acquire", "run"]));
+        header.insert("unique".to_owned(), params.bool("unique").into());
+        header
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        holder::validate(&holder_params(params))
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(&holder_params(params))
+    }
+
+    fn vault(&self, params: &Params) -> Option<Vault> {
+        Some(holder::vault(&holder_params(params)))
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        Schedulers::new(params, setup).boxed()
+    }
+
+    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
+        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
+    }
+
+    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        Some(each_ok([op("get").key(row(0))], 10, 500_000_000).boxed())
+    }
+}
+
+/// Holders whose writes are replaced by lookups and runs. Times are in nanoseconds.
+#[derive(Debug, Clone)]
+struct Schedulers {
+    holders: Holders,
+    every: u64,
+    backoff: u64,
+    catches_up: bool,
+    /// When firing 0 was due.
+    origin: Option<u64>,
+    /// The firing after the latest one that is known to be recorded.
+    pending: u64,
+    /// The firing that each thread is looking up, or has found absent.
+    firings: Vec<Option<u64>>,
+}
+
+impl Schedulers {
+    fn new(params: &Params, setup: &Setup) -> Schedulers {
+        Schedulers {
+            holders: Holders::new(&holder_params(params), setup, KEY_PREFIX),
+            every: params.duration_ns("every"),
+            backoff: params.duration_ns("backoff"),
+            catches_up: params.bool("catch-up"),
+            origin: None,
+            pending: 0,
+            firings: vec![None; setup.threads],
+        }
+    }
+
+    fn firing_at(&self, time: u64) -> u64 {
+        match self.origin {
+            // Firing 0 is never skipped, because the final read looks for it.
+            Some(origin) if !self.catches_up && self.pending > 0 => {
+                self.pending.max(time.saturating_sub(origin) / self.every)
+            }
+            _ => self.pending,
+        }
+    }
+
+    fn await_firing(&mut self, update: &Update<'_>) {
+        let due = *self.origin.get_or_insert(update.time) + self.pending * self.every;
+        self.holders.reschedule(update.thread, due.max(update.time));
+    }
+}
+
+impl Generator for Schedulers {
+    fn next(&mut self, context: &Context) -> Next {
+        let mut next = self.holders.next(context);
+        if let Next::Op { at, op } = &mut next
+            && op.f == "put"
+        {
+            match self.firings[op.thread] {
+                Some(firing) => (op.f, op.value) = ("run", firing.into()),
+                None => (op.f, op.key, op.value) = ("get", row(self.firing_at(*at)), Value::Null),
+            }
+        }
+        next
+    }
+
+    fn accept(&mut self) {
+        self.holders.accept();
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        self.holders.update(update);
+        let thread = update.thread;
+        match (update.f, update.outcome) {
+            ("acquire", Outcome::Ok) if holder::is_grant(update.value) => {
+                self.firings[thread] = None;
+                self.await_firing(update);
+            }
+            ("get", Outcome::Invoked) => self.firings[thread] = Some(self.firing_at(update.time)),
+            ("get", Outcome::Ok) if update.value["v"].is_null() => {}
+            ("get" | "run", Outcome::Ok) => {
+                if let Some(firing) = self.firings[thread].take() {
+                    self.pending = self.pending.max(firing + 1);
+                }
+                self.await_firing(update);
+            }
+            ("get" | "run", Outcome::Fail | Outcome::Info) => {
+                self.firings[thread] = None;
+                self.holders.reschedule(thread, update.time + self.backoff);
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::simulate::{Completion, simulate};
+
+    #[test]
+    fn overdue_firings_run_only_with_catch_up() {
+        for (catch_up, expected) in [(true, vec![0, 1, 2, 3, 4, 5]), (false, vec![0, 1, 4, 5])] {
+            let params = Params::resolve(PARAMS, [("catch-up".to_owned(), json!(catch_up))]).unwrap();
+            let setup = Setup { servers: Vec::new(), threads: 1, seed: 1 };
+            let trace = simulate(Job.generator(&params, &setup), 1, 2_900_000_000, |_, op| {
+                let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
+                Completion::after(latency, Outcome::Ok)
+            });
+            let runs: Vec<u64> = trace.invocations().filter_map(|event| event.value.as_u64()).collect();
+            assert_eq!(runs, expected);
+        }
+    }
+}

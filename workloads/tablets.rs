@@ -1,0 +1,314 @@
+//! `tablets`: an elected master assigns tablets to servers, which hold one lease for each.
+
+mod server;
+
+use history::Meaning;
+use params::{Param, ParamKind, Params};
+use serde_json::{Map, Value, json};
+
+use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, count};
+use crate::generator::{Context, Generator, Next, Outcome, Update};
+use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, HOLDER, NOTICE_BOUND, TTL, UNTIL_HANDOVER};
+use crate::holder::{self, Holders};
+use crate::random::{Random, Seed};
+use crate::{Error, HOLDER_KEY, Placement, Setup, Vault, Workload};
+use server::TabletServer;
+
+/// The workload `tablets`.
+pub(crate) struct Tablets;
+
+const KEY_PREFIX: &str = "M";
+/// The most tablets in one assignment.
+const BATCH_MAX: usize = 100;
+
+const PARAMS: &[Param] = &[
+    CLIENTS,
+    Param {
+        name: "processes",
+        kind: ParamKind::Int { default: 5, least: 2, most: 64 },
+        about: "threads in each client process: one candidate for master, and tablet servers",
+    },
+    ROUTE_ANY,
+    Param {
+        name: "tablets",
+        kind: ParamKind::Int { default: 100, least: 1, most: 100_000 },
+        about: "tablets, each with its own lease",
+    },
+    Param {
+        name: "tablet-ttl",
+        kind: ParamKind::Duration { default: "0s", least: "0s", most: "1h" },
+        about: "lease duration of a tablet; 0s is 10 ms times `tablets`, and at least `ttl`",
+    },
+    Param { about: "lease duration of the master", ..TTL },
+    Param { kind: ParamKind::Choice(&["fenced", "naive", "deadline"]), ..HOLDER },
+    Param {
+        about: "times at which the master resigns, such as \"500ms,9s\"; a suite derives one before \
+                its faults and one after them",
+        ..HANDOVERS
+    },
+    BACKOFF,
+    DRIFT,
+    NOTICE_BOUND,
+];
+
+fn holder_params(params: &Params) -> Params {
+    settings::derive(params, &json!({ "writes-per-hold": UNTIL_HANDOVER }))
+}
+
+fn tablet_ttl_ms(params: &Params) -> u64 {
+    match params.duration_ns("tablet-ttl") {
+        0 => params.duration_ms("ttl").max(10 * params.int("tablets")),
+        _ => params.duration_ms("tablet-ttl"),
+    }
+}
+
+impl Workload for Tablets {
+    fn name(&self) -> &'static str {
+        "tablets"
+    }
+
+    fn about(&self) -> &'static str {
+        "An elected master assigns tablets to servers, which hold a lease for each; detects \
+         tablets with two owners, and accepted assignments of a deposed master."
+    }
+
+    fn details(&self) -> &'static str {
+        "\
+It needs only the functions of `lock`, from a client that can hold several locks per thread.
+
+**The master** holds the lock `M0`, and is the `holder` that faults target. An assignment is a `put`
+of `{\"v\",\"token\",\"tablets\",\"server\"}` to the protected resource, and takes effect if that accepts
+it. Every 50 ms the master assigns up to 100 tablets that are new, or whose server has been
+unresponsive for `tablet-ttl`. If there are none, it moves a random tablet. `stale-writes` checks that
+a deposed master's assignments are refused.
+
+**A tablet server** acquires and renews the lock of each of its tablets: `T0`, `T1` and so on. It
+releases a moved tablet when the new server has been refused, or instead of the next renewal.
+`mutual-exclusion` checks that no tablet has two owners.
+
+A run is inconclusive unless every tablet was leased. Raise `time-limit` for thousands of tablets.
+"
+    }
+
+    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+        holder::FUNCTIONS.to_vec()
+    }
+
+    fn checkers(&self, params: &Params) -> Vec<&'static str> {
+        holder::checkers(&holder_params(params))
+    }
+
+    fn header_params(&self, params: &Params) -> Map<String, Value> {
+        let mut header = holder::header_params(&holder_params(params));
+        header.insert("tablets".to_owned(), params.int("tablets").into());
+        header.insert(HOLDER_KEY.to_owned(), format!("{KEY_PREFIX}0").into());
+        header
+    }
+
+    fn params(&self) -> &'static [Param] {
+        PARAMS
+    }
+
+    fn validate(&self, params: &Params) -> Result<(), Error> {
+        if tablet_ttl_ms(params) < params.duration_ms("ttl") {
+            let reason = "must be at least `ttl`, or 0s for the default".to_owned();
+            return Err(Error::Param { name: "tablet-ttl", reason });
+        }
+        holder::validate(&holder_params(params))
+    }
+
+    fn placement(&self, params: &Params) -> Placement {
+        clients::placement(params)
+    }
+
+    fn vault(&self, params: &Params) -> Option<Vault> {
+        Some(holder::vault(&holder_params(params)))
+    }
+
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
+        TabletCluster::new(params, setup).boxed()
+    }
+
+    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
+        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
+    }
+
+    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
+        Some(holder::final_reads(&holder_params(params), KEY_PREFIX).boxed())
+    }
+}
+
+/// The candidates for master on the first threads, and tablet servers on the others.
+#[derive(Debug, Clone)]
+struct TabletCluster {
+    masters: Holders,
+    /// The assignment that each candidate proposed last.
+    assignments: Vec<Assignment>,
+    servers: Vec<TabletServer>,
+    tablets: usize,
+    /// The server of each tablet that has been assigned.
+    assignees: Vec<usize>,
+    random: Random,
+    /// The tablet to move if no other needs a server.
+    next_move: usize,
+    /// Where the search for the next assignment's server begins.
+    next_server: usize,
+    proposed: usize,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Assignment {
+    tablets: Vec<usize>,
+    server: usize,
+}
+
+impl TabletCluster {
+    fn new(params: &Params, setup: &Setup) -> TabletCluster {
+        let masters = setup.threads.div_ceil(count(params, "processes"));
+        let server = |thread| {
+            let node = Route::new(params, setup).server(thread);
+            TabletServer::new(thread, node, tablet_ttl_ms(params), params.duration_ns("backoff"))
+        };
+        let candidates = Setup { threads: masters, ..setup.clone() };
+        TabletCluster {
+            masters: Holders::new(&holder_params(params), &candidates, KEY_PREFIX),
+            assignments: vec![Assignment::default(); masters],
+            servers: (masters..setup.threads).map(server).collect(),
+            tablets: count(params, "tablets"),
+            assignees: Vec::new(),
+            random: Seed::new(setup.seed).named("tablets").stream(),
+            next_move: 0,
+            next_server: 0,
+            proposed: 0,
+        }
+    }
+
+    fn plan(&self, now: u64) -> Assignment {
+        let count = self.servers.len();
+        let down = self.servers.iter().filter(|server| server.is_down(now));
+        let unserved = (self.assignees.len()..self.tablets).chain(down.flat_map(TabletServer::assigned));
+        let batch = self.tablets.div_ceil(count).min(BATCH_MAX);
+        let mut tablets: Vec<usize> = unserved.take(batch).collect();
+        if tablets.is_empty() {
+            tablets.push(self.next_move);
+        }
+        let current = self.assignees.get(tablets[0]);
+        let server = (0..count)
+            .map(|offset| (self.next_server + offset) % count)
+            .find(|server| Some(server) != current && !self.servers[*server].is_down(now))
+            .unwrap_or(self.next_server);
+        Assignment { tablets, server }
+    }
+
+    fn apply(&mut self, master: usize, now: u64) {
+        let Assignment { tablets, server } = std::mem::take(&mut self.assignments[master]);
+        for tablet in tablets {
+            match self.assignees.get_mut(tablet) {
+                Some(assignee) => self.servers[std::mem::replace(assignee, server)].unassign(tablet),
+                // New tablets are assigned in order.
+                None => self.assignees.push(server),
+            }
+            self.servers[server].assign(tablet, now);
+        }
+        self.next_server = (server + 1) % self.servers.len();
+        self.next_move = self.random.below(self.tablets as u64) as usize;
+    }
+}
+
+impl Generator for TabletCluster {
+    fn next(&mut self, context: &Context) -> Next {
+        let until = match self.masters.next(context) {
+            Next::Op { at, mut op } if at <= context.time => {
+                if op.f == "put" {
+                    let assignment = self.plan(at);
+                    op.value["tablets"] = json!(assignment.tablets);
+                    op.value["server"] = self.servers[assignment.server].thread.into();
+                    self.assignments[op.thread] = assignment;
+                }
+                self.proposed = op.thread;
+                return Next::Op { at, op };
+            }
+            Next::Op { at, .. } => at,
+            Next::Pending { .. } | Next::Done => u64::MAX,
+        };
+        let free = self.servers.iter().filter(|server| context.free.contains(server.thread));
+        let due = free.filter_map(|server| Some((server.due()?, server)));
+        match due.min_by_key(|&(due, _)| due) {
+            Some(((at, tablet), server)) if at < until => {
+                self.proposed = server.thread;
+                Next::Op { at: at.max(context.time), op: server.invocation(tablet) }
+            }
+            _ => Next::Pending { until },
+        }
+    }
+
+    fn accept(&mut self) {
+        match self.proposed.checked_sub(self.assignments.len()) {
+            Some(server) => self.servers[server].accept(),
+            None => self.masters.accept(),
+        }
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        let Some(server) = update.thread.checked_sub(self.assignments.len()) else {
+            if update.f == "put" && update.outcome == Outcome::Ok {
+                self.apply(update.thread, update.time);
+            }
+            return self.masters.update(update);
+        };
+        if let Some(refused) = self.servers[server].update(update) {
+            for server in &mut self.servers {
+                server.evict(refused, update.time);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::simulate::{Completion, simulate};
+
+    const SECOND: u64 = 1_000_000_000;
+
+    /// The grants of tablet leases by a correct lock service, as time, thread and key. The server
+    /// on thread 3 hangs after two seconds.
+    fn grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
+        let params = Params::resolve(PARAMS, []).unwrap();
+        let setup = Setup { servers: Vec::new(), threads: 15, seed: 1 };
+        let (mut expiries, mut grants) = (BTreeMap::new(), Vec::new());
+        simulate(Tablets.generator(&params, &setup), 15, 8 * SECOND, |now, op| {
+            let key = op.key.as_str().unwrap().to_owned();
+            let expiry = expiries.entry(key.clone()).or_insert(0);
+            match op.f {
+                _ if op.thread == 3 && now > 2 * SECOND => return Completion::after(60 * SECOND, Outcome::Info),
+                "put" | "get" => return Completion::after(1_000, assignments),
+                "acquire" if *expiry > now => return Completion::after(1_000, Outcome::Fail).error("held"),
+                "release" => *expiry = 0,
+                _ => *expiry = now + 3 * SECOND,
+            }
+            if op.f == "acquire" && key != "M0" {
+                grants.push((now, op.thread, key));
+            }
+            Completion::after(1_000, Outcome::Ok)
+        });
+        grants
+    }
+
+    #[test]
+    fn all_tablets_are_leased_and_leave_a_server_that_hangs() {
+        let grants = grants(Outcome::Ok);
+        assert!(grants.iter().any(|grant| grant.1 == 3));
+        assert!(grants.iter().any(|grant| grant.0 > 7 * SECOND));
+        let owners: BTreeMap<_, _> = grants.iter().map(|(_, thread, key)| (key, *thread)).collect();
+        assert_eq!(owners.len(), 100);
+        assert!(owners.values().all(|&thread| thread > 3));
+    }
+
+    #[test]
+    fn a_refused_assignment_has_no_effect() {
+        assert!(grants(Outcome::Fail).is_empty());
+    }
+}

@@ -1,0 +1,154 @@
+//! A tablet server: one thread that acquires, renews and releases the leases of its tablets.
+//! Each step takes logarithmic time in their number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use crate::generator::{Invocation, Outcome, Update};
+use crate::holder::{CLIENT_EXITED, is_held, is_loss};
+
+/// Times are in nanoseconds.
+#[derive(Debug, Clone, Default)]
+pub(super) struct TabletServer {
+    pub(super) thread: usize,
+    /// The node of the lock service to ask.
+    node: Option<usize>,
+    ttl: u64,
+    backoff: u64,
+    assigned: BTreeSet<usize>,
+    /// The token of each tablet whose lease it believes it holds.
+    tokens: BTreeMap<usize, Value>,
+    /// When each tablet that is assigned or held needs its next operation.
+    due: BTreeMap<usize, u64>,
+    /// The same, ordered by time.
+    agenda: BTreeSet<(u64, usize)>,
+    /// The tablet of the open operation.
+    open: Option<usize>,
+    /// The first request since the lock service last decided one.
+    unanswered_since: Option<u64>,
+    /// The end of the backoff after an error.
+    resume_at: u64,
+}
+
+impl TabletServer {
+    pub(super) fn new(thread: usize, node: Option<usize>, ttl_ms: u64, backoff: u64) -> TabletServer {
+        TabletServer { thread, node, ttl: ttl_ms * 1_000_000, backoff, ..TabletServer::default() }
+    }
+
+    pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
+        self.assigned.iter().copied()
+    }
+
+    /// Whether it has had no response for a whole lease. Without any work, it gets another chance.
+    pub(super) fn is_down(&self, now: u64) -> bool {
+        let has_work = self.open.is_some() || !self.agenda.is_empty();
+        has_work && self.unanswered_since.is_some_and(|since| now > since + self.ttl)
+    }
+
+    pub(super) fn assign(&mut self, tablet: usize, now: u64) {
+        self.assigned.insert(tablet);
+        self.schedule(tablet, now);
+    }
+
+    pub(super) fn unassign(&mut self, tablet: usize) {
+        self.assigned.remove(&tablet);
+        if !self.tokens.contains_key(&tablet) {
+            self.cancel(tablet);
+        }
+    }
+
+    /// Releases a tablet now if it has been moved to another server.
+    pub(super) fn evict(&mut self, tablet: usize, now: u64) {
+        if !self.assigned.contains(&tablet) && self.due.get(&tablet).is_some_and(|&at| at > now) {
+            self.schedule(tablet, now);
+        }
+    }
+
+    /// The time and the tablet of its next operation.
+    pub(super) fn due(&self) -> Option<(u64, usize)> {
+        let &(at, tablet) = self.agenda.first()?;
+        Some((at.max(self.resume_at), tablet))
+    }
+
+    pub(super) fn invocation(&self, tablet: usize) -> Invocation {
+        let ttl_ms = self.ttl / 1_000_000;
+        let (f, value) = match self.tokens.get(&tablet) {
+            None => ("acquire", json!({ "ttl_ms": ttl_ms })),
+            Some(token) if self.assigned.contains(&tablet) => ("renew", json!({"ttl_ms": ttl_ms, "token": token})),
+            Some(token) => ("release", json!({ "token": token })),
+        };
+        Invocation { thread: self.thread, f, key: format!("T{tablet}").into(), value, server: self.node }
+    }
+
+    pub(super) fn accept(&mut self) {
+        self.open = self.due().map(|(_, tablet)| tablet);
+    }
+
+    /// Takes an event of its thread. Returns the tablet if its lease was refused as held.
+    pub(super) fn update(&mut self, update: &Update<'_>) -> Option<usize> {
+        match update.outcome {
+            Outcome::Invoked => _ = self.unanswered_since.get_or_insert(update.time),
+            Outcome::Unasked if update.f == CLIENT_EXITED => {
+                for tablet in std::mem::take(&mut self.tokens).into_keys() {
+                    self.schedule(tablet, update.time);
+                }
+            }
+            Outcome::Unasked if update.f == "lost" => {
+                let tablet: usize = update.key.as_str()?.strip_prefix('T')?.parse().ok()?;
+                let token = &update.value["token"];
+                if token.is_null() || self.tokens.get(&tablet) == Some(token) {
+                    self.tokens.remove(&tablet);
+                    self.schedule(tablet, update.time);
+                }
+            }
+            Outcome::Unasked => {}
+            Outcome::Ok | Outcome::Fail | Outcome::Info => {
+                let tablet = self.open.take()?;
+                self.complete(tablet, update);
+                return is_held(update).then_some(tablet);
+            }
+        }
+        None
+    }
+
+    fn complete(&mut self, tablet: usize, update: &Update<'_>) {
+        let is_lost = update.error.is_some_and(is_loss);
+        if is_lost || is_held(update) || update.outcome == Outcome::Ok {
+            self.unanswered_since = None;
+        } else {
+            self.resume_at = update.time + self.backoff;
+        }
+        let delay = if is_lost || update.f == "release" {
+            self.tokens.remove(&tablet);
+            0
+        } else if is_held(update) {
+            self.backoff.max(self.ttl / 30)
+        } else if update.outcome == Outcome::Ok {
+            if update.f == "acquire" {
+                self.tokens.insert(tablet, update.value["token"].clone());
+            }
+            // A service may grant less than was asked for.
+            let granted = update.value["ttl_ms"].as_u64().unwrap_or(u64::MAX);
+            self.ttl.min(granted.saturating_mul(1_000_000)) / 3
+        } else {
+            0
+        };
+        self.schedule(tablet, update.time + delay);
+    }
+
+    /// Sets the time of a tablet's next operation, if it is still assigned or held.
+    fn schedule(&mut self, tablet: usize, at: u64) {
+        self.cancel(tablet);
+        if self.assigned.contains(&tablet) || self.tokens.contains_key(&tablet) {
+            self.due.insert(tablet, at);
+            self.agenda.insert((at, tablet));
+        }
+    }
+
+    fn cancel(&mut self, tablet: usize) {
+        if let Some(at) = self.due.remove(&tablet) {
+            self.agenda.remove(&(at, tablet));
+        }
+    }
+}
