@@ -106,6 +106,8 @@ const MADE: &[Made] = &[
     ),
     ("ids", || calls("generate"), &["unique-ids"]),
     ("jobs", || calls("run"), &["job-once"]),
+    ("firings", firings, &["job-skipped"]),
+    ("failovers", failovers, &["wake-ups"]),
     ("watch", watch, &["watch"]),
     (
         "observations",
@@ -443,6 +445,30 @@ fn calls(f: &str) -> History {
     let mut maker = Maker::new("ids", Value::Null);
     for id in 0..EVENTS / 2 {
         maker.call(id % 50, f, Some(id % 7), json!(id), json!(id));
+    }
+    maker.finish()
+}
+
+fn firings() -> History {
+    let mut maker = Maker::new("job", Value::Null);
+    for id in 0..EVENTS / 2 {
+        maker.call(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
+    }
+    maker.finish()
+}
+
+fn failovers() -> History {
+    let mut maker = Maker::new("herd", Value::Null);
+    for token in 0..EVENTS / 4 {
+        for (process, f) in [(token, "acquire"), (token + 1, "wait")] {
+            maker.call(
+                process % 100,
+                f,
+                Some(0),
+                Value::Null,
+                json!({ "token": token }),
+            );
+        }
     }
     maker.finish()
 }

@@ -73,7 +73,7 @@ def measure(schism: str, system: str, tablets: int, seconds: int) -> Cost:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--schism", default="target/release/schism", help="the executable to measure")
+    parser.add_argument("--schism", default="schism", help="the executable to measure")
     parser.add_argument("--system", choices=["etcd", "conclave"], default="etcd")
     parser.add_argument("--seconds", type=int, default=60, help="the time limit of each run")
     args = parser.parse_args()

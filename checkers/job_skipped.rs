@@ -30,7 +30,10 @@ impl Checker for JobSkipped {
     fn counts(&self) -> &'static [Metric] {
         const {
             &[
-                Metric::number("intervals", "pairs of successive successful firings of a job"),
+                Metric::number(
+                    "intervals",
+                    "pairs of successive successful firings of a job",
+                ),
                 Metric::number("skipped", "firings that did not run"),
             ]
         }
@@ -56,11 +59,18 @@ impl Checker for JobSkipped {
     fn check(&self, history: &History, _budget: &Budget) -> Checked {
         // The firings that may have run, each with a successful run if it has one.
         let mut firings: BTreeMap<(u32, i64), Option<Op<'_>>> = BTreeMap::new();
-        for op in history.ops_of(&["run"]).filter(|op| op.outcome() != Outcome::Fail) {
+        for op in history
+            .ops_of(&["run"])
+            .filter(|op| op.outcome() != Outcome::Fail)
+        {
             let Some(firing) = due(op).and_then(|due| due.as_i64()) else {
-                return Checked::unknown(Reason::NotApplicable("a run has no firing number".to_owned()));
+                return Checked::unknown(Reason::NotApplicable(
+                    "a run has no firing number".to_owned(),
+                ));
             };
-            let run = firings.entry((op.key_id().unwrap_or(NONE), firing)).or_default();
+            let run = firings
+                .entry((op.key_id().unwrap_or(NONE), firing))
+                .or_default();
             *run = run.or(op.is_ok().then_some(op));
         }
         if firings.is_empty() {
@@ -83,7 +93,10 @@ impl Checker for JobSkipped {
                 result = Some(explain(history, [(from, before), (to, after)], missing));
             }
         }
-        result.unwrap_or_else(Checked::valid).count("intervals", intervals).count("skipped", skipped)
+        result
+            .unwrap_or_else(Checked::valid)
+            .count("intervals", intervals)
+            .count("skipped", skipped)
     }
 }
 
@@ -111,7 +124,8 @@ mod tests {
         oracle::agrees(&JobSkipped, |history| {
             let runs: Vec<Op<'_>> = history.ops_of(&["run"]).collect();
             let has = |firing: i64, outcome: Outcome| {
-                runs.iter().any(|op| op.input().as_i64() == Some(firing) && op.outcome() == outcome)
+                runs.iter()
+                    .any(|op| op.input().as_i64() == Some(firing) && op.outcome() == outcome)
             };
             (0..20).any(|firing| {
                 (0..firing).any(|earlier| has(earlier, Outcome::Ok))

@@ -47,6 +47,7 @@ mod coverage;
 mod crash;
 mod election_churn;
 mod job_once;
+mod job_skipped;
 mod lease_early;
 mod lease_stuck;
 pub mod log_pattern;
@@ -67,6 +68,7 @@ mod stale_writes;
 mod stats;
 mod total_queue;
 mod unique_ids;
+mod wake_ups;
 mod watch;
 mod writes_follow_reads;
 
@@ -120,6 +122,8 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &watch::Watch,
     &unique_ids::UniqueIds,
     &job_once::JobOnce,
+    &job_skipped::JobSkipped,
+    &wake_ups::WakeUps,
     &availability::Availability,
     &election_churn::ElectionChurn,
     &crash::Crash,

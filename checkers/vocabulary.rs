@@ -92,7 +92,14 @@ const VOCABULARIES: &[(&[&str], &[&str])] = &[
     (&["bank"], &["transfer", "read", "final-read"]),
     (&["long-fork"], &["txn", "read", "write"]),
     (&["unique-ids"], &["generate"]),
-    (&["job-once"], &["run", "acquire", "renew", "release"]),
+    (
+        &["job-once", "job-skipped"],
+        &["run", "acquire", "renew", "release"],
+    ),
+    (
+        &["wake-ups"],
+        &["wait", "acquire", "renew", "release", "put", "get"],
+    ),
     (
         &["watch"],
         &[

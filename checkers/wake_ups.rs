@@ -49,8 +49,14 @@ impl Checker for WakeUps {
                 Metric::number("candidates", "client threads that waited"),
                 Metric::number("failovers", "leaders whose departure woke a candidate"),
                 Metric::number("wake_ups", "wake-ups in total"),
-                Metric::number("per_failover_median", "median number of wake-ups per failover"),
-                Metric::number("per_departure_max", "most wake-ups after one leader or other candidate left"),
+                Metric::number(
+                    "per_failover_median",
+                    "median number of wake-ups per failover",
+                ),
+                Metric::number(
+                    "per_departure_max",
+                    "most wake-ups after one leader or other candidate left",
+                ),
             ]
         }
     }
@@ -80,7 +86,10 @@ impl Checker for WakeUps {
         for op in history.ops_of(&["wait"]).filter(|op| op.is_ok()) {
             candidates.insert(actors.of_process(op.process_id()));
             if let Some(departed) = entry(op) {
-                departures.entry(departed).or_default().extend(op.completion);
+                departures
+                    .entry(departed)
+                    .or_default()
+                    .extend(op.completion);
             }
         }
         let candidates = candidates.len() as u64;
@@ -88,12 +97,17 @@ impl Checker for WakeUps {
             return Checked::unknown(Reason::NotApplicable("no candidate waited".to_owned()));
         }
         let leaders: BTreeSet<_> = history.ops_of(&["acquire"]).filter_map(entry).collect();
-        let mut failovers: Vec<u64> = leaders.iter().filter_map(|leader| Some(departures.get(leader)?.len() as u64)).collect();
+        let mut failovers: Vec<u64> = leaders
+            .iter()
+            .filter_map(|leader| Some(departures.get(leader)?.len() as u64))
+            .collect();
         failovers.sort_unstable();
         let sizes = || departures.values().map(|woken| woken.len() as u64);
         let limit = history.header.param_u64(LIMIT.name).unwrap_or(1);
         let result = match departures.iter().max_by_key(|(_, woken)| woken.len()) {
-            Some((&(_, token), woken)) if woken.len() as u64 > limit => explain(token, woken, limit),
+            Some((&(_, token), woken)) if woken.len() as u64 > limit => {
+                explain(token, woken, limit)
+            }
             _ if candidates <= limit => Checked::unknown(Reason::Coverage(format!(
                 "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
                  it, or use more `processes`"
@@ -104,7 +118,10 @@ impl Checker for WakeUps {
             .count("candidates", candidates)
             .count("failovers", failovers.len() as u64)
             .count("wake_ups", sizes().sum())
-            .count("per_failover_median", failovers.get(failovers.len() / 2).copied().unwrap_or(0))
+            .count(
+                "per_failover_median",
+                failovers.get(failovers.len() / 2).copied().unwrap_or(0),
+            )
             .count("per_departure_max", sizes().max().unwrap_or(0))
     }
 }
@@ -143,8 +160,15 @@ mod tests {
     #[test]
     fn a_pass_needs_a_failover_and_enough_candidates() {
         let example = WakeUps.example().history;
-        for text in [example.replacen(":1}", ":9}", 1), format!("param max_wake_ups 2\n{example}")] {
-            let found = crate::run(&WakeUps, &script::history("herd", &text), &Budget::unlimited());
+        for text in [
+            example.replacen(":1}", ":9}", 1),
+            format!("param max_wake_ups 2\n{example}"),
+        ] {
+            let found = crate::run(
+                &WakeUps,
+                &script::history("herd", &text),
+                &Budget::unlimited(),
+            );
             assert!(matches!(found.verdict, Verdict::Unknown(_)), "{text}");
         }
     }

@@ -120,6 +120,18 @@ impl Contents {
     }
 }
 
+/// Whether an operation may replace a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Constraint {
+    None,
+    Unique,
+}
+
+enum Refusal {
+    StaleToken { max: u64 },
+    Duplicate,
+}
+
 /// A request to the thread that owns the vault's state.
 enum VaultRequest {
     Offer(
@@ -127,7 +139,8 @@ enum VaultRequest {
         String,
         u64,
         Value,
-        oneshot::Sender<Result<u64, u64>>,
+        Constraint,
+        oneshot::Sender<Result<u64, Refusal>>,
     ),
     Get(String, oneshot::Sender<VaultValue>),
     Log(oneshot::Sender<Vec<VaultEntry>>),
@@ -209,8 +222,15 @@ fn keep(
         let mut answers: Vec<Box<dyn FnOnce()>> = Vec::new();
         for ask in batch.drain(..) {
             match ask {
-                VaultRequest::Offer(op, key, token, v, reply) => {
-                    let decided = contents.offer(op, key, token, v);
+                VaultRequest::Offer(op, key, token, v, constraint, reply) => {
+                    let decided =
+                        if constraint == Constraint::Unique && !contents.get(&key).v.is_null() {
+                            Err(Refusal::Duplicate)
+                        } else {
+                            contents
+                                .offer(op, key, token, v)
+                                .map_err(|max| Refusal::StaleToken { max })
+                        };
                     if let Ok(entry) = &decided {
                         frame.extend_from_slice(&line(entry));
                     }
@@ -245,15 +265,23 @@ impl Service for Routes {
             "/health" => ok(&crate::api::Done {}),
             "/put" => {
                 let VaultPut { key, v, token } = call.parse()?;
-                self.offer(VaultOp::Put, key, token, v).await
+                self.offer(VaultOp::Put, key, token, v, Constraint::None)
+                    .await
+            }
+            "/insert" => {
+                let VaultPut { key, v, token } = call.parse()?;
+                self.offer(VaultOp::Put, key, token, v, Constraint::Unique)
+                    .await
             }
             "/fence" => {
                 let VaultFence { key, token } = call.parse()?;
-                self.offer(VaultOp::Fence, key, token, Value::Null).await
+                self.offer(VaultOp::Fence, key, token, Value::Null, Constraint::None)
+                    .await
             }
             "/delete" => {
                 let VaultFence { key, token } = call.parse()?;
-                self.offer(VaultOp::Delete, key, token, Value::Null).await
+                self.offer(VaultOp::Delete, key, token, Value::Null, Constraint::None)
+                    .await
             }
             "/get" => {
                 let VaultKey { key } = call.parse()?;
@@ -283,13 +311,15 @@ impl Routes {
         key: String,
         token: u64,
         v: Value,
+        constraint: Constraint,
     ) -> Result<Answer, Failure> {
         match self
-            .ask(|reply| VaultRequest::Offer(op, key, token, v, reply))
+            .ask(|reply| VaultRequest::Offer(op, key, token, v, constraint, reply))
             .await?
         {
             Ok(seq) => ok(&VaultAck { seq }),
-            Err(max) => {
+            Err(Refusal::Duplicate) => Err(Failure::definite(StatusCode::CONFLICT, "duplicate")),
+            Err(Refusal::StaleToken { max }) => {
                 let mut failure = Failure::definite(StatusCode::CONFLICT, "stale-token");
                 failure.body.max = Some(max);
                 Err(failure)

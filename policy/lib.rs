@@ -17,6 +17,7 @@ mod outcome;
 mod property;
 mod recovery;
 mod scenario;
+mod tablets;
 #[cfg(test)]
 mod tests;
 

@@ -37,7 +37,12 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
              `route = \"fixed\"`, more `processes`, a higher `rate` or a longer `for`",
         );
     }
-    unmet.into_iter().map(str::to_owned).collect()
+    let tablets = crate::tablets::unmet(evidence.history, evidence.obligations.handover);
+    unmet
+        .into_iter()
+        .map(str::to_owned)
+        .chain(tablets)
+        .collect()
 }
 
 /// Whether verified faults aimed for a scenario, and none of them created it.
@@ -67,7 +72,7 @@ fn is_barrier_missed(evidence: &Evidence<'_>) -> bool {
     events.filter_map(at_barrier).max() == Some(false)
 }
 
-fn is_grant(event: EventRef<'_>) -> bool {
+pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
     event.kind() == Kind::Ok
         && event.meaning() == Meaning::Acquire
         && history::is_grant(event.value())

@@ -33,7 +33,9 @@ mod tests {
 
     fn unmet_after(keys: &[&str]) -> Option<String> {
         let params = json!({"tablets": 2, "holder_key": "M0"});
-        let mut text = json!({"schism": 1, "kind": "history", "workload": "tablets", "params": params}).to_string();
+        let mut text =
+            json!({"schism": 1, "kind": "history", "workload": "tablets", "params": params})
+                .to_string();
         let events = keys.iter().flat_map(|key| [(key, "invoke"), (key, "ok")]);
         for (i, (key, kind)) in events.enumerate() {
             let event = json!({"i": i, "t": i, "p": 0, "type": kind, "f": "acquire", "key": key, "value": null});
@@ -46,7 +48,15 @@ mod tests {
     #[test]
     fn a_pass_needs_every_tablet_and_a_second_master() {
         assert_eq!(unmet_after(&["M0", "T0", "T1", "M0"]), None);
-        assert!(unmet_after(&["M0", "T0", "T0", "M0"]).unwrap().starts_with("only 1 of 2"));
-        assert!(unmet_after(&["M0", "T0", "T1", "T1"]).unwrap().contains("never replaced"));
+        assert!(
+            unmet_after(&["M0", "T0", "T0", "M0"])
+                .unwrap()
+                .starts_with("only 1 of 2")
+        );
+        assert!(
+            unmet_after(&["M0", "T0", "T1", "T1"])
+                .unwrap()
+                .contains("never replaced")
+        );
     }
 }

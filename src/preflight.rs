@@ -248,7 +248,7 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
             let Some(seen) = seen else { continue };
             let lacks = match at {
                 0 => lacks(cell, &seen),
-                _ if std::ptr::eq(system, &*cell.resource) => resource_lacks(system, &seen),
+                _ if std::ptr::eq(system, &*cell.resource) => resource_lacks(cell, &seen),
                 _ => continue,
             };
             let lacks = lacks.into_iter();
@@ -261,10 +261,12 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
 }
 
 /// What a holder needs and the client program of a resource does not know.
-fn resource_lacks(resource: &System, seen: &SystemInfo) -> Vec<String> {
-    let needed = ["put", "get"].into_iter().filter(|f| !seen.can(f));
+fn resource_lacks(cell: &Cell, seen: &SystemInfo) -> Vec<String> {
+    let write =
+        systems::holder::record_function(&cell.workload.header_params(&cell.workload_params));
+    let needed = [write, "get"].into_iter().filter(|f| !seen.can(f));
     let lacks = needed.map(|f| {
-        let name = resource.name();
+        let name = cell.resource.name();
         format!("the client of {name} does not support {f}, which a protected resource needs")
     });
     lacks.collect()
@@ -273,7 +275,12 @@ fn resource_lacks(resource: &System, seen: &SystemInfo) -> Vec<String> {
 /// What a cell needs that the client program of its system does not know.
 fn lacks(cell: &Cell, seen: &SystemInfo) -> Vec<String> {
     let functions = cell.workload.functions(&cell.workload_params).into_iter();
-    let by_holder = |f: &str| cell.has_vault() && systems::holder::FUNCTIONS.contains(&f);
+    // A client with `put` is its own holder, and must run jobs itself.
+    let by_holder = |f: &str| {
+        cell.has_vault()
+            && systems::holder::FUNCTIONS.contains(&f)
+            && !(f == "run" && seen.can("put"))
+    };
     let missing = functions.map(|(f, _)| f);
     let missing: Vec<&str> = missing.filter(|f| !seen.can(f) && !by_holder(f)).collect();
     let mut lacks = Vec::new();

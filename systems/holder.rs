@@ -122,7 +122,7 @@ impl Greet for Holders {
                     trust,
                     pause,
                     record,
-held: BTreeMap::new(),
+                    held: BTreeMap::new(),
                     checked: None,
                 })
             }),
@@ -242,11 +242,14 @@ impl Holder {
             return Ok(granted);
         }
         let ttl = ttl_of(&granted).or(ttl_of(&op.value)).unwrap_or(FOREVER);
-        self.held.insert(op.key_or(DEFAULT_KEY), HeldLease {
-            token: granted.get("token").and_then(Value::as_u64),
-            ttl,
-            deadline: sent + ttl.min(FOREVER),
-        });
+        self.held.insert(
+            op.key_or(DEFAULT_KEY),
+            HeldLease {
+                token: granted.get("token").and_then(Value::as_u64),
+                ttl,
+                deadline: sent + ttl.min(FOREVER),
+            },
+        );
         Ok(granted)
     }
 

@@ -122,9 +122,17 @@ impl Leaseholder {
 
 /// The key of the lease that an operation is about. Tokens of different locks may be equal, so the
 /// token alone decides only if the operation does not name a lock.
-pub(crate) fn find_lease<L>(held: &BTreeMap<String, L>, op: &Op, token_of: impl Fn(&L) -> Option<u64>) -> Option<String> {
+pub(crate) fn find_lease<L>(
+    held: &BTreeMap<String, L>,
+    op: &Op,
+    token_of: impl Fn(&L) -> Option<u64>,
+) -> Option<String> {
     let (key, token) = (op.key_or(DEFAULT_KEY), op.int("token"));
-    let fits = |lease: &L| token_of(lease).zip(token).is_none_or(|(own, named)| own == named);
+    let fits = |lease: &L| {
+        token_of(lease)
+            .zip(token)
+            .is_none_or(|(own, named)| own == named)
+    };
     if held.get(&key).is_some_and(fits) {
         return Some(key);
     }
@@ -162,7 +170,16 @@ mod tests {
             ("release", "T3", 7, None),
             ("put", "table", 7, Some("T1")),
         ] {
-            let op = Op { id: 0, process: 0, thread: 0, node: None, f: f.to_owned(), key: key.into(), value: json!({ "token": token }), timeout: Duration::ZERO };
+            let op = Op {
+                id: 0,
+                process: 0,
+                thread: 0,
+                node: None,
+                f: f.to_owned(),
+                key: key.into(),
+                value: json!({ "token": token }),
+                timeout: Duration::ZERO,
+            };
             let found = find_lease(&held, &op, |&token| Some(token));
             assert_eq!(found.as_deref(), expected, "{f} {key} {token}");
         }

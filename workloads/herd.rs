@@ -19,12 +19,20 @@ const WAIT: &str = "wait";
 const PARAMS: &[Param] = &[
     Param {
         name: "clients",
-        kind: ParamKind::Int { default: 4, least: 1, most: 100 },
+        kind: ParamKind::Int {
+            default: 4,
+            least: 1,
+            most: 100,
+        },
         about: "client nodes, each with one client process",
     },
     Param {
         name: "processes",
-        kind: ParamKind::Int { default: 25, least: 1, most: 64 },
+        kind: ParamKind::Int {
+            default: 25,
+            least: 1,
+            most: 64,
+        },
         about: "candidates in each client process",
     },
     ROUTE_ANY,
@@ -35,7 +43,11 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "writes-per-hold",
-        kind: ParamKind::Int { default: 40, least: 1, most: 1_000_000_000 },
+        kind: ParamKind::Int {
+            default: 40,
+            least: 1,
+            most: 1_000_000_000,
+        },
         about: "mean number of writes, 50 ms apart, before a leader resigns",
     },
     TTL,
@@ -161,7 +173,11 @@ impl Generator for Candidates {
     fn update(&mut self, update: &Update<'_>) {
         let waited = update.f == WAIT && update.outcome == Outcome::Ok;
         // To the holder, a wait is an `acquire` that was not granted.
-        let outcome = if waited { Outcome::Fail } else { update.outcome };
+        let outcome = if waited {
+            Outcome::Fail
+        } else {
+            update.outcome
+        };
         self.holders.update(&Update { outcome, ..*update });
         if outcome.is_completion() {
             let queued = update.f == "acquire" && holder::is_held(update);
@@ -181,14 +197,27 @@ mod tests {
     #[test]
     fn a_candidate_acquires_again_only_after_a_wake_up_or_an_error() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup { servers: Vec::new(), threads: 1, seed: 1 };
+        let setup = Setup {
+            servers: Vec::new(),
+            threads: 1,
+            seed: 1,
+        };
         let ok = |value| Completion::after(1_000, Outcome::Ok).value(value);
         let fail = |error| Completion::after(1_000, Outcome::Fail).error(error);
-        let mut replies = [fail("held"), ok(Value::Null), fail("no-session"), fail("held")].into_iter();
+        let mut replies = [
+            fail("held"),
+            ok(Value::Null),
+            fail("no-session"),
+            fail("held"),
+        ]
+        .into_iter();
         let trace = simulate(Herd.generator(&params, &setup), 1, 1_000_000_000, |_, _| {
             replies.next().unwrap_or_else(|| ok(json!({"token": 1})))
         });
         let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(7).collect();
-        assert_eq!(calls, ["acquire", WAIT, WAIT, "acquire", WAIT, "acquire", "put"]);
+        assert_eq!(
+            calls,
+            ["acquire", WAIT, WAIT, "acquire", WAIT, "acquire", "put"]
+        );
     }
 }

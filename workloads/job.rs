@@ -20,7 +20,11 @@ const PARAMS: &[Param] = &[
     ROUTE_ANY,
     Param {
         name: "every",
-        kind: ParamKind::Duration { default: "500ms", least: "10ms", most: "800ms" },
+        kind: ParamKind::Duration {
+            default: "500ms",
+            least: "10ms",
+            most: "800ms",
+        },
         about: "the time between two firings; short, so that a fault on the holder can wait for one",
     },
     Param {
@@ -220,13 +224,21 @@ mod tests {
     #[test]
     fn overdue_firings_run_only_with_catch_up() {
         for (catch_up, expected) in [(true, vec![0, 1, 2, 3, 4, 5]), (false, vec![0, 1, 4, 5])] {
-            let params = Params::resolve(PARAMS, [("catch-up".to_owned(), json!(catch_up))]).unwrap();
-            let setup = Setup { servers: Vec::new(), threads: 1, seed: 1 };
+            let params =
+                Params::resolve(PARAMS, [("catch-up".to_owned(), json!(catch_up))]).unwrap();
+            let setup = Setup {
+                servers: Vec::new(),
+                threads: 1,
+                seed: 1,
+            };
             let trace = simulate(Job.generator(&params, &setup), 1, 2_900_000_000, |_, op| {
                 let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
                 Completion::after(latency, Outcome::Ok)
             });
-            let runs: Vec<u64> = trace.invocations().filter_map(|event| event.value.as_u64()).collect();
+            let runs: Vec<u64> = trace
+                .invocations()
+                .filter_map(|event| event.value.as_u64())
+                .collect();
             assert_eq!(runs, expected);
         }
     }

@@ -14,8 +14,10 @@ mod append;
 mod bank;
 mod clients;
 mod counter;
+mod herd;
 mod holder;
 mod ids;
+mod job;
 mod leader;
 mod lock;
 mod message_log;
@@ -24,6 +26,7 @@ mod queue;
 mod readers;
 mod register;
 mod set;
+mod tablets;
 mod transactions;
 mod watch;
 mod wr;
@@ -41,6 +44,9 @@ pub use random;
 pub static WORKLOADS: &[&dyn Workload] = &[
     &lock::Lock,
     &leader::Leader,
+    &job::Job,
+    &tablets::Tablets,
+    &herd::Herd,
     &register::Register,
     &set::Set,
     &ids::Ids,
@@ -56,6 +62,9 @@ pub static WORKLOADS: &[&dyn Workload] = &[
 
 /// The workload that has no clients, for systems that report their own operations.
 pub const OBSERVED: &str = "observed";
+
+/// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
+pub const HOLDER_KEY: &str = "holder_key";
 
 /// The workloads that send requests through a client.
 pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {

@@ -8,7 +8,9 @@ use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, count};
 use crate::generator::{Context, Generator, Next, Outcome, Update};
-use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, HOLDER, NOTICE_BOUND, TTL, UNTIL_HANDOVER};
+use crate::holder::settings::{
+    self, BACKOFF, DRIFT, HANDOVERS, HOLDER, NOTICE_BOUND, TTL, UNTIL_HANDOVER,
+};
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
 use crate::{Error, HOLDER_KEY, Placement, Setup, Vault, Workload};
@@ -25,22 +27,40 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     Param {
         name: "processes",
-        kind: ParamKind::Int { default: 5, least: 2, most: 64 },
+        kind: ParamKind::Int {
+            default: 5,
+            least: 2,
+            most: 64,
+        },
         about: "threads in each client process: one candidate for master, and tablet servers",
     },
     ROUTE_ANY,
     Param {
         name: "tablets",
-        kind: ParamKind::Int { default: 100, least: 1, most: 100_000 },
+        kind: ParamKind::Int {
+            default: 100,
+            least: 1,
+            most: 100_000,
+        },
         about: "tablets, each with its own lease",
     },
     Param {
         name: "tablet-ttl",
-        kind: ParamKind::Duration { default: "0s", least: "0s", most: "1h" },
+        kind: ParamKind::Duration {
+            default: "0s",
+            least: "0s",
+            most: "1h",
+        },
         about: "lease duration of a tablet; 0s is 10 ms times `tablets`, and at least `ttl`",
     },
-    Param { about: "lease duration of the master", ..TTL },
-    Param { kind: ParamKind::Choice(&["fenced", "naive", "deadline"]), ..HOLDER },
+    Param {
+        about: "lease duration of the master",
+        ..TTL
+    },
+    Param {
+        kind: ParamKind::Choice(&["fenced", "naive", "deadline"]),
+        ..HOLDER
+    },
     Param {
         about: "times at which the master resigns, such as \"500ms,9s\"; a suite derives one before \
                 its faults and one after them",
@@ -112,7 +132,10 @@ A run is inconclusive unless every tablet was leased. Raise `time-limit` for tho
     fn validate(&self, params: &Params) -> Result<(), Error> {
         if tablet_ttl_ms(params) < params.duration_ms("ttl") {
             let reason = "must be at least `ttl`, or 0s for the default".to_owned();
-            return Err(Error::Param { name: "tablet-ttl", reason });
+            return Err(Error::Param {
+                name: "tablet-ttl",
+                reason,
+            });
         }
         holder::validate(&holder_params(params))
     }
@@ -167,9 +190,17 @@ impl TabletCluster {
         let masters = setup.threads.div_ceil(count(params, "processes"));
         let server = |thread| {
             let node = Route::new(params, setup).server(thread);
-            TabletServer::new(thread, node, tablet_ttl_ms(params), params.duration_ns("backoff"))
+            TabletServer::new(
+                thread,
+                node,
+                tablet_ttl_ms(params),
+                params.duration_ns("backoff"),
+            )
         };
-        let candidates = Setup { threads: masters, ..setup.clone() };
+        let candidates = Setup {
+            threads: masters,
+            ..setup.clone()
+        };
         TabletCluster {
             masters: Holders::new(&holder_params(params), &candidates, KEY_PREFIX),
             assignments: vec![Assignment::default(); masters],
@@ -186,7 +217,8 @@ impl TabletCluster {
     fn plan(&self, now: u64) -> Assignment {
         let count = self.servers.len();
         let down = self.servers.iter().filter(|server| server.is_down(now));
-        let unserved = (self.assignees.len()..self.tablets).chain(down.flat_map(TabletServer::assigned));
+        let unserved =
+            (self.assignees.len()..self.tablets).chain(down.flat_map(TabletServer::assigned));
         let batch = self.tablets.div_ceil(count).min(BATCH_MAX);
         let mut tablets: Vec<usize> = unserved.take(batch).collect();
         if tablets.is_empty() {
@@ -204,7 +236,9 @@ impl TabletCluster {
         let Assignment { tablets, server } = std::mem::take(&mut self.assignments[master]);
         for tablet in tablets {
             match self.assignees.get_mut(tablet) {
-                Some(assignee) => self.servers[std::mem::replace(assignee, server)].unassign(tablet),
+                Some(assignee) => {
+                    self.servers[std::mem::replace(assignee, server)].unassign(tablet)
+                }
                 // New tablets are assigned in order.
                 None => self.assignees.push(server),
             }
@@ -231,12 +265,18 @@ impl Generator for TabletCluster {
             Next::Op { at, .. } => at,
             Next::Pending { .. } | Next::Done => u64::MAX,
         };
-        let free = self.servers.iter().filter(|server| context.free.contains(server.thread));
+        let free = self
+            .servers
+            .iter()
+            .filter(|server| context.free.contains(server.thread));
         let due = free.filter_map(|server| Some((server.due()?, server)));
         match due.min_by_key(|&(due, _)| due) {
             Some(((at, tablet), server)) if at < until => {
                 self.proposed = server.thread;
-                Next::Op { at: at.max(context.time), op: server.invocation(tablet) }
+                Next::Op {
+                    at: at.max(context.time),
+                    op: server.invocation(tablet),
+                }
             }
             _ => Next::Pending { until },
         }
@@ -277,23 +317,36 @@ mod tests {
     /// on thread 3 hangs after two seconds.
     fn grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let setup = Setup { servers: Vec::new(), threads: 15, seed: 1 };
+        let setup = Setup {
+            servers: Vec::new(),
+            threads: 15,
+            seed: 1,
+        };
         let (mut expiries, mut grants) = (BTreeMap::new(), Vec::new());
-        simulate(Tablets.generator(&params, &setup), 15, 8 * SECOND, |now, op| {
-            let key = op.key.as_str().unwrap().to_owned();
-            let expiry = expiries.entry(key.clone()).or_insert(0);
-            match op.f {
-                _ if op.thread == 3 && now > 2 * SECOND => return Completion::after(60 * SECOND, Outcome::Info),
-                "put" | "get" => return Completion::after(1_000, assignments),
-                "acquire" if *expiry > now => return Completion::after(1_000, Outcome::Fail).error("held"),
-                "release" => *expiry = 0,
-                _ => *expiry = now + 3 * SECOND,
-            }
-            if op.f == "acquire" && key != "M0" {
-                grants.push((now, op.thread, key));
-            }
-            Completion::after(1_000, Outcome::Ok)
-        });
+        simulate(
+            Tablets.generator(&params, &setup),
+            15,
+            8 * SECOND,
+            |now, op| {
+                let key = op.key.as_str().unwrap().to_owned();
+                let expiry = expiries.entry(key.clone()).or_insert(0);
+                match op.f {
+                    _ if op.thread == 3 && now > 2 * SECOND => {
+                        return Completion::after(60 * SECOND, Outcome::Info);
+                    }
+                    "put" | "get" => return Completion::after(1_000, assignments),
+                    "acquire" if *expiry > now => {
+                        return Completion::after(1_000, Outcome::Fail).error("held");
+                    }
+                    "release" => *expiry = 0,
+                    _ => *expiry = now + 3 * SECOND,
+                }
+                if op.f == "acquire" && key != "M0" {
+                    grants.push((now, op.thread, key));
+                }
+                Completion::after(1_000, Outcome::Ok)
+            },
+        );
         grants
     }
 
@@ -302,7 +355,10 @@ mod tests {
         let grants = grants(Outcome::Ok);
         assert!(grants.iter().any(|grant| grant.1 == 3));
         assert!(grants.iter().any(|grant| grant.0 > 7 * SECOND));
-        let owners: BTreeMap<_, _> = grants.iter().map(|(_, thread, key)| (key, *thread)).collect();
+        let owners: BTreeMap<_, _> = grants
+            .iter()
+            .map(|(_, thread, key)| (key, *thread))
+            .collect();
         assert_eq!(owners.len(), 100);
         assert!(owners.values().all(|&thread| thread > 3));
     }

@@ -95,7 +95,10 @@ fn op_of(event: EventRef<'_>) -> Option<Op<'_>> {
 }
 
 pub(super) fn of_locks(history: &History) -> bool {
-    matches!(history.header.workload.as_str(), "lock" | "leader")
+    matches!(
+        history.header.workload.as_str(),
+        "lock" | "leader" | "job" | "tablets" | "herd"
+    )
 }
 
 /// Which functions are writes, by their numbers. In the workloads `lock` and `leader` those are

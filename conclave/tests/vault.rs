@@ -57,3 +57,12 @@ async fn without_fencing_everything_is_accepted() {
     }
     assert_eq!(vault.call("/get", json!({"key": "a"})).await.ok()["v"], 33);
 }
+
+#[tokio::test]
+async fn an_insert_never_replaces_a_value() {
+    let vault = Vault::start(&[]).await;
+    let row = |v| json!({"key": "a", "v": v, "token": 1});
+    assert_eq!(vault.call("/insert", row(0)).await.ok()["seq"], 1);
+    assert_eq!(vault.call("/insert", row(1)).await.error(), "duplicate");
+    assert_eq!(vault.call("/get", json!({"key": "a"})).await.ok()["v"], 0);
+}

@@ -30,6 +30,13 @@ struct LockWorkload {
     clients: Vec<String>,
 }
 
+impl LockWorkload {
+    fn is_tracked(&self, event: &Event) -> bool {
+        let only = self.header.params.get(workloads::HOLDER_KEY);
+        only.is_none() || only == event.key.as_ref()
+    }
+}
+
 impl RunState {
     /// Follows the lock operations of the history with this header.
     pub fn track_locks(&mut self, header: &Header) {
@@ -42,6 +49,7 @@ impl RunState {
 
     fn observe_client(&self, process: u64, event: &Event) {
         if let Some(locks) = &self.locks
+            && locks.is_tracked(event)
             && let Some(thread) = (process as usize).checked_rem(locks.clients.len())
         {
             let (client, meaning) = (&locks.clients[thread], locks.header.meaning(&event.f));

@@ -9,7 +9,12 @@ use super::raw::RawCell;
 use super::{Cell, Expect, VAULT};
 
 /// Properties that cannot be violated unless clients compete for a lock.
-const NEED_CONTENTION: &[&str] = &["stale-writes", "mutual-exclusion", "job-once"];
+const NEED_CONTENTION: &[&str] = &[
+    "stale-writes",
+    "mutual-exclusion",
+    "job-once",
+    "job-skipped",
+];
 /// More client nodes than this must be asked for.
 const CLIENTS_MAX: u64 = 24;
 /// A low rate does not raise the time limit above this.
@@ -26,7 +31,7 @@ impl Cell {
             if self.needs_contention() {
                 self.schedule.derives_handovers =
                     is_default("writes-per-hold") && is_default("handovers");
-                if is_default("clients") {
+                if is_default("clients") && self.workload_param("keys").is_some() {
                     self.give_each_lock_a_rival();
                 }
             }
@@ -131,7 +136,7 @@ impl Cell {
             .is_some_and(|route| route == "fixed")
     }
 
-    fn workload_param(&self, name: &str) -> Option<&Value> {
+    pub(super) fn workload_param(&self, name: &str) -> Option<&Value> {
         self.workload_params
             .iter()
             .find_map(|(other, value)| (other == name).then_some(value))

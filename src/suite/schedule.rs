@@ -175,7 +175,10 @@ impl Cell {
                     if self.is_observed() {
                         return expiry_ns + lease_ns.max(APPLICATION_TAKEOVER_NS);
                     }
-                    let ns = |name| self.workload_params.duration_ns(name);
+                    let ns = |name| {
+                        self.workload_param(name)
+                            .map_or(0, |_| self.workload_params.duration_ns(name))
+                    };
                     expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
                 });
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))

@@ -5,6 +5,7 @@
 //! resends a request. etcd's own libraries are not used because they silently retry and switch
 //! members.
 
+pub(super) mod election;
 pub(super) mod watch;
 
 use std::collections::BTreeMap;
@@ -103,6 +104,23 @@ impl LeasedKeys {
             thread,
         }
     }
+
+    async fn grant_lease(
+        &mut self,
+        op: &Op,
+        ttl: Duration,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<GrantResponse, Failure> {
+        let grant = GrantRequest {
+            ttl: whole_seconds(ttl),
+        };
+        let granted = self
+            .members
+            .ask(op, "/v3/lease/grant", &grant, op_timeout)
+            .await;
+        // A lease without a key holds nothing, and ends by itself.
+        granted.map_err(Failure::harmless)
+    }
 }
 
 /// The TTL of a lease is in whole seconds: the least that is not shorter.
@@ -118,15 +136,7 @@ impl Leases for LeasedKeys {
         ttl: Duration,
         op_timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        let grant = GrantRequest {
-            ttl: whole_seconds(ttl),
-        };
-        let granted = self
-            .members
-            .ask(op, "/v3/lease/grant", &grant, op_timeout)
-            .await;
-        // A lease without a key holds nothing, and ends by itself.
-        let lease: GrantResponse = granted.map_err(Failure::harmless)?;
+        let lease = self.grant_lease(op, ttl, op_timeout).await?;
         let key = encode(self.members.key(self.prefix, op));
         let free = Compare::Create {
             key: key.clone(),

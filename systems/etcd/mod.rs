@@ -14,6 +14,7 @@ use sha1::{Digest, Sha1};
 use crate::client::{Client, Failure, Node, Op, OpTimeout, Program};
 use crate::leases::Leaseholder;
 use crate::protocol::DELETE_PREFIX;
+use client::election::Elections;
 use client::watch::WatchClient;
 use client::{Data, LeasedKeys, Members, key_prefix};
 
@@ -32,6 +33,7 @@ pub(crate) static PROGRAM: Program = Program {
         "acquire",
         "renew",
         "release",
+        "wait",
         "read",
         "read-serializable",
         "write",
@@ -57,6 +59,8 @@ pub(crate) static PROGRAM: Program = Program {
         let members = || Members::new(setup, thread);
         let etcd = Box::new(Etcd {
             leases: LeasedKeys::new(members(), prefix, thread),
+            elections: (setup.workload == "herd")
+                .then(|| Elections::new(LeasedKeys::new(members(), "queue", thread))),
             watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
             held: Leaseholder::default(),
             data: Data::new(members()),
@@ -71,6 +75,8 @@ pub(crate) static PROGRAM: Program = Program {
 /// All that one worker does.
 struct Etcd {
     leases: LeasedKeys,
+    /// Replaces `leases` in the workload `herd`.
+    elections: Option<Elections>,
     watch: Option<WatchClient>,
     held: Leaseholder,
     data: Data,
@@ -91,9 +97,14 @@ impl Client for Etcd {
             return watch.invoke(op, op_timeout).await;
         }
         match &*op.f {
-            "acquire" | "renew" | "release" => {
-                self.held.invoke(&mut self.leases, op, op_timeout).await
-            }
+            "acquire" | "renew" | "release" => match &mut self.elections {
+                Some(elections) => self.held.invoke(elections, op, op_timeout).await,
+                None => self.held.invoke(&mut self.leases, op, op_timeout).await,
+            },
+            "wait" => match &mut self.elections {
+                Some(elections) => elections.wait(op, op_timeout).await,
+                None => Err(Failure::definite("no-session")),
+            },
             "status" => {
                 if let Some(nodes) = &self.unidentified {
                     self.ids = self.data.identify(nodes, op, op_timeout).await?;
@@ -167,6 +178,7 @@ mod tests {
         let members = || Members::new(&setup, 0);
         let etcd = Etcd {
             leases: LeasedKeys::new(members(), "lock", 0),
+            elections: None,
             watch: None,
             held: Leaseholder::default(),
             data: Data::new(members()),

@@ -52,7 +52,7 @@ impl Client for Vault {
                 };
                 let put = VaultPut { key, v, token };
                 let path = if op.f == "put" { "/put" } else { "/insert" };
-let VaultAck { seq } = self.ask(path, &put, op_timeout).await?;
+                let VaultAck { seq } = self.ask(path, &put, op_timeout).await?;
                 return Ok(json!({ "v": put.v, "token": token, "seq": seq }));
             }
             "delete" => "/delete",

@@ -32,8 +32,19 @@ pub(super) struct TabletServer {
 }
 
 impl TabletServer {
-    pub(super) fn new(thread: usize, node: Option<usize>, ttl_ms: u64, backoff: u64) -> TabletServer {
-        TabletServer { thread, node, ttl: ttl_ms * 1_000_000, backoff, ..TabletServer::default() }
+    pub(super) fn new(
+        thread: usize,
+        node: Option<usize>,
+        ttl_ms: u64,
+        backoff: u64,
+    ) -> TabletServer {
+        TabletServer {
+            thread,
+            node,
+            ttl: ttl_ms * 1_000_000,
+            backoff,
+            ..TabletServer::default()
+        }
     }
 
     pub(super) fn assigned(&self) -> impl Iterator<Item = usize> {
@@ -43,7 +54,10 @@ impl TabletServer {
     /// Whether it has had no response for a whole lease. Without any work, it gets another chance.
     pub(super) fn is_down(&self, now: u64) -> bool {
         let has_work = self.open.is_some() || !self.agenda.is_empty();
-        has_work && self.unanswered_since.is_some_and(|since| now > since + self.ttl)
+        has_work
+            && self
+                .unanswered_since
+                .is_some_and(|since| now > since + self.ttl)
     }
 
     pub(super) fn assign(&mut self, tablet: usize, now: u64) {
@@ -75,10 +89,18 @@ impl TabletServer {
         let ttl_ms = self.ttl / 1_000_000;
         let (f, value) = match self.tokens.get(&tablet) {
             None => ("acquire", json!({ "ttl_ms": ttl_ms })),
-            Some(token) if self.assigned.contains(&tablet) => ("renew", json!({"ttl_ms": ttl_ms, "token": token})),
+            Some(token) if self.assigned.contains(&tablet) => {
+                ("renew", json!({"ttl_ms": ttl_ms, "token": token}))
+            }
             Some(token) => ("release", json!({ "token": token })),
         };
-        Invocation { thread: self.thread, f, key: format!("T{tablet}").into(), value, server: self.node }
+        Invocation {
+            thread: self.thread,
+            f,
+            key: format!("T{tablet}").into(),
+            value,
+            server: self.node,
+        }
     }
 
     pub(super) fn accept(&mut self) {

@@ -47,7 +47,10 @@ struct Entry {
 
 impl Elections {
     pub(in crate::etcd) fn new(keys: LeasedKeys) -> Elections {
-        Elections { keys, waiting: BTreeMap::new() }
+        Elections {
+            keys,
+            waiting: BTreeMap::new(),
+        }
     }
 
     fn prefix(&self, op: &Op) -> String {
@@ -55,7 +58,12 @@ impl Elections {
     }
 
     /// Renews this worker's entry, or creates one.
-    async fn enter(&mut self, op: &Op, ttl: Duration, op_timeout: &mut OpTimeout) -> Result<Grant, Failure> {
+    async fn enter(
+        &mut self,
+        op: &Op,
+        ttl: Duration,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Grant, Failure> {
         if let Some(Candidate { entry, .. }) = self.waiting.remove(&op.key_or(DEFAULT_KEY)) {
             match self.keys.renew(op, entry, op_timeout).await {
                 Err(failure) if failure == NOT_HELD => {}
@@ -68,13 +76,27 @@ impl Elections {
             value: encode(self.keys.thread.to_string()),
             lease: lease.id.to_string(),
         };
-        let written: PutResponse = self.keys.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
-        Ok(Grant { token: written.header.revision, session: lease.id, ttl: Duration::from_secs(lease.ttl) })
+        let written: PutResponse = self
+            .keys
+            .members
+            .ask(op, "/v3/kv/put", &put, op_timeout)
+            .await?;
+        Ok(Grant {
+            token: written.header.revision,
+            session: lease.id,
+            ttl: Duration::from_secs(lease.ttl),
+        })
     }
 
     /// The function `wait`.
-    pub(in crate::etcd) async fn wait(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let wait_ms = op.int("wait_ms").ok_or_else(|| Failure::bad_argument(op, r#"{"wait_ms": N}"#))?;
+    pub(in crate::etcd) async fn wait(
+        &mut self,
+        op: &Op,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Value, Failure> {
+        let wait_ms = op
+            .int("wait_ms")
+            .ok_or_else(|| Failure::bad_argument(op, r#"{"wait_ms": N}"#))?;
         let Some(candidate) = self.waiting.get_mut(&op.key_or(DEFAULT_KEY)) else {
             return Err(Failure::definite("no-session"));
         };
@@ -99,7 +121,9 @@ async fn deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
         let message: Value = serde_json::from_slice(&line).unwrap_or_default();
         let result = &message["result"];
         if result.is_null() || result["canceled"] == true {
-            return Err(Failure::definite(format!("unavailable: the watch ended: {message}")));
+            return Err(Failure::definite(format!(
+                "unavailable: the watch ended: {message}"
+            )));
         }
         if result["events"][0]["type"] == "DELETE" {
             return Ok(());
@@ -109,10 +133,19 @@ async fn deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
 
 #[async_trait(?Send)]
 impl Leases for Elections {
-    async fn acquire(&mut self, op: &Op, ttl: Duration, op_timeout: &mut OpTimeout) -> Result<Grant, Failure> {
+    async fn acquire(
+        &mut self,
+        op: &Op,
+        ttl: Duration,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<Grant, Failure> {
         let entry = self.enter(op, ttl, op_timeout).await?;
         let prefix = self.prefix(op);
-        let order = if op.value["watch"] == "leader" { "ASCEND" } else { "DESCEND" };
+        let order = if op.value["watch"] == "leader" {
+            "ASCEND"
+        } else {
+            "DESCEND"
+        };
         let range = json!({
             "key": encode(&prefix),
             "range_end": range_end(&prefix),
@@ -126,7 +159,11 @@ impl Leases for Elections {
         if found.kvs.is_empty() {
             return Err(Failure::definite("no-session"));
         }
-        let Some(ahead) = found.kvs.iter().find(|other| other.create_revision != entry.token) else {
+        let Some(ahead) = found
+            .kvs
+            .iter()
+            .find(|other| other.create_revision != entry.token)
+        else {
             return Ok(entry);
         };
         let start = (found.header.revision + 1).to_string();
@@ -143,11 +180,21 @@ impl Leases for Elections {
         Err(Failure::definite("held"))
     }
 
-    async fn renew(&mut self, op: &Op, grant: Grant, op_timeout: &mut OpTimeout) -> Result<(), Failure> {
+    async fn renew(
+        &mut self,
+        op: &Op,
+        grant: Grant,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<(), Failure> {
         self.keys.renew(op, grant, op_timeout).await
     }
 
-    async fn release(&mut self, op: &Op, grant: Grant, op_timeout: &mut OpTimeout) -> Result<(), Failure> {
+    async fn release(
+        &mut self,
+        op: &Op,
+        grant: Grant,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<(), Failure> {
         self.keys.release(op, grant, op_timeout).await
     }
 }
