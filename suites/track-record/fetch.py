@@ -3,13 +3,14 @@
 import hashlib
 import subprocess
 import sys
-import tomllib
 import zipfile
 from pathlib import Path
 
+from rows import HERE, ROOT, read
+
 # Clients inherit only PATH and HOME, so they could not follow XDG_CACHE_HOME.
 CACHE = Path.home() / ".cache/schism/track-record"
-VERSIONS: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_name("versions.toml").read_text())
+VERSIONS: dict[str, dict[str, str]] = read(HERE / "versions.toml")
 
 
 def apt_options(release: str) -> list[str]:
@@ -49,13 +50,25 @@ def download(name: str) -> Path:
     return package
 
 
+def stamp(entry: dict[str, str]) -> str:
+    """Changes when an entry has to be fetched or built again."""
+    if "build" not in entry:
+        return str(entry)
+    files = sorted([*(HERE / entry["build"]).parent.iterdir(), *(ROOT / "systems/init").iterdir()])
+    sources = [file.read_bytes() for file in files if file.suffix in (".sh", ".go", ".java")]
+    return hashlib.sha256(b"".join(sources)).hexdigest()
+
+
 def fetch(name: str) -> None:
     entry, directory = VERSIONS[name], CACHE / name
     marker = directory / ".fetched"
-    if marker.exists() and marker.read_text() == str(entry):
+    if marker.exists() and marker.read_text() == stamp(entry):
         return
     print(f"fetching {name}", file=sys.stderr)
-    if "conda" in entry:
+    if "build" in entry:
+        directory.mkdir(parents=True, exist_ok=True)
+        subprocess.check_call(["sh", HERE / entry["build"]], cwd=directory)
+    elif "conda" in entry:
         channel = ["--override-channels", "-c", "conda-forge"]
         subprocess.check_call(["micromamba", "create", "-qy", "-p", directory, *channel, entry["conda"]])
     elif "pypi" in entry:
@@ -69,4 +82,4 @@ def fetch(name: str) -> None:
         link.parent.mkdir(exist_ok=True)
         link.unlink(missing_ok=True)
         link.symlink_to(program)
-    marker.write_text(str(entry))
+    marker.write_text(stamp(entry))

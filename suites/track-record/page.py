@@ -87,7 +87,6 @@ def render(rows: list[Row]) -> str:
     return (HERE / "template.md").read_text().format(
         tables={kind: results_table(group, runs) for kind, group in groups.items()},
         counts={kind: len(group) for kind, group in groups.items()},
-        total=len(counted),
         systems=len({row.id.split("/")[0] for row in counted}),
         runs=len(every),
         hours=sum(run["seconds"] for run in every) / 3600,

@@ -114,6 +114,7 @@ def summarize(result: dict[str, Any]) -> Run:
 
 
 def runs_of(cell: Cell, results: Path, limit: int) -> list[Run]:
-    """The first runs of a cell, whatever their outcome. Each attempt at an expected violation is one run."""
+    """The first runs of a cell that the user did not interrupt. Each attempt at an expected violation is one run."""
     found = [json.loads(path.read_text()) for path in (results / cell.id / cell.digest).glob("*/2*/**/result.json")]
+    found = [result for result in found if result["outcome"] != "interrupted"]
     return [summarize(result) for result in sorted(found, key=lambda result: result["started"])[:limit]]
