@@ -89,10 +89,11 @@ fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
         Outcome::HarnessFailed | Outcome::Interrupted
     ));
     if result.outcome == Outcome::Violation {
-        let violated: Vec<&str> = (result.properties.iter())
+        let mut violated: Vec<&str> = (result.properties.iter())
             .filter(|property| property.asserted && property.checked.verdict == Verdict::Invalid)
             .map(|property| property.name.as_str())
             .collect();
+        violated.dedup();
         progress
             .detected
             .get_or_insert_with(|| (cell.to_owned(), violated.join(", ")));
