@@ -56,11 +56,13 @@ def commit(op, transaction):
 class Candidate:
     """An entry in an election queue: an ephemeral sequential node, whose number gives its fencing token."""
 
-    def __init__(self, session: Session, op: schism.Op) -> None:
-        self.session, self._election = session, "/" + op.key
-        self._fired, self._watched, self._deleted = threading.Event(), "", ""
-        session.await_connection(op)
-        self.path = reply(op, session.create_async(self._election + "/", ephemeral=True, sequence=True, makepath=True))
+    def __init__(self, hosts: str, op: schism.Op) -> None:
+        self.session, self._election = Session(hosts, op.value["ttl_ms"] / 1000), "/" + op.key
+        self.path, self._fired, self._watched, self._deleted = "", threading.Event(), "", ""
+
+    def enter(self, op: schism.Op) -> None:
+        created = self.session.create_async(self._election + "/", ephemeral=True, sequence=True, makepath=True)
+        self.path = reply(op, created)
 
     @staticmethod
     def _token(path: str) -> int:
@@ -118,18 +120,25 @@ class Elections:
         return self._candidates[op.key]
 
     def acquire(self, op: schism.Op) -> dict[str, int]:
-        candidate = self._candidates.pop(op.key, None)
-        session = candidate.session if candidate else Session(",".join(self._nodes.values()), op.value["ttl_ms"] / 1000)
+        if op.key not in self._candidates:
+            self._candidates[op.key] = Candidate(",".join(self._nodes.values()), op)
+        candidate = self._candidates[op.key]
+        candidate.session.await_connection(op)
+        if not candidate.path:
+            try:
+                candidate.enter(op)
+            except Exception:
+                # An entry with an unknown name would block the queue for as long as its session lives.
+                self._candidates.pop(op.key).session.discard()
+                raise
         try:
-            candidate = candidate or Candidate(session, op)
             token = candidate.campaign(op)
-        except Exception as error:
-            session.discard()
-            raise schism.Fail("no-session") if isinstance(error, (NoNodeError, SessionExpiredError)) else error
-        self._candidates[op.key] = candidate
+        except (NoNodeError, SessionExpiredError):
+            self._candidates.pop(op.key).session.discard()
+            raise schism.Fail("no-session")
         if token is None:
             raise schism.Fail("held")
-        return {"token": token, "ttl_ms": session.ttl_ms}
+        return {"token": token, "ttl_ms": candidate.session.ttl_ms}
 
     def wait(self, op: schism.Op) -> dict[str, int] | None:
         return self._candidate(op, "no-session").wait(op)
