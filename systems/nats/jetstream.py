@@ -136,9 +136,13 @@ class Streams:
             if resend != "never":
                 server.publish(subject, str(value), header)
                 with suppress(TimeoutError):
-                    return int(checked(server.reply(op.timeout / 2))["seq"])
+                    return self._sequence(server.reply(op.timeout / 2))
             server.publish(subject, str(value), header)
-            return int(checked(server.reply())["seq"])
+            return self._sequence(server.reply())
+
+    def _sequence(self, reply: Any) -> int:
+        Streams._exists = "error" not in reply  # a restart may have lost the stream itself
+        return int(checked(reply)["seq"])
 
     def enqueue(self, op: schism.Op) -> Any:
         self._store(op, "queue.jobs", op.value)
