@@ -4,7 +4,7 @@
 Every cell runs once. A cell without a violation is repeated until it has 5 passes and, if it tests
 a lock, 20 handovers. All runs are published, inconclusive ones included.
 
-Needs the packages that `./test all` installs, and zstd. The report `fenced` also needs
+Needs the packages that `./test all` installs, and zstd. The report `fenced-libraries` also needs
 `suites/track-record/track.py fetch`, and consul, kube-apiserver and kube-controller-manager on the PATH.
 """
 
@@ -19,7 +19,8 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 REPORTS = {
-    "fenced": ["fenced", "track-record/fenced-libraries"],
+    "fenced": ["fenced"],
+    "fenced-libraries": ["track-record/fenced-libraries"],
     "etcd": ["etcd"],
     "nats": ["nats", "nats-sessions"],
     "patroni": ["patroni"],
