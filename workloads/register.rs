@@ -67,7 +67,7 @@ const PARAMS: &[Param] = &[
         name: "check-reads",
         kind: ParamKind::Choice(&["linearizable", "all"]),
         about: "which reads are checked; `all` includes serializable ones, and is the default in \
-                a cell that asserts a session guarantee, `causal` or `sequential`",
+                a cell that asserts a session guarantee, `causal` or `sequential`, but not `linearizable`",
     },
 ];
 

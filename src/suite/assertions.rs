@@ -131,31 +131,7 @@ impl Context<'_> {
         }
         cell.known = self.known(raw.known.as_ref(), cell)?;
         drop_unused(raw, cell, usage);
-        self.check_serializable_reads(raw, cell)
-    }
-
-    /// Derives `check-reads`, so that a weak model does not pass by ignoring the serializable reads.
-    fn check_serializable_reads(&self, raw: &RawCell, cell: &mut Cell) -> Result<(), SpecError> {
-        let model = WEAK_MODELS.iter().find(|name| cell.is_asserted(name));
-        let (Some(model), Some(kind)) = (model, raw.workload_params.get("read-kind")) else {
-            return Ok(());
-        };
-        if cell.workload.name() != "register"
-            || kind.get_ref().as_str() == Some("linearizable")
-            || raw.workload_params.contains_key("check-reads")
-            || cell.checker_params.contains_key("reads")
-        {
-            return Ok(());
-        }
-        if cell.is_asserted("linearizable") {
-            let message = format!(
-                "`{model}` checks serializable reads by default, but `linearizable` does not"
-            );
-            return Err(self
-                .at(kind.span(), message)
-                .help("assert them in separate cells, or set `check-reads` for both"));
-        }
-        cell.set_workload_param("check-reads", "all");
+        check_serializable_reads(raw, cell);
         Ok(())
     }
 
@@ -248,6 +224,21 @@ impl Context<'_> {
             })
         };
         names.get_ref().iter().map(canonical).collect()
+    }
+}
+
+/// Derives `check-reads`, so that a weak model does not pass by ignoring the serializable reads.
+/// Beside `linearizable` it stays as it is, because that checker would report them as stale.
+fn check_serializable_reads(raw: &RawCell, cell: &mut Cell) {
+    let kind = raw.workload_params.get("read-kind");
+    if kind.is_some_and(|kind| kind.get_ref().as_str() != Some("linearizable"))
+        && cell.workload.name() == "register"
+        && WEAK_MODELS.iter().any(|name| cell.is_asserted(name))
+        && !cell.is_asserted("linearizable")
+        && !raw.workload_params.contains_key("check-reads")
+        && !cell.checker_params.contains_key("reads")
+    {
+        cell.set_workload_param("check-reads", "all");
     }
 }
 
