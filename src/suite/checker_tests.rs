@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::built_in::SUITES;
-use super::settings_tests::{cell, source};
-use super::{load, parse};
+use super::load;
+use super::settings_tests::cell;
 
 #[test]
 fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only() {
@@ -27,19 +27,12 @@ fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only()
 #[test]
 fn weak_models_check_serializable_reads() {
     let text = |asserts: &str| format!("workload-params.read-kind = 'both'\nasserts = [{asserts}]");
-    for (asserts, reads) in [("'causal'", "all"), ("'linearizable'", "linearizable")] {
+    for (asserts, reads) in [
+        ("'causal'", "all"),
+        ("'linearizable'", "linearizable"),
+        ("'causal', 'linearizable'", "linearizable"),
+    ] {
         let params = cell("register", &text(asserts)).workload_params;
         assert_eq!(params.text("check-reads"), reads);
     }
-    let both = source("register", &text("'causal', 'linearizable'"));
-    assert!(
-        parse("s.toml", &both).is_err_and(|error| error.message.contains("serializable reads"))
-    );
-    assert!(
-        parse(
-            "s.toml",
-            &format!("{both}\nworkload-params.check-reads = 'all'")
-        )
-        .is_ok()
-    );
 }
