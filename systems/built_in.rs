@@ -96,7 +96,9 @@ mod tests {
             let there = dir.map(|entry| entry.unwrap().file_name().into_string().unwrap());
             let there: BTreeSet<String> = there
                 .filter(|file| {
-                    !file.ends_with(".rs") && file != "suite.toml" && !file.starts_with("__")
+                    let is_rust = file.ends_with(".rs")
+                        || here.join(name).join(format!("{file}.rs")).exists();
+                    !is_rust && file != "suite.toml" && !file.starts_with("__")
                 })
                 .collect();
             let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
