@@ -30,10 +30,10 @@ def store(rows: list[Row], selected: list[Row], results: Path) -> None:
             cell.id: [{"cell": cell.id, "settings": cell.digest, **run} for run in runs_of(cell, results, RUNS)]
             for cell in row.cells
         }
-        if all(len(made) == RUNS for made in new.values()):
+        if all(len(made) >= len(runs[cell]) for cell, made in new.items()):
             runs.update(new)
         else:
-            print(f"{row.id}: not stored, {results} has fewer than {RUNS} runs of a cell", file=sys.stderr)
+            print(f"{row.id}: not stored, {results} has fewer runs than are stored", file=sys.stderr)
     MEASUREMENTS.write_text("".join(json.dumps(run) + "\n" for cell in sorted(runs) for run in runs[cell]))
 
 

@@ -87,7 +87,7 @@ def arguments() -> argparse.Namespace:
     run.add_argument("--schism", help="the binary to use; by default it is built")
     run.add_argument("--runs", type=positive, default=RUNS, help="runs of each cell; those already kept count")
     run.add_argument("--jobs", type=positive, default=2, help="how many cells run at once")
-    commands.add_parser("store", parents=[selection, results], help="store the completed rows and write the page")
+    commands.add_parser("store", parents=[selection, results], help="store the measurements and write the page")
     write = commands.add_parser("page", help="write the page from the stored measurements")
     write.add_argument("--check", action="store_true", help="only check that the page is up to date")
     return parser.parse_args()
