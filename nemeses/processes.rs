@@ -165,12 +165,14 @@ impl Termination {
         let mut parts = Vec::new();
         for ((node, process), before) in self.strike.processes().iter().zip(&self.before) {
             let of = |what: &str| format!("{process} on {node}: {what}");
+            // A start script may take a while to reach the program that was killed.
+            let (service, _) = service_and_program(process);
             let may_exit = self
                 .strike
                 .deployment
                 .as_ref()
-                .is_some_and(|system| system.may_exit(node, process));
-            parts.push(match installed.living(node, process).await {
+                .is_some_and(|system| system.may_exit(node, service));
+            parts.push(match installed.living(node, service).await {
                 Err(error) => Err(of(&error.to_string())),
                 Ok(now) if now.is_empty() && !may_exit => {
                     Err(of("exited immediately after starting"))
