@@ -93,6 +93,7 @@ impl Checker for Bank {
         let rules = Rules::of(history);
         let mut found = Findings::default();
         let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
+        let mut malformed = None;
         for op in history.ops() {
             if op.f() == "transfer" {
                 found.tried = true;
@@ -103,6 +104,7 @@ impl Checker for Bank {
                 continue;
             };
             let Some(sheet) = rules.sheet(answer.value()) else {
+                malformed = malformed.or(Some(answer));
                 continue;
             };
             found.reads += 1;
@@ -117,13 +119,20 @@ impl Checker for Bank {
             }
             found.check(answer, &sheet, total, other, rules.accounts.as_ref());
         }
-        let result = match &found.first {
-            Some(wrong) => wrong.explain(history),
-            None if found.reads > 0 => Checked::valid(),
-            None if found.tried => {
+        // Other tools record an unanswered read as null.
+        let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
+        let result = match (&found.first, malformed) {
+            (Some(wrong), _) => wrong.explain(history),
+            (_, Some(read)) => Checked::unknown(Reason::Coverage(format!(
+                "a read by {} returned {} instead of the balances; a client must answer `fail` if it has none",
+                words::who(read),
+                words::value(read.value())
+            ))),
+            _ if found.reads > 0 => Checked::valid(),
+            _ if found.tried => {
                 Checked::unknown(Reason::Coverage("no balances were read".to_owned()))
             }
-            None => Checked::unknown(Reason::NotApplicable("there are no accounts".to_owned())),
+            _ => Checked::unknown(Reason::NotApplicable("there are no accounts".to_owned())),
         };
         result
             .count("transfers", found.transfers)
@@ -444,5 +453,14 @@ mod tests {
         let fewer = check(&named.replace("\"a\":7,\"b\":3", "\"a\":10"));
         assert_eq!(fewer.verdict, Verdict::Invalid);
         assert_eq!(fewer.counted("missing"), Some(1));
+    }
+
+    #[test]
+    fn a_run_does_not_pass_with_a_read_that_has_no_balances() {
+        let mut history = script::history("bank", &format!("{GOOD}\n20-21 A read - null -> null"));
+        let verdict = |history: &History| Bank.check(history, &Budget::unlimited()).verdict;
+        assert_eq!(verdict(&history), Verdict::Valid);
+        history.header = history.header.clone().with_end();
+        assert!(matches!(verdict(&history), Verdict::Unknown(_)));
     }
 }

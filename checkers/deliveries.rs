@@ -5,6 +5,7 @@ use history::{EventRef, Header, History, Kind, NONE, Outcome, ValueRef};
 use crate::elements::{self, Elements};
 use crate::params::{self, Param, Takes};
 use crate::words::{self, Story};
+use crate::{Budget, Checked, Counterexample, ties};
 
 /// Functions that work on queues.
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
@@ -20,6 +21,35 @@ pub(crate) const DELIVERY: Param = Param {
     about: "`exactly-once`: no element is lost or delivered twice; `at-most-once`: it may be lost; \
             `at-least-once`: it may be delivered again",
 };
+
+/// The kinds of violation of a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Anomaly {
+    Unexpected,
+    Duplicate,
+    Lost,
+}
+
+impl Anomaly {
+    /// Whether a check for `only` one kind, or else for all, reports it.
+    pub(crate) fn is_in(self, only: Option<Anomaly>) -> bool {
+        only.is_none_or(|only| only == self)
+    }
+}
+
+/// One counterexample for each kind that `check` finds.
+pub(crate) fn each_kind(
+    history: &History,
+    budget: &Budget,
+    check: fn(&History, Option<Anomaly>) -> Checked,
+) -> Vec<Counterexample> {
+    [Anomaly::Unexpected, Anomaly::Duplicate, Anomaly::Lost]
+        .into_iter()
+        .filter_map(|kind| {
+            ties::check(history, budget, |history| check(history, Some(kind))).counterexample
+        })
+        .collect()
+}
 
 /// The delivery guarantees that the header declares.
 #[derive(Debug, Clone, Copy)]

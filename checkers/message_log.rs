@@ -14,7 +14,7 @@ use history::{History, Op, ValueRef};
 
 use crate::deliveries::DELIVERY;
 use crate::params::{self, Param, Takes};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
 
 use log::Logs;
 
@@ -121,17 +121,15 @@ impl Checker for MessageLog {
     }
 
     fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let mut logs = Logs::of(history);
+        let logs = analyze(history);
         if logs.messages.is_empty() {
             return Checked::unknown(Reason::NotApplicable(
                 "no messages were sent or polled".to_owned(),
             ));
         }
-        consumers::follow(history, &mut logs);
-        logs.settle();
         let found = &logs.found;
-        let result = match found.gravest() {
-            Some(wrong) => story::explain(history, &logs, wrong),
+        let result = match found.anomalies().next() {
+            Some(wrong) => Checked::invalid(story::explain(history, &logs, wrong)),
             None => passed(history, &logs),
         };
         result
@@ -148,6 +146,21 @@ impl Checker for MessageLog {
             .count("missing", found.missing)
             .count("unexpected", found.unexpected)
     }
+
+    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
+        let logs = analyze(history);
+        let anomalies = logs.found.anomalies();
+        anomalies
+            .map(|wrong| story::explain(history, &logs, wrong))
+            .collect()
+    }
+}
+
+fn analyze(history: &History) -> Logs<'_> {
+    let mut logs = Logs::of(history);
+    consumers::follow(history, &mut logs);
+    logs.settle();
+    logs
 }
 
 /// What remains to be said where nothing is wrong.
@@ -285,12 +298,12 @@ mod tests {
             (
                 r#"[["send","x",[1,"b"]]]"#,
                 "fail refused",
-                "Message b of log x came, although it was said not to be sent",
+                "Aborted message: b of log x was delivered, although its send failed",
             ),
             (
                 last,
                 r#"[["poll",{"x":[[2,"b"],[3,"c"]]}]]"#,
-                "Message b of log x was sent once, and is at offsets 1 and 2",
+                "Duplicate message: b of log x was sent once, and is at offsets 1 and 2",
             ),
             (
                 last,

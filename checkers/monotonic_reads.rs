@@ -129,4 +129,14 @@ mod tests {
             Verdict::Valid
         );
     }
+
+    #[test]
+    fn serializable_reads_are_checked() {
+        let text = r#"
+            0-1 A write x 1 -> 1
+            2-3 A write x 2 -> 2
+            4-5 B read-serializable x null -> 2
+            6-7 B read-serializable x null -> 1"#;
+        assert_eq!(check(text).verdict, Verdict::Invalid);
+    }
 }

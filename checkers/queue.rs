@@ -5,12 +5,12 @@
 
 use history::{History, Kind, NONE};
 
-use crate::deliveries::{self, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::elements::{self, Elements};
 use crate::params::{self, Param};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
 
 /// What comes out of a queue was put in before.
 pub struct Queue;
@@ -77,12 +77,16 @@ impl Checker for Queue {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, check)
+        ties::check(history, budget, |history| check(history, None))
+    }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        deliveries::each_kind(history, budget, check)
     }
 }
 
-/// Checks by the order of events.
-fn check(history: &History) -> Checked {
+/// Checks by the order of events, for one kind of anomaly or for all.
+fn check(history: &History, only: Option<Anomaly>) -> Checked {
     let promised = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
     let mut inside: Vec<(u32, u32)> = Vec::new();
@@ -105,11 +109,11 @@ fn check(history: &History) -> Checked {
             found.delivered += 1;
             let is_wrong = if *asked == 0 {
                 found.unexpected += 1;
-                true
+                Anomaly::Unexpected.is_in(only)
             } else {
                 let again = *delivered > *asked;
                 found.repeated += u64::from(again);
-                again && promised.no_repeat
+                again && promised.no_repeat && Anomaly::Duplicate.is_in(only)
             };
             if is_wrong && found.first.is_none() {
                 found.first = Some(InvalidDelivery {

@@ -36,6 +36,9 @@ pub(crate) const INITIAL: Version = 0;
 /// What is known of a version only after all writes were seen.
 const UNWRITTEN: Version = u32::MAX;
 
+/// Serializable reads may be stale, but the weaker models apply to them.
+const READS: &[&str] = &["read", "read-init", "read-serializable"];
+
 /// What is a session.
 pub(crate) const SESSIONS: Param = Param {
     name: "sessions",
@@ -144,7 +147,7 @@ impl Registers {
         let more = more.into_iter().flatten().filter_map(Value::as_str);
         let by_thread = SESSIONS.word(header) == "thread";
         let mut reader = Reader {
-            reads: ["read", "read-init"].into_iter().chain(more).collect(),
+            reads: READS.iter().copied().chain(more).collect(),
             initial: header.params.get(params::INITIAL.name),
             nil_unknown: params::NIL_READS.word(header) == "unknown",
             fails_uncertain: params::FAILS.word(header) == "uncertain",

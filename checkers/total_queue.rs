@@ -4,12 +4,12 @@
 
 use history::{EventRef, History, Kind, NONE, Op, Outcome};
 
-use crate::deliveries::{self, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::elements::{self, Elements};
 use crate::params::{self, Param};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
 
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];
@@ -98,19 +98,27 @@ impl Checker for TotalQueue {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, check)
+        ties::check(history, budget, |history| check(history, None))
+    }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        deliveries::each_kind(history, budget, check)
     }
 }
 
-/// Checks by the order of events.
-fn check(history: &History) -> Checked {
+/// Checks by the order of events, for one kind of anomaly or for all.
+fn check(history: &History, only: Option<Anomaly>) -> Checked {
     let promised = DeliveryGuarantees::of(&history.header);
     let mut queues = queues(history);
     let mut elements = Elements::of(history, FUNCTIONS);
     let accounts = accounts(history, promised, &queues, &mut elements);
     let sums = settle(&accounts, &mut queues);
     let is_wrong = |account: &Account| {
-        account.asked < account.delivered && (account.asked == 0 || promised.no_repeat)
+        account.asked < account.delivered
+            && match account.asked {
+                0 => Anomaly::Unexpected.is_in(only),
+                _ => promised.no_repeat && Anomaly::Duplicate.is_in(only),
+            }
     };
     let wrong = accounts.iter().position(is_wrong);
     let leaking = queues.iter().position(|queue| queue.lost() > 0);
@@ -119,7 +127,7 @@ fn check(history: &History) -> Checked {
             let account = accounts[element];
             explain_excess(history, &mut elements, element, account)
         }
-        (None, Some(place)) if promised.no_loss => {
+        (None, Some(place)) if promised.no_loss && Anomaly::Lost.is_in(only) => {
             let element = accounts
                 .iter()
                 .position(|account| account.place == place && account.lost() > 0);

@@ -47,7 +47,7 @@ const VOCABULARIES: &[(&[&str], &[&str])] = &[
             "causal",
             "sequential",
         ],
-        &["read", "write", "cas", "read-init"],
+        &["read", "write", "cas", "read-init", "read-serializable"],
     ),
     (
         &["causal-reverse"],

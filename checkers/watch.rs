@@ -1,19 +1,24 @@
 //! `watch`: a watcher receives every change once and in order, even across interruptions.
 //!
 //! A [`stream::Stream`] holds what one watcher received. [`guarantees`] has one function for each
-//! of etcd's nine watch guarantees.
+//! guarantee, and [`end_marker`] finds watches that fell silent.
 
+mod end_marker;
 mod guarantees;
 mod stream;
+#[cfg(test)]
+mod tests;
+mod writes;
 
 use history::History;
 
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
 
-use guarantees::{GUARANTEES, Guarantee, Violation};
-use stream::{Commits, ItemKind, Stream, streams};
+use guarantees::{Expected, Findings, GUARANTEES, Guarantee, Violation};
+use stream::{Commits, ItemKind, Stream, content, streams};
+use writes::Writes;
 
 /// A watcher sees every change, once, in order.
 pub struct Watch;
@@ -39,9 +44,10 @@ impl Checker for Watch {
          filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
          `committed_revisions` for streams of all keys or the only key, and the `revision` in \
          write responses for that key's streams. Previous values are compared with the stream's \
-         own last value. A missing tail is counted, not checked; unexercised guarantees are listed \
-         in a note. O(n log n). Source: etcd API guarantees and API reference (v3.6); etcd issues \
-         18089, 19179 and 17529."
+         own last value. In a run, each event must also match a write (written) and the revisions of \
+         successive writes must increase; the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
+         tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
+         etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529."
     }
 
     fn params(&self) -> &'static [Param] {
@@ -77,6 +83,7 @@ impl Checker for Watch {
                 Metric::number("not_asked_for", "events that do not match the watch"),
                 Metric::number("prev_wrong", "events with an incorrect previous value"),
                 Metric::number("create_wrong", "events with an incorrect `create` flag"),
+                Metric::number("unwritten", "events that match no write of the run"),
                 Metric::number(
                     "missing_at_end",
                     "revisions after the last event of their stream",
@@ -104,61 +111,109 @@ impl Checker for Watch {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let known = Commits::of(history);
-        let all = streams(history);
-        let events: usize = all.iter().map(Stream::event_count).sum();
-        if events == 0 {
-            return Checked::unknown(Reason::NotApplicable("no watcher saw an event".to_owned()));
-        }
-        let mut counts = [0; GUARANTEES.len()];
-        let mut speak = [false; GUARANTEES.len()];
-        let mut first: Option<(&Guarantee, &Stream, Violation)> = None;
-        let mut at_end = 0;
-        for (place, stream) in all.iter().enumerate() {
-            if let Err(limit) = budget.spend(9 * stream.items.len() as u64) {
-                let text = format!("{place} of {} streams checked", all.len());
-                return Checked::unknown(Reason::exhausted(limit, text));
-            }
-            let committed = known.of_stream(history, stream);
-            at_end += stream.missing_at_end(&committed);
-            for (at, guarantee) in GUARANTEES.iter().enumerate() {
-                let mut found = guarantees::Findings::default();
-                (guarantee.check)(history, stream, &committed, &mut found);
-                counts[at] += found.count;
-                speak[at] |= found.speaks;
-                if let Some(broken) = found.first
-                    && first
-                        .as_ref()
-                        .is_none_or(|(_, _, first)| broken.item.event < first.item.event)
-                {
-                    first = Some((guarantee, stream, broken));
-                }
-            }
-        }
-        let mut result = match &first {
-            None => Checked::valid(),
-            Some((guarantee, stream, broken)) => explain(history, guarantee, stream, broken),
-        };
-        let silent = GUARANTEES.iter().zip(speak).filter(|(_, speaks)| !speaks);
-        let silent: Vec<&str> = silent.map(|(guarantee, _)| guarantee.name).collect();
-        if known.is_empty() {
-            result = result.note("no committed revision is known: completeness was not checked");
-        }
-        if !silent.is_empty() {
-            result = result.note(format!(
-                "guarantees not exercised by this history: {}",
-                silent.join(", ")
-            ));
-        }
-        result = result
-            .count("watchers", all.len() as u64)
-            .count("events", events as u64)
-            .count("committed", known.count());
-        for (guarantee, count) in GUARANTEES.iter().zip(counts) {
-            result = result.count(guarantee.counted, count);
-        }
-        result.count("missing_at_end", at_end)
+        check(history, budget).0
     }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        check(history, budget).1
+    }
+}
+
+/// The findings of one guarantee over all streams.
+#[derive(Default)]
+struct Total<'s> {
+    count: u64,
+    is_exercised: bool,
+    first: Option<(&'s Stream, Violation)>,
+}
+
+impl<'s> Total<'s> {
+    fn add(&mut self, stream: &'s Stream, found: Findings) {
+        self.count += found.count;
+        self.is_exercised |= found.speaks;
+        let known = self.first.take().into_iter();
+        let both = known.chain(found.first.map(|violation| (stream, violation)));
+        self.first = both.min_by_key(|(_, violation)| violation.item.event);
+    }
+}
+
+/// The result, and the first violation of each guarantee, earliest first.
+fn check(history: &History, budget: &Budget) -> (Checked, Vec<Counterexample>) {
+    let known = Commits::of(history);
+    let writes = Writes::of(history);
+    let all = streams(history);
+    let events: usize = all.iter().map(Stream::event_count).sum();
+    if events == 0 {
+        let reason = Reason::NotApplicable("no watcher saw an event".to_owned());
+        return (Checked::unknown(reason), Vec::new());
+    }
+    let mut totals: [Total<'_>; GUARANTEES.len()] = Default::default();
+    let mut at_end = 0;
+    for (place, stream) in all.iter().enumerate() {
+        if let Err(limit) = budget.spend((GUARANTEES.len() * stream.items.len()) as u64) {
+            let text = format!("{place} of {} streams checked", all.len());
+            return (Checked::unknown(Reason::exhausted(limit, text)), Vec::new());
+        }
+        let expected = Expected {
+            revisions: &known.of_stream(history, stream),
+            writes: writes.as_ref(),
+        };
+        at_end += stream.missing_at_end(expected.revisions);
+        for (guarantee, total) in GUARANTEES.iter().zip(&mut totals) {
+            let mut found = Findings::default();
+            (guarantee.check)(history, stream, &expected, &mut found);
+            total.add(stream, found);
+        }
+    }
+    let totals = || GUARANTEES.iter().zip(&totals);
+    let mut broken: Vec<_> = totals()
+        .filter_map(|(guarantee, total)| Some((guarantee, total.first.as_ref()?)))
+        .collect();
+    broken.sort_by_key(|(_, (_, violation))| violation.item.event);
+    let is_run = writes.is_some();
+    let violations: Vec<Counterexample> = broken
+        .into_iter()
+        .map(|(guarantee, (stream, violation))| explain(history, guarantee, stream, violation))
+        .chain(is_run.then(|| writes::reused_revision(history)).flatten())
+        .collect();
+    let mut result = match violations.first() {
+        Some(first) => Checked::invalid(first.clone()),
+        None if is_run => (malformed(history, &all).or_else(|| end_marker::undelivered(history)))
+            .map_or_else(Checked::valid, |why| {
+                Checked::unknown(Reason::Coverage(why))
+            }),
+        None => Checked::valid(),
+    };
+    if known.is_empty() {
+        result = result.note("no committed revision is known: completeness was not checked");
+    }
+    let unexercised = totals().filter(|(_, total)| !total.is_exercised);
+    let unexercised: Vec<&str> = unexercised.map(|(guarantee, _)| guarantee.name).collect();
+    if !unexercised.is_empty() {
+        result = result.note(format!(
+            "guarantees not exercised by this history: {}",
+            unexercised.join(", ")
+        ));
+    }
+    result = result
+        .count("watchers", all.len() as u64)
+        .count("events", events as u64)
+        .count("committed", known.count());
+    for (guarantee, total) in totals() {
+        result = result.count(guarantee.counted, total.count);
+    }
+    (result.count("missing_at_end", at_end), violations)
+}
+
+/// Describes the first event that cannot be compared with a write.
+fn malformed(history: &History, streams: &[Stream]) -> Option<String> {
+    let items = streams.iter().flat_map(|stream| &stream.items);
+    let mut changes = items.filter_map(|item| item.change(history));
+    let change = changes.find(|&change| content(change).is_none())?;
+    Some(format!(
+        "the event {} has no `key`, or is a put without a `value`: see `schism list workloads watch`",
+        words::value(change)
+    ))
 }
 
 fn explain(
@@ -166,7 +221,7 @@ fn explain(
     guarantee: &Guarantee,
     stream: &Stream,
     broken: &Violation,
-) -> Checked {
+) -> Counterexample {
     let mut story = Story::default();
     let event = history.event(broken.item.event as usize);
     let who = words::who(event);
@@ -198,191 +253,8 @@ fn explain(
     story.add(event, note);
     let from = before.map_or(0, |before| before.event as usize);
     story.add_faults(history, from..event.index());
-    Checked::invalid(story.finish(format!(
-        "{who} {}, which violates {}: \"{}\" ({})",
-        broken.words, guarantee.name, guarantee.promise, guarantee.source
-    )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Verdict, script};
-
-    fn check(text: &str) -> Checked {
-        Watch.check(&script::history("watch", text), &Budget::unlimited())
-    }
-
-    const STREAM: &str = r#"
-        param committed_revisions [10,11,12,13]
-        1 w event - {"revision":10}
-        2 w event - {"revision":11,"key":"a"}
-        3 w event - {"revision":11,"key":"b"}
-        4 w event - {"revision":12}"#;
-
-    #[test]
-    fn a_gap_a_step_back_and_a_repetition_are_reported() {
-        let good = check(STREAM);
-        assert_eq!(good.verdict, Verdict::Valid);
-        assert_eq!(good.counted("missing_at_end"), Some(1));
-        for (from, to, count) in [
-            ("11,", "9,", "out_of_order"),
-            ("\"b\"", "\"a\"", "repeated"),
-            ("12}", "13}", "gaps"),
-        ] {
-            let bad = check(&STREAM.replace(from, to));
-            assert_eq!(bad.verdict, Verdict::Invalid, "{count}");
-            assert!(bad.counted(count) > Some(0), "{count}");
-        }
-    }
-
-    /// For each guarantee a stream that keeps it, and a change to it that breaks it and no other.
-    #[test]
-    fn each_guarantee_has_a_mutant_and_a_twin() {
-        let commits = "param committed_revisions [10,11,12,13]";
-        for (guarantee, count, twin, from, to) in [
-            (
-                "ordered",
-                "out_of_order",
-                "1 w event - {\"revision\":12}\n2 w event - {\"revision\":13}",
-                "13",
-                "11",
-            ),
-            (
-                "unique",
-                "repeated",
-                "1 w event - {\"revision\":10,\"key\":\"a\"}\n2 w event - {\"revision\":10,\"key\":\"b\"}",
-                "b",
-                "a",
-            ),
-            (
-                "reliable",
-                "gaps",
-                "1 w event - {\"revision\":10}\n2 w event - {\"revision\":11}",
-                "11",
-                "12",
-            ),
-            (
-                "atomic",
-                "split",
-                "1 w event - {\"events\":[{\"revision\":10,\"key\":\"a\"},{\"revision\":11,\"key\":\"b\"}]}\n2 w event - {\"events\":[{\"revision\":12,\"key\":\"a\"}]}",
-                "12",
-                "11",
-            ),
-            (
-                "resumable",
-                "not_resumed",
-                "1 w event - {\"revision\":10}\n2-3 w watch - {\"from\":11} -> null\n4 w event - {\"revision\":11}",
-                "{\"revision\":11",
-                "{\"revision\":12",
-            ),
-            (
-                "bookmarkable",
-                "progress_wrong",
-                "1 w event - {\"revision\":10}\n2 w progress - {\"revision\":10}\n3 w event - {\"revision\":11}",
-                "progress - {\"revision\":10",
-                "progress - {\"revision\":11",
-            ),
-            (
-                "filtered",
-                "not_asked_for",
-                "1-2 w watch - {\"from\":10,\"prefix\":\"a/\",\"filter\":\"noput\"} -> null\n3 w event - {\"revision\":10,\"key\":\"a/b\",\"type\":\"delete\"}",
-                "key\":\"a/b",
-                "key\":\"b/b",
-            ),
-            (
-                "prev-kv",
-                "prev_wrong",
-                "1 w event - {\"revision\":10,\"key\":\"a\",\"value\":1}\n2 w event - {\"revision\":11,\"key\":\"a\",\"value\":2,\"prev\":1}",
-                "prev\":1",
-                "prev\":7",
-            ),
-            (
-                "is-create",
-                "create_wrong",
-                "1 w event - {\"revision\":10,\"key\":\"a\",\"value\":1}\n2 w event - {\"revision\":11,\"key\":\"a\",\"value\":2,\"create\":false}",
-                "create\":false",
-                "create\":true",
-            ),
-        ] {
-            let good = check(&format!("{commits}\n{twin}"));
-            assert_eq!(good.verdict, Verdict::Valid, "{guarantee}: {good:?}");
-            let bad = check(&format!("{commits}\n{}", twin.replacen(from, to, 1)));
-            assert_eq!(bad.verdict, Verdict::Invalid, "{guarantee}");
-            let told = bad.counterexample.clone().expect("it is invalid");
-            assert!(
-                told.summary
-                    .contains(&format!("which violates {guarantee}: \"")),
-                "{}",
-                told.summary
-            );
-            for broken in &GUARANTEES {
-                let counted = bad.counted(broken.counted) > Some(0);
-                assert_eq!(counted, broken.counted == count, "{guarantee}: {bad:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_stream_of_one_key_need_not_bring_the_revisions_of_others() {
-        let text = r#"
-            1-2 p put a 1 -> {"revision":10}
-            3-4 p put b 1 -> {"revision":11}
-            5-6 p put a 2 -> {"revision":12}
-            7-8 p put a 3 -> {"revision":13}
-            9 w event a {"revision":10}
-            10 w event a {"revision":12}
-            11 w event a {"revision":13}"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        assert_eq!(
-            check(&text.replace("10 w event a {\"revision\":12}\n", "\n")).verdict,
-            Verdict::Invalid
-        );
-    }
-
-    #[test]
-    fn polled_messages_form_a_stream() {
-        let text = r#"
-            param committed_revisions [10,11,12,13]
-            1-2 w watch - {"from":10} -> null
-            3-4 w poll - null -> [{"events":[{"revision":10},{"revision":11}]},{"progress":11}]
-            5-6 w poll - null -> [{"events":[{"revision":12}]},{"oldest":14}]"#;
-        assert_eq!(check(text).verdict, Verdict::Valid);
-        for (from, to, count) in [
-            (r#"{"revision":10},"#, "", "not_resumed"),
-            (r#""progress":11"#, r#""progress":12"#, "progress_wrong"),
-            (":12", ":13", "gaps"),
-            (":12", ":10", "out_of_order"),
-        ] {
-            let bad = check(&text.replace(from, to));
-            assert_eq!(bad.verdict, Verdict::Invalid, "{count}");
-            assert!(bad.counted(count) > Some(0), "{count}");
-        }
-    }
-
-    #[test]
-    fn what_nothing_speaks_of_is_said() {
-        let notes = check(STREAM).notes;
-        assert_eq!(
-            notes,
-            [
-                "guarantees not exercised by this history: atomic, resumable, bookmarkable, \
-                 filtered, prev-kv, is-create"
-            ]
-        );
-    }
-
-    #[test]
-    fn a_stream_goes_on_where_it_is_resumed() {
-        let resume = |from: u64, next: u64| {
-            check(&format!(
-                "{STREAM}\n5-6 w watch - {{\"from\":{from}}} -> null\n7 w event - {{\"revision\":{next}}}"
-            ))
-            .verdict
-        };
-        assert_eq!(resume(13, 13), Verdict::Valid);
-        assert_eq!(resume(11, 11), Verdict::Valid);
-        assert_eq!(resume(11, 12), Verdict::Invalid);
-        assert_eq!(resume(12, 13), Verdict::Invalid);
-    }
+    story.finish(format!(
+        "{}: {who} {}, which violates {}: \"{}\" ({})",
+        guarantee.title, broken.words, guarantee.name, guarantee.promise, guarantee.source
+    ))
 }

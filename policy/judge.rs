@@ -58,6 +58,14 @@ pub fn judge(
     coverage
         .notes
         .extend(properties.iter().filter_map(coarse_fingerprint_warning));
+    let expired = run.known.iter().filter(|known| known.expires < run.day);
+    let is_due = |known: &&Known| properties.iter().any(|p| p.is_red() && known.covers(p));
+    coverage.notes.extend(expired.filter(is_due).map(|known| {
+        format!(
+            "warning: the known violation {} expired on {}",
+            known.fingerprint, known.expires
+        )
+    }));
     let mut harness = run.harness.to_vec();
     if let Some(history) = history {
         let evidence = Evidence::read(history).unwrap_or_else(|error| {
@@ -285,5 +293,40 @@ mod tests {
             },
         );
         assert_eq!(nothing, (Inconclusive, None));
+    }
+
+    #[test]
+    fn an_expired_known_violation_is_named() {
+        let day = |day| NaiveDate::from_ymd_opt(2026, 1, day).expect("a date");
+        let known = [Known {
+            fingerprint: "watch:missing-event".to_owned(),
+            issue: String::new(),
+            owner: String::new(),
+            expires: day(2),
+        }];
+        let notes = |day| {
+            let property = Property {
+                name: "watch".to_owned(),
+                asserted: true,
+                took_ms: 0,
+                checked: Checked {
+                    verdict: Verdict::Invalid,
+                    ..Checked::valid()
+                },
+                fingerprint: Some(known[0].fingerprint.clone()),
+                known: None,
+            };
+            let status = RunStatus {
+                known: &known,
+                day,
+                ..RunStatus::default()
+            };
+            judge(None, vec![property], &status).coverage.notes
+        };
+        assert!(notes(day(2)).is_empty());
+        assert_eq!(
+            notes(day(3)),
+            ["warning: the known violation watch:missing-event expired on 2026-01-02"]
+        );
     }
 }

@@ -66,8 +66,7 @@ const PARAMS: &[Param] = &[
     Param {
         name: "check-reads",
         kind: ParamKind::Choice(&["linearizable", "all"]),
-        about: "which reads are checked; `all` includes serializable ones, and is the default in \
-                a cell that asserts a session guarantee, `causal` or `sequential`, but not `linearizable`",
+        about: "which reads must be linearizable; `all` includes serializable ones",
     },
 ];
 
@@ -99,8 +98,8 @@ While all other threads of a server wait for writes, its last thread only reads,
 isolated leader is still read.
 
 `asserts` can also name `read-your-writes`, `monotonic-reads`, `monotonic-writes`,
-`writes-follow-reads`, `causal` and `sequential`, which need `values = \"unique\"`. The suite
-`consistency` has examples.
+`writes-follow-reads`, `causal` and `sequential`, which need `values = \"unique\"`. They always
+check serializable reads too. The suite `consistency` has examples.
 "
     }
 

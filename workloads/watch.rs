@@ -1,5 +1,6 @@
 //! `watch`: writes and deletes keys while watchers follow the changes.
 
+mod end_marker;
 mod watchers;
 
 use history::Meaning;
@@ -7,9 +8,10 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, any, from_fn, op};
+use crate::generator::{Generator, Outcome, Update, any, from_fn, op};
 use crate::random::Seed;
 use crate::{Error, Placement, Setup, Workload};
+use end_marker::EndMarker;
 use watchers::Watchers;
 
 /// The workload `watch`.
@@ -21,6 +23,9 @@ const POLL: &str = "poll";
 const MULTI_WATCH: &str = "multi-watch";
 const REQUEST_PROGRESS: &str = "request-progress";
 const COMPACT: &str = "compact";
+
+/// The time between two polls, in case a client does not wait for messages.
+const POLL_AFTER_NS: u64 = 10_000_000;
 
 const fn int(default: u64, least: u64, most: u64) -> ParamKind {
     ParamKind::Int {
@@ -119,14 +124,20 @@ There is one watcher for each server, at least three and at most half of the thr
 threads write, and `route` applies to them only. After any error but `empty`, a watcher resumes on
 the next server. conclave supports only `write`, `watch` and `poll`. An attached etcd is never compacted.
 
-Events are matched with acknowledged writes by revision only. A watch that falls silent is not a violation.
+After healing, the value 0 is written. Each open watch, and a new one on each server, is polled until it
+delivers that write. One that makes no progress for 10 s makes the run inconclusive.
 "#
     }
 
     fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)> {
+        // Multiplexing is a function of its own, so that a client without it is refused before the run.
+        let watch = match params.int("extra-watches") {
+            0 => WATCH,
+            _ => MULTI_WATCH,
+        };
         let mut functions = vec![
             (WRITE, Meaning::Write),
-            (watch_function(params.int("extra-watches")), Meaning::Other),
+            (watch, Meaning::Other),
             (POLL, Meaning::Other),
         ];
         if params.bool(REQUEST_PROGRESS) {
@@ -168,7 +179,7 @@ Events are matched with acknowledged writes by revision only. A watch that falls
 
     fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
         let seed = Seed::new(setup.seed).named("watch");
-        let watchers = setup.servers.len().max(3).min(setup.threads / 2);
+        let watchers = watcher_count(setup);
         let (keys, delete_ratio) = (params.int("keys"), params.ratio("delete-ratio"));
         let mut random = seed.named("writes").stream();
         let mut value = 0_u64;
@@ -183,21 +194,58 @@ Events are matched with acknowledged writes by revision only. A watch that falls
         let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
         any([writes.boxed(), watchers.boxed()]).boxed()
     }
+
+    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(EndMarker::new(params, setup, watcher_count(setup)).boxed())
+    }
 }
 
-/// Multiplexing is a function of its own, so that a client without it is refused before the run.
-fn watch_function(extra_watches: u64) -> &'static str {
-    if extra_watches == 0 {
-        WATCH
-    } else {
-        MULTI_WATCH
+fn watcher_count(setup: &Setup) -> usize {
+    setup.servers.len().max(3).min(setup.threads / 2)
+}
+
+/// The function and argument that open a watch.
+fn open_watch(from: u64, extra: Option<u64>) -> (&'static str, Value) {
+    match extra {
+        None => (WATCH, json!({ "from": from })),
+        Some(extra) => (MULTI_WATCH, json!({ "from": from, "extra": extra })),
+    }
+}
+
+/// What the completion of a poll says about its watch.
+struct Polled {
+    /// The highest revision of an event or progress notification; 0 if there is none.
+    revision: u64,
+    /// The oldest revision that is left, if a compaction ended the watch.
+    oldest: Option<u64>,
+    is_open: bool,
+}
+
+impl Polled {
+    fn of(update: &Update<'_>) -> Polled {
+        let messages = || update.value.as_array().into_iter().flatten();
+        let revisions = messages().filter_map(|message| match message["events"].as_array() {
+            Some(events) => events.last()?["revision"].as_u64(),
+            None => message["progress"].as_u64(),
+        });
+        let oldest = messages().find_map(|message| message["oldest"].as_u64());
+        let is_empty = update.error.and_then(|error| error.split(':').next()) == Some("empty");
+        Polled {
+            revision: revisions.max().unwrap_or(0),
+            oldest,
+            is_open: match update.outcome {
+                Outcome::Ok => oldest.is_none(),
+                Outcome::Fail => is_empty,
+                _ => false,
+            },
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generator::{Invocation, Outcome};
+    use crate::generator::Invocation;
     use crate::simulate::{Completion, simulate};
 
     /// The watches of thread 0, as (first revision, server), if every poll ends in this way.

@@ -108,7 +108,8 @@ pub(super) struct Findings<'h> {
 }
 
 impl<'h> Findings<'h> {
-    pub(super) fn gravest(&self) -> Option<Anomaly<'h>> {
+    /// The first anomaly of each kind, most severe first.
+    pub(super) fn anomalies(&self) -> impl Iterator<Item = Anomaly<'h>> {
         let classes = [
             // What is at the place of another message is the cause of its loss.
             &self.conflicts,
@@ -120,7 +121,7 @@ impl<'h> Findings<'h> {
             &self.went_back,
             &self.uncommitted,
         ];
-        classes.iter().find_map(|class| class.first)
+        classes.into_iter().filter_map(|class| class.first)
     }
 }
 

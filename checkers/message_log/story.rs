@@ -3,18 +3,18 @@
 use history::{EventRef, History, Op, Outcome};
 
 use super::log::{Anomaly, Logs};
-use crate::Checked;
+use crate::Counterexample;
 use crate::words::{self, Story};
 
 /// The counterexample for something that must not be.
-pub(super) fn explain(history: &History, logs: &Logs<'_>, wrong: Anomaly<'_>) -> Checked {
+pub(super) fn explain(history: &History, logs: &Logs<'_>, wrong: Anomaly<'_>) -> Counterexample {
     let mut told = Explainer {
         logs,
         story: Story::default(),
     };
     let summary = told.explain(wrong);
     told.story.add_faults_within(history);
-    Checked::invalid(told.story.finish(summary))
+    told.story.finish(summary)
 }
 
 /// Builds the rows and summary of a counterexample.
@@ -43,7 +43,7 @@ impl<'h> Explainer<'_, 'h> {
                 self.sent(message);
                 self.came(message);
                 let (value, log) = (self.value(message), self.log_of(message));
-                format!("Message {value} of {log} came, although it was said not to be sent")
+                format!("Aborted message: {value} of {log} was delivered, although its send failed")
             }
             Anomaly::Repeated {
                 message,
@@ -56,7 +56,7 @@ impl<'h> Explainer<'_, 'h> {
                 let (value, log) = (self.value(message), self.log_of(message));
                 let first = self.logs.messages[message as usize].offset.unwrap_or(0);
                 format!(
-                    "Message {value} of {log} was sent once, and is at offsets {first} and {offset}"
+                    "Duplicate message: {value} of {log} was sent once, and is at offsets {first} and {offset}"
                 )
             }
             Anomaly::Reordered {

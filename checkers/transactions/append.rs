@@ -20,7 +20,9 @@ use crate::input::Transactions;
 use crate::report::{Demand, Report, SESSION_ORDER};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
-use verdict::{Budget, Checked, Checker, Evidence, Example, Exhausted, Law, Metric, Reason};
+use verdict::{
+    Budget, Checked, Checker, Counterexample, Evidence, Example, Exhausted, Law, Metric, Reason,
+};
 
 use explain::Explainer;
 use level::Check;
@@ -120,7 +122,7 @@ impl Checker for Append {
             ));
         }
         match check(&txns, budget) {
-            Ok(checked) => checked,
+            Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
                 Checked::unknown(Reason::Coverage(malformed.to_string()))
             }
@@ -133,6 +135,12 @@ impl Checker for Append {
             }
         }
     }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        let txns = Transactions::of(history).ok();
+        let found = txns.and_then(|txns| check(&txns, budget).ok());
+        found.map(|(_, violations)| violations).unwrap_or_default()
+    }
 }
 
 /// An error that prevents a verdict.
@@ -144,7 +152,11 @@ enum CheckError {
     Exhausted(#[from] Exhausted),
 }
 
-fn check(txns: &Transactions<'_>, budget: &Budget) -> Result<Checked, CheckError> {
+/// The result, and a counterexample for each forbidden anomaly.
+fn check(
+    txns: &Transactions<'_>,
+    budget: &Budget,
+) -> Result<(Checked, Vec<Counterexample>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let mut lists = Lists::of(txns)?;
@@ -177,6 +189,7 @@ fn check(txns: &Transactions<'_>, budget: &Budget) -> Result<Checked, CheckError
     };
     check.add(&cycles);
     check.level()?;
+    let violations = check.report.violations(check.demand);
     let checked = check.report.check(check.demand);
     let outcomes = |wanted: Outcome| {
         let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
@@ -190,5 +203,5 @@ fn check(txns: &Transactions<'_>, budget: &Budget) -> Result<Checked, CheckError
         .count("reads", shown.reads)
         .count("values_read", txns.values_read())
         .count("dependencies", dsg.graph.edge_count() as u64);
-    Ok(counted)
+    Ok((counted, violations))
 }

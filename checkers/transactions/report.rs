@@ -137,6 +137,13 @@ impl Report {
         self.undecided.clear();
     }
 
+    /// One counterexample for each anomaly that the level forbids.
+    pub(crate) fn violations(&self, demand: Demand) -> Vec<Counterexample> {
+        let entries = self.entries.iter();
+        let forbidden = entries.filter(|(anomaly, _)| demand.forbids(**anomaly));
+        forbidden.map(|(_, entry)| entry.told.clone()).collect()
+    }
+
     /// The verdict.
     pub(crate) fn check(self, demand: Demand) -> Checked {
         let broken = |anomaly: &Anomaly| demand.forbids(*anomaly);

@@ -26,7 +26,8 @@ use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels, number};
 use verdict::params::{INITIAL, NIL_READS, Param};
 use verdict::{
-    Budget, Checked, Checker, Evidence, Example, Exhausted, Law, Metric, Reason, Verdict,
+    Budget, Checked, Checker, Counterexample, Evidence, Example, Exhausted, Law, Metric, Reason,
+    Verdict,
 };
 
 use explain::Explainer;
@@ -137,7 +138,7 @@ impl Checker for Wr {
             ));
         }
         match check(&txns, budget) {
-            Ok(checked) => checked,
+            Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
                 Checked::unknown(Reason::Coverage(malformed.to_string()))
             }
@@ -146,6 +147,12 @@ impl Checker for Wr {
                 "no violation was found up to that point".to_owned(),
             )),
         }
+    }
+
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
+        let txns = Transactions::of(history).ok();
+        let found = txns.and_then(|txns| check(&txns, budget).ok());
+        found.map(|(_, violations)| violations).unwrap_or_default()
     }
 }
 
@@ -202,7 +209,11 @@ struct Check<'a, 'h> {
     report: Report,
 }
 
-fn check(txns: &Transactions<'_>, budget: &Budget) -> Result<Checked, CheckError> {
+/// The result, and a counterexample for each forbidden anomaly.
+fn check(
+    txns: &Transactions<'_>,
+    budget: &Budget,
+) -> Result<(Checked, Vec<Counterexample>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;
@@ -235,11 +246,12 @@ fn check(txns: &Transactions<'_>, budget: &Budget) -> Result<Checked, CheckError
         }
     }
     let open = open.or(check.ambiguous());
+    let violations = check.report.violations(demand);
     let mut checked = check.report.check(demand);
     if let (Verdict::Valid, Some(reason)) = (&checked.verdict, open) {
         checked.verdict = Verdict::Unknown(reason);
     }
-    Ok(count(checked, txns, &registers, dependencies))
+    Ok((count(checked, txns, &registers, dependencies), violations))
 }
 
 /// What did not happen for certain is before nothing.

@@ -1,32 +1,43 @@
-//! The nine watch guarantees, each with its published wording and a function that checks it.
+//! The watch guarantees, each with its published wording and a function that checks it.
 //!
 //! Each function scans the whole stream independently, so one violation cannot hide another.
 
 use history::{History, NONE, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::stream::{Item, ItemKind, Request, Stream, is_delete, key_of};
+use super::stream::{Item, ItemKind, Request, Stream, content, is_delete, key_of};
+use super::writes::Writes;
 use crate::ident::Ident;
 use crate::words;
 
 /// One guarantee.
 pub(super) struct Guarantee {
     pub(super) name: &'static str,
+    /// The start of a violation's summary, and so its fingerprint.
+    pub(super) title: &'static str,
     /// The promise, as it is given in public.
     pub(super) promise: &'static str,
     pub(super) source: &'static str,
     /// The name of the count of what broke it.
     pub(super) counted: &'static str,
-    pub(super) check: fn(&History, &Stream, &[i128], &mut Findings),
+    pub(super) check: fn(&History, &Stream, &Expected<'_>, &mut Findings),
+}
+
+/// What a stream is compared with.
+pub(super) struct Expected<'a> {
+    /// The committed revisions that it must deliver, in order.
+    pub(super) revisions: &'a [i128],
+    pub(super) writes: Option<&'a Writes>,
 }
 
 const PAGE: &str = "etcd API guarantees, Watch APIs";
 const REFERENCE: &str = "etcd API reference, Watch";
 
-/// All nine, in the order in which etcd's own tests have them.
-pub(super) static GUARANTEES: [Guarantee; 9] = [
+/// etcd's nine, in the order of its own tests, and the comparison of events with writes.
+pub(super) static GUARANTEES: [Guarantee; 10] = [
     Guarantee {
         name: "ordered",
+        title: "Reordered event",
         promise: "events are ordered by revision",
         source: PAGE,
         counted: "out_of_order",
@@ -34,6 +45,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "unique",
+        title: "Duplicate event",
         promise: "an event will never appear on a watch twice",
         source: PAGE,
         counted: "repeated",
@@ -41,6 +53,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "reliable",
+        title: "Missing event",
         promise: "a sequence of events will never drop any subsequence of events",
         source: PAGE,
         counted: "gaps",
@@ -48,6 +61,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "atomic",
+        title: "Split revision",
         promise: "a list of events is guaranteed to encompass complete revisions",
         source: PAGE,
         counted: "split",
@@ -55,6 +69,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "resumable",
+        title: "Wrong first event",
         promise: "a broken watch can be resumed by establishing a new watch starting after the \
                   last revision received",
         source: PAGE,
@@ -63,6 +78,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "bookmarkable",
+        title: "Wrong progress notification",
         promise: "progress notification events guarantee that all events up to a revision have \
                   been already delivered",
         source: PAGE,
@@ -71,6 +87,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "filtered",
+        title: "Unrequested event",
         promise: "filters filter the events at server side before it sends back to the watcher",
         source: REFERENCE,
         counted: "not_asked_for",
@@ -78,6 +95,7 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "prev-kv",
+        title: "Wrong previous value",
         promise: "if prev_kv is set, created watcher gets the previous KV before the event happens",
         source: REFERENCE,
         counted: "prev_wrong",
@@ -85,10 +103,19 @@ pub(super) static GUARANTEES: [Guarantee; 9] = [
     },
     Guarantee {
         name: "is-create",
+        title: "Wrong create flag",
         promise: "a PUT event with kv.Version=1 indicates the creation of a key",
         source: REFERENCE,
         counted: "create_wrong",
         check: is_create,
+    },
+    Guarantee {
+        name: "written",
+        title: "Unwritten event",
+        promise: "an event has the key, value and revision of a write",
+        source: "the workload watch",
+        counted: "unwritten",
+        check: written,
     },
 ];
 
@@ -134,8 +161,13 @@ fn between(committed: &[i128], after: i128, before: i128) -> &[i128] {
     committed.get(from..to).unwrap_or_default()
 }
 
+/// Whether a progress notification has yet to reach the start of its watch.
+fn is_before(progress: &Item, from: Option<i128>) -> bool {
+    from.is_some_and(|from| progress.revision < from.saturating_sub(1))
+}
+
 /// No event has a smaller revision than one before it; a resumed stream begins anew.
-fn ordered(_: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
+fn ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut last: Option<i128> = None;
     for (place, item) in stream.items.iter().enumerate() {
         match item.what {
@@ -154,7 +186,7 @@ fn ordered(_: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
 }
 
 /// No event comes twice: a revision and a key, or the same content where no key is told.
-fn unique(history: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
+fn unique(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut seen: FxHashSet<(i128, Ident)> = FxHashSet::default();
     for (place, item) in stream.items.iter().enumerate() {
         if item.what == ItemKind::Resumed {
@@ -164,8 +196,8 @@ fn unique(history: &History, stream: &Stream, _: &[i128], found: &mut Findings) 
             continue;
         };
         found.speaks = true;
-        let content = key_of(change).unwrap_or_else(|| Ident::of(change));
-        if !seen.insert((item.revision, content)) {
+        let identity = key_of(change).unwrap_or_else(|| Ident::of(change));
+        if !seen.insert((item.revision, identity)) {
             let words = || format!("saw the same event of revision {} twice", item.revision);
             found.broken(stream, place, 1, words);
         }
@@ -173,8 +205,10 @@ fn unique(history: &History, stream: &Stream, _: &[i128], found: &mut Findings) 
 }
 
 /// Nothing that was committed is left out between two things that a stream brings.
-fn reliable(_: &History, stream: &Stream, committed: &[i128], found: &mut Findings) {
+fn reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let committed = expected.revisions;
     let mut at: Option<i128> = None;
+    let mut from: Option<i128> = None;
     for (place, item) in stream.items.iter().enumerate() {
         match item.what {
             ItemKind::Event { .. } => {
@@ -193,15 +227,16 @@ fn reliable(_: &History, stream: &Stream, committed: &[i128], found: &mut Findin
                 }
                 at = at.max(Some(item.revision));
             }
+            ItemKind::Progress if is_before(item, from) => {}
             ItemKind::Progress => at = at.max(Some(item.revision)),
-            // What comes first is a matter of being resumable.
-            ItemKind::Resumed => at = None,
+            // `resumable` checks the first event.
+            ItemKind::Resumed => (at, from) = (None, Some(item.revision)),
         }
     }
 }
 
 /// No list begins with the revision with which the list before ended.
-fn atomic(_: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
+fn atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut last: Option<i128> = None;
     for (place, item) in stream.items.iter().enumerate() {
         match item.what {
@@ -220,11 +255,13 @@ fn atomic(_: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
 }
 
 /// A resumed stream goes on with the first committed revision from where it was asked to.
-fn resumable(_: &History, stream: &Stream, committed: &[i128], found: &mut Findings) {
+fn resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let committed = expected.revisions;
     let mut from: Option<i128> = None;
     for (place, item) in stream.items.iter().enumerate() {
         match item.what {
             ItemKind::Resumed => from = Some(item.revision),
+            ItemKind::Progress if is_before(item, from) => {}
             ItemKind::Progress => from = None,
             ItemKind::Event { .. } => {
                 let Some(from) = from.take() else {
@@ -255,9 +292,11 @@ fn resumable(_: &History, stream: &Stream, committed: &[i128], found: &mut Findi
 }
 
 /// What progress says has come, has come, and does not come afterwards.
-fn bookmarkable(_: &History, stream: &Stream, committed: &[i128], found: &mut Findings) {
+fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let committed = expected.revisions;
     let mut at: Option<i128> = None;
     let mut progress: Option<i128> = None;
+    let mut from: Option<i128> = None;
     for (place, item) in stream.items.iter().enumerate() {
         let revision = item.revision;
         match item.what {
@@ -265,7 +304,7 @@ fn bookmarkable(_: &History, stream: &Stream, committed: &[i128], found: &mut Fi
                 if let Some(progress) = progress.filter(|&progress| revision <= progress) {
                     let words = || {
                         format!(
-                            "saw revision {revision} after it was told that all up to revision {progress} had come"
+                            "saw revision {revision} after a notification for revision {progress}"
                         )
                     };
                     found.broken(stream, place, 1, words);
@@ -280,15 +319,18 @@ fn bookmarkable(_: &History, stream: &Stream, committed: &[i128], found: &mut Fi
                 if let Some(first) = missing.first() {
                     let words = || {
                         format!(
-                            "was told that all up to revision {revision} had come, and revision {first}, which was committed, had not"
+                            "got a notification for revision {revision} without having seen the committed revision {first}"
                         )
                     };
                     found.broken(stream, place, missing.len(), words);
                 } else if let Some(at) = at.filter(|&at| revision < at) {
-                    let words = || {
-                        format!(
-                            "was told that all up to revision {revision} had come when it had come to revision {at}"
-                        )
+                    let words = || match from.filter(|_| is_before(item, from)) {
+                        Some(from) => format!(
+                            "watched from revision {from}, and got a notification for the earlier revision {revision}"
+                        ),
+                        None => format!(
+                            "got a notification for revision {revision} after it had reached revision {at}"
+                        ),
                     };
                     found.broken(stream, place, 1, words);
                 }
@@ -298,13 +340,14 @@ fn bookmarkable(_: &History, stream: &Stream, committed: &[i128], found: &mut Fi
             ItemKind::Resumed => {
                 at = Some(revision.saturating_sub(1));
                 progress = None;
+                from = Some(revision);
             }
         }
     }
 }
 
 /// Each event is one that the watch asked for.
-fn filtered(history: &History, stream: &Stream, _: &[i128], found: &mut Findings) {
+fn filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut request: Option<Request<'_>> = None;
     for (place, item) in stream.items.iter().enumerate() {
         request = item.request(history).or(request);
@@ -384,7 +427,8 @@ fn with_what_was_before<'h>(
 }
 
 /// The previous value that an event tells is the one that was there; none is told after compaction.
-fn prev_kv(history: &History, stream: &Stream, committed: &[i128], found: &mut Findings) {
+fn prev_kv(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let committed = expected.revisions;
     with_what_was_before(history, stream, committed, |place, change, before| {
         let Some(told) = change.get("prev").filter(|told| !told.is_null()) else {
             return;
@@ -400,7 +444,7 @@ fn prev_kv(history: &History, stream: &Stream, committed: &[i128], found: &mut F
                 let was = was.map_or("nothing".to_owned(), words::value);
                 let revision = stream.items[place].revision;
                 format!(
-                    "was told with revision {revision} that {} was there before, and it was {was}",
+                    "saw {} as the previous value at revision {revision}, but it was {was}",
                     words::value(told)
                 )
             };
@@ -410,7 +454,8 @@ fn prev_kv(history: &History, stream: &Stream, committed: &[i128], found: &mut F
 }
 
 /// An event says that its key is new if and only if it was not there.
-fn is_create(history: &History, stream: &Stream, committed: &[i128], found: &mut Findings) {
+fn is_create(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let committed = expected.revisions;
     with_what_was_before(history, stream, committed, |place, change, before| {
         let told = change.get("create").and_then(ValueRef::as_bool);
         let Some(told) = told.filter(|_| !is_delete(change)) else {
@@ -426,10 +471,37 @@ fn is_create(history: &History, stream: &Stream, committed: &[i128], found: &mut
                 };
                 let revision = stream.items[place].revision;
                 format!(
-                    "was told with revision {revision} that the key is {new}, and it {was} there before"
+                    "saw the key of revision {revision} reported as {new}, but it {was} there before"
                 )
             };
             found.broken(stream, place, 1, words);
         }
     });
+}
+
+/// Each event is the change that some write made.
+fn written(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+    let Some(writes) = expected.writes else {
+        return;
+    };
+    for (place, item) in stream.items.iter().enumerate() {
+        let Some(change) = item.change(history) else {
+            continue;
+        };
+        let Some((key, value)) = content(change) else {
+            continue;
+        };
+        found.speaks = true;
+        if !writes.explain(item.revision, key, value) {
+            let words = || {
+                let what = value.map_or("a delete".to_owned(), words::value);
+                format!(
+                    "saw {what} for key {} at revision {}, a change that no write made",
+                    words::value(key),
+                    item.revision
+                )
+            };
+            found.broken(stream, place, 1, words);
+        }
+    }
 }

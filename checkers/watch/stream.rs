@@ -194,6 +194,15 @@ pub(super) fn is_delete(change: ValueRef<'_>) -> bool {
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("delete"))
 }
 
+/// The key of a change and the value of a put; `None` if one of them is missing.
+pub(super) fn content(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Option<ValueRef<'_>>)> {
+    let value = match is_delete(change) {
+        true => None,
+        false => Some(change.get("value")?),
+    };
+    Some((change.get("key")?, value))
+}
+
 /// The identity of the key that a change tells.
 pub(super) fn key_of(change: ValueRef<'_>) -> Option<Ident> {
     change.get("key").map(Ident::of)

@@ -109,7 +109,8 @@ impl Nemesis {
                 Err(missing) if run.now() >= give_up_ns => {
                     let waited = params::format_ns(wait_ns);
                     return Err(format!(
-                        "the target matched nothing within {waited}: {missing}"
+                        "the target matched nothing within {waited}: {missing}; start the fault \
+                         later, or raise its parameter `wait`"
                     ));
                 }
                 Err(missing) => {

@@ -15,15 +15,6 @@ use super::{Cell, Expect};
 const GENERAL: &[&str] = &["split-brain", "election-churn", "availability", "stats"];
 /// It only counts elections unless the cell sets a limit.
 const CHURN: &str = "election-churn";
-/// Models weaker than linearizability, which serializable reads may satisfy.
-const WEAK_MODELS: &[&str] = &[
-    "read-your-writes",
-    "monotonic-reads",
-    "monotonic-writes",
-    "writes-follow-reads",
-    "causal",
-    "sequential",
-];
 
 impl Cell {
     /// The checkers that run: the workload's, those of every run, and those that the cell asserts
@@ -131,7 +122,6 @@ impl Context<'_> {
         }
         cell.known = self.known(raw.known.as_ref(), cell)?;
         drop_unused(raw, cell, usage);
-        check_serializable_reads(raw, cell);
         Ok(())
     }
 
@@ -224,21 +214,6 @@ impl Context<'_> {
             })
         };
         names.get_ref().iter().map(canonical).collect()
-    }
-}
-
-/// Derives `check-reads`, so that a weak model does not pass by ignoring the serializable reads.
-/// Beside `linearizable` it stays as it is, because that checker would report them as stale.
-fn check_serializable_reads(raw: &RawCell, cell: &mut Cell) {
-    let kind = raw.workload_params.get("read-kind");
-    if kind.is_some_and(|kind| kind.get_ref().as_str() != Some("linearizable"))
-        && cell.workload.name() == "register"
-        && WEAK_MODELS.iter().any(|name| cell.is_asserted(name))
-        && !cell.is_asserted("linearizable")
-        && !raw.workload_params.contains_key("check-reads")
-        && !cell.checker_params.contains_key("reads")
-    {
-        cell.set_workload_param("check-reads", "all");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Every checker is connected to a workload, and sees the operations that it is asserted for.
+//! Every checker is connected to a workload, and to the scenario that can violate it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,14 +25,15 @@ fn every_checker_is_asserted_in_a_built_in_suite_or_documented_as_offline_only()
 }
 
 #[test]
-fn weak_models_check_serializable_reads() {
-    let text = |asserts: &str| format!("workload-params.read-kind = 'both'\nasserts = [{asserts}]");
-    for (asserts, reads) in [
-        ("'causal'", "all"),
-        ("'linearizable'", "linearizable"),
-        ("'causal', 'linearizable'", "linearizable"),
+fn weak_models_need_a_read_of_the_isolated_leader() {
+    let isolated = Some(policy::Scenario::IsolatedRead);
+    for (name, scenario) in [
+        ("causal", isolated),
+        ("monotonic-reads", isolated),
+        ("stats", None),
     ] {
-        let params = cell("register", &text(asserts)).workload_params;
-        assert_eq!(params.text("check-reads"), reads);
+        let text = format!("faults = [{{ fault = 'partition' }}]\nasserts = ['{name}']");
+        let obligations = cell("register", &text).obligations();
+        assert_eq!(obligations.faults[0].scenario, scenario, "{name}");
     }
 }

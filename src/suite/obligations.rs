@@ -14,8 +14,17 @@ const OPTIONAL: &[&str] = &[
     "lease-stuck",
     "loss-notice",
 ];
-/// Properties that a stale read violates.
-const NEED_FRESH_READS: &[&str] = &["linearizable", "counter"];
+/// Properties that a stale read may violate.
+const NEED_FRESH_READS: &[&str] = &[
+    "linearizable",
+    "counter",
+    "read-your-writes",
+    "monotonic-reads",
+    "monotonic-writes",
+    "writes-follow-reads",
+    "causal",
+    "sequential",
+];
 /// Stands in for the election timeout of a system that declares none.
 const ELECTION_NS: u64 = 1_000_000_000;
 

@@ -4,15 +4,15 @@
 use params::Params;
 use serde_json::{Value, json};
 
-use super::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE, watch_function};
+use super::{
+    COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, Polled, REQUEST_PROGRESS, WATCH, WRITE, open_watch,
+};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::random::{Random, Seed};
 use crate::{CLIENT_EXITED, Setup};
 
 /// The time between two watches, in which changes accumulate for the second to catch up on.
 const RESUME_AFTER_NS: u64 = 100_000_000;
-/// The time between two polls, in case a client does not wait for messages.
-const POLL_AFTER_NS: u64 = 10_000_000;
 
 /// Runs on the first threads, and must see the events of the writers too.
 #[derive(Debug, Clone)]
@@ -95,19 +95,11 @@ impl Watchers {
 
     fn on_poll(&mut self, update: &Update<'_>) {
         let watcher = &mut self.watchers[update.thread];
-        let mut oldest = None;
-        for message in update.value.as_array().into_iter().flatten() {
-            let last_event = message["events"]
-                .as_array()
-                .and_then(|events| events.last());
-            let revision = last_event.map_or(&message["progress"], |event| &event["revision"]);
-            if let Some(revision) = revision.as_u64() {
-                watcher.cursor = watcher.cursor.max(revision.saturating_add(1));
-            }
-            oldest = oldest.or(message["oldest"].as_u64());
-        }
-        if oldest.is_some() || update.time >= watcher.reconnect_at_ns {
-            self.resume(update, oldest);
+        let polled = Polled::of(update);
+        watcher.cursor = watcher.cursor.max(polled.revision.saturating_add(1));
+        // A new process needs a new watch: the checker follows one stream per process.
+        if !polled.is_open || update.time >= watcher.reconnect_at_ns {
+            self.resume(update, polled.oldest);
         } else {
             self.poll(update.thread, update.time + POLL_AFTER_NS);
         }
@@ -148,12 +140,8 @@ impl Generator for Watchers {
         let (f, value) = match self.due_compaction(at) {
             Some(revision) if watcher.may_compact => (COMPACT, json!(revision)),
             _ if watcher.f == WATCH => {
-                let extra = self.params.int("extra-watches");
-                let mut value = json!({ "from": watcher.from.max(first_write) });
-                if extra > 0 {
-                    value["extra"] = extra.into();
-                }
-                (watch_function(extra), value)
+                let extra = Some(self.params.int("extra-watches")).filter(|&extra| extra > 0);
+                open_watch(watcher.from.max(first_write), extra)
             }
             _ => (watcher.f, Value::Null),
         };
@@ -178,7 +166,6 @@ impl Generator for Watchers {
             return;
         };
         watcher.may_compact = update.f == POLL;
-        let is_empty = update.error.and_then(|error| error.split(':').next()) == Some("empty");
         match (update.f, update.outcome) {
             (COMPACT, Outcome::Invoked) => {
                 self.compacted = update.value.as_u64().unwrap_or(self.compacted);
@@ -193,9 +180,7 @@ impl Generator for Watchers {
                 self.poll(update.thread, update.time);
             }
             (REQUEST_PROGRESS, Outcome::Ok) => watcher.f = POLL,
-            (POLL, Outcome::Ok) => self.on_poll(update),
-            (POLL, Outcome::Fail) if is_empty => self.on_poll(update),
-            // A new process needs a new watch: the checker follows one stream per process.
+            (POLL, outcome) if outcome.is_completion() => self.on_poll(update),
             (CLIENT_EXITED, _) | (_, Outcome::Fail | Outcome::Info) => self.resume(update, None),
             _ => {}
         }

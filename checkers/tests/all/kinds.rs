@@ -46,3 +46,39 @@ fn a_lost_element_does_not_hide_others() {
     let text = "0-1 A add - 1 -> 1\n2-3 A add - 2 -> 2\n4-5 B read - null -> [2,2,9]";
     assert_lists("set-full", text, &["Lost", "Duplicate", "Unexpected"]);
 }
+
+#[test]
+fn a_duplicate_delivery_does_not_hide_others() {
+    let text = "0-1 A enqueue - 1 -> 1\n2-3 A enqueue - 2 -> 2\n4-5 B drain - null -> [2,2,9]";
+    assert_lists("queue", text, &["Duplicate", "Unexpected"]);
+    assert_lists("total-queue", text, &["Lost", "Duplicate", "Unexpected"]);
+}
+
+#[test]
+fn a_lost_message_does_not_hide_a_duplicate() {
+    let text = r#"0-1 A send - [["send","x","a"]] -> [["send","x",[0,"a"]]]
+        2-3 A send - [["send","x","b"]] -> [["send","x",[1,"b"]]]
+        4-5 C poll - [["poll"]] -> [["poll",{"x":[[1,"b"],[2,"b"]]}]]"#;
+    assert_lists("message-log", text, &["Lost message", "Duplicate message"]);
+}
+
+#[test]
+fn a_missing_event_does_not_hide_a_duplicate() {
+    let text = r#"param committed_revisions [10,11,12]
+        1 w event - {"revision":10}
+        2 w event - {"revision":12}
+        3 w event - {"revision":12}"#;
+    assert_lists("watch", text, &["Missing event", "Duplicate event"]);
+}
+
+#[test]
+fn an_aborted_read_does_not_hide_a_cycle() {
+    for (name, write, seen) in [("append", "append", "[1]"), ("wr", "w", "1")] {
+        let text = r#"0-1 A txn - [["W",9,1]] -> fail refused
+            2-3 A txn - [["r",9,null]] -> [["r",9,SEEN]]
+            4-7 B txn - [["W",1,1],["r",2,null]] -> [["W",1,1],["r",2,SEEN]]
+            5-8 C txn - [["W",2,1],["r",1,null]] -> [["W",2,1],["r",1,SEEN]]"#;
+        let text = text.replace('W', write).replace("SEEN", seen);
+        assert_lists(name, &text, &["G1a", "G1c"]);
+    }
+}

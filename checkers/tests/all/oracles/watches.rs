@@ -62,15 +62,21 @@ fn since(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
     watch.map_or(0, |watch| watch + 1)..at
 }
 
-/// How far a stream had come before this place, with what it began from.
-fn reached(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
-    let segment = since(all, at);
-    let begin = segment.start.checked_sub(1).map(|watch| match &all[watch] {
-        StreamItem::Watch(asked) => asked["from"].as_i64().expect("a revision") - 1,
+/// The first revision of the watch that this place belongs to.
+fn start(all: &[StreamItem], at: usize) -> Option<i64> {
+    let watch = since(all, at).start.checked_sub(1)?;
+    match &all[watch] {
+        StreamItem::Watch(asked) => asked["from"].as_i64(),
         _ => unreachable!("a segment begins after a watch"),
-    });
-    let of = all[segment].iter().map(|got| match got {
-        StreamItem::Event { revision, .. } | StreamItem::Progress(revision) => *revision,
+    }
+}
+
+/// The highest revision before this place, without notifications that precede the watch's start.
+fn reached(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
+    let begin = start(all, at).map(|from| from - 1);
+    let of = all[since(all, at)].iter().filter_map(|got| match got {
+        StreamItem::Event { revision, .. } => Some(*revision),
+        StreamItem::Progress(revision) => Some(*revision).filter(|&to| Some(to) >= begin),
         StreamItem::Watch(_) => unreachable!("a segment has no watch"),
     });
     of.chain(begin.filter(|_| with_begin)).max()
@@ -171,13 +177,9 @@ fn breaks(count: &str, all: &[StreamItem], at: usize, committed: &BTreeSet<i64>)
             list.is_some()
                 && last.is_some_and(|(other, _, before)| before != list && other == revision)
         }
-        "not_resumed" => {
-            let begin = at.checked_sub(1).map(|before| &all[before]);
-            matches!(begin, Some(StreamItem::Watch(asked)) if {
-                let from = asked["from"].as_i64().expect("a revision");
-                revision < from || missing(from - 1, revision)
-            })
-        }
+        "not_resumed" => start(all, at).is_some_and(|from| {
+            reached(all, at, false).is_none() && (revision < from || missing(from - 1, revision))
+        }),
         "progress_wrong" => all[segment]
             .iter()
             .any(|got| matches!(got, StreamItem::Progress(to) if revision <= *to)),

@@ -1,0 +1,79 @@
+//! The writes of a run: their revisions increase, and events are compared with their content.
+
+use history::{EventRef, History, Kind, Outcome, ValueRef};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::Counterexample;
+use crate::ident::{Ident, integer_at};
+use crate::words::{self, Story};
+
+/// The revision, key and value of each write that may have taken effect. A write without a response
+/// has no revision, and a delete no value.
+pub(super) struct Writes(FxHashSet<(Option<i128>, Ident, Option<Ident>)>);
+
+impl Writes {
+    /// `None` unless the workload `watch` recorded the history: others need not have every write.
+    pub(super) fn of(history: &History) -> Option<Writes> {
+        let writes = history.ops_of(&["write"]).filter_map(|op| {
+            let revision = match op.outcome() {
+                Outcome::Ok => Some(integer_at(op.output()?, "revision")?),
+                Outcome::Info => None,
+                Outcome::Fail => return None,
+            };
+            let value = Some(op.input()).filter(|value| !value.is_null());
+            Some((revision, Ident::of(op.invoke.key()?), value.map(Ident::of)))
+        });
+        (history.header.is_of_run() && history.header.workload == "watch")
+            .then(|| Writes(writes.collect()))
+    }
+
+    /// Whether a write may have made this change.
+    pub(super) fn explain(
+        &self,
+        revision: i128,
+        key: ValueRef<'_>,
+        value: Option<ValueRef<'_>>,
+    ) -> bool {
+        [Some(revision), None].into_iter().any(|revision| {
+            self.0
+                .contains(&(revision, Ident::of(key), value.map(Ident::of)))
+        })
+    }
+}
+
+/// The first write whose revision is not above one that was acknowledged before it was sent.
+/// Watchers never see such a write, because they resume after that revision.
+pub(super) fn reused_revision(history: &History) -> Option<Counterexample> {
+    let mut highest: Option<(i128, EventRef<'_>)> = None;
+    let mut at_invocation = FxHashMap::default();
+    for event in history.events().filter(|event| event.f() == "write") {
+        if event.kind() == Kind::Invoke {
+            at_invocation.insert(event.process_id(), highest);
+            continue;
+        }
+        let before = at_invocation.remove(&event.process_id()).flatten();
+        let revision = integer_at(event.value(), "revision");
+        let Some(revision) = revision.filter(|_| event.kind() == Kind::Ok) else {
+            continue;
+        };
+        if let Some((known, earlier)) = before.filter(|(known, _)| revision <= *known) {
+            let mut story = Story::default();
+            for (event, revision) in [(earlier, known), (event, revision)] {
+                let who = words::who(event);
+                story.add(
+                    event,
+                    format!("the write of {who} gets revision {revision}"),
+                );
+            }
+            story.add_faults_within(history);
+            return Some(story.finish(format!(
+                "Reused revision: a write got revision {revision} after revision {known} was \
+                 acknowledged"
+            )));
+        }
+        if highest.is_none_or(|(known, _)| known < revision) {
+            highest = Some((revision, event));
+        }
+    }
+    None
+}
