@@ -9,6 +9,7 @@ import socket
 import socketserver
 import ssl
 import subprocess
+import sys
 import time
 import unittest
 from pathlib import Path
@@ -212,7 +213,7 @@ class Nats(Case):
 
 @unittest.skipUnless(importlib.util.find_spec("kazoo") and Path(ZOOKEEPER).exists(), "needs ZooKeeper and kazoo")
 class ZooKeeper(Case):
-    def test_leases_and_releases_are_those_of_the_server(self) -> None:
+    def setUp(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
         directory = self.directory()
@@ -222,10 +223,29 @@ class ZooKeeper(Case):
         )
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
         command = ["java", "-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", ZOOKEEPER, main, "./zoo.cfg"]
-        server = subprocess.Popen(command, cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.addCleanup(server.wait)
-        self.addCleanup(server.kill)
-        first, second = (self.shipped("systems/zookeeper", f"127.0.0.1:{port}") for _ in range(2))
+        self.zookeeper = subprocess.Popen(command, cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(self.zookeeper.wait)
+        self.addCleanup(self.zookeeper.kill)
+        self.addr = f"127.0.0.1:{port}"
+
+    def test_a_candidate_whose_entry_is_gone_reports_no_wake_up(self) -> None:
+        from kazoo.client import KazooClient
+
+        other = KazooClient(self.addr)
+        other.start(HANG_S)
+        self.addCleanup(other.stop)
+        for own_entry_is_gone, expected in [(False, ("ok", {"token": 1})), (True, ("fail", "no-session"))]:
+            key = f"gone-{own_entry_is_gone}"
+            candidate = self.start([sys.executable, str(ROOT / "systems/zookeeper/client.py")], self.addr, "herd")
+            leader = other.create(f"/{key}/", sequence=True, makepath=True)
+            self.assertEqual(candidate.ask("acquire", {"ttl_ms": 5000}, key=key), ("fail", "held"))
+            if own_entry_is_gone:
+                other.delete(f"/{key}/{max(other.get_children(key))}")
+            other.delete(leader)
+            self.assertEqual(candidate.ask("wait", {"wait_ms": 10_000}, key=key), expected)
+
+    def test_leases_and_releases_are_those_of_the_server(self) -> None:
+        first, second = (self.shipped("systems/zookeeper", self.addr) for _ in range(2))
 
         def acquire(client: Program) -> Any:
             deadline = time.monotonic() + HANG_S
@@ -247,6 +267,6 @@ class ZooKeeper(Case):
         self.assertEqual(second.ask("release"), ("ok", None))
 
         acquire(first)
-        server.kill()
-        server.wait()
+        self.zookeeper.kill()
+        self.zookeeper.wait()
         self.assertEqual(first.ask("release", timeout_ms=200)[0], "info")

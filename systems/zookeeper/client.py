@@ -104,6 +104,11 @@ class Candidate:
             return None
         if self._deleted != self._watched:
             raise schism.Fail("unavailable: the watch was dropped")
+        # Once this entry has expired, its successor watches the same one. That must not count as a second wake-up.
+        try:
+            self.confirm(op)
+        except (NoNodeError, SessionExpiredError):
+            raise schism.Fail("no-session")
         return {"token": self._token(self._watched)}
 
 
