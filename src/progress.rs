@@ -20,6 +20,7 @@ pub struct Progress {
     bars: Option<MultiProgress>,
     /// The cells that have begun and are not over. What is said of another cell is not shown.
     running: HashMap<Arc<str>, CellProgress>,
+    prints_summary: bool,
 }
 
 /// The progress of a running cell.
@@ -85,7 +86,9 @@ impl Reporter for Progress {
                 for bar in self.running.drain().filter_map(|(_, cell)| cell.bar) {
                     bar.finish_and_clear();
                 }
-                print_night(&ended.dir, &ended.night, ended.exit);
+                if self.prints_summary {
+                    print_night(&ended.dir, &ended.night, ended.exit);
+                }
             }
         }
     }
@@ -97,6 +100,15 @@ impl Progress {
         Progress {
             bars: std::io::stderr().is_terminal().then(MultiProgress::new),
             running: HashMap::new(),
+            prints_summary: true,
+        }
+    }
+
+    /// Without the final table and verdict, for a command that has its own.
+    pub fn without_summary() -> Progress {
+        Progress {
+            prints_summary: false,
+            ..Progress::new()
         }
     }
 
@@ -263,7 +275,7 @@ mod tests {
         ] {
             let mut progress = Progress {
                 bars,
-                running: HashMap::new(),
+                ..Progress::new()
             };
             let mut on = |what| {
                 let id = "group/cell".into();

@@ -8,6 +8,7 @@ use super::prepare::{Selection, load, run_suite};
 use crate::batch::Options;
 use crate::cli::PowerArgs;
 use crate::power::{MutationScore, MutationScores, with_mistakes};
+use crate::progress::Progress;
 use crate::{interrupt, output};
 
 /// Runs the plans of a suite against planted mistakes, and says which they find.
@@ -53,7 +54,7 @@ pub async fn power(args: PowerArgs) -> Exit {
     if let Some(within_ns) = within {
         return search::search(mistaken, &options, within_ns, &interrupt).await;
     }
-    let ended = match run_suite(&mistaken, &options, &interrupt, None).await {
+    let ended = match run_suite(&mistaken, &options, &interrupt, Progress::new(), None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,
     };

@@ -122,10 +122,11 @@ pub(super) async fn run_suite(
     suite: &Suite,
     options: &Options,
     interrupt: &watch::Receiver<Option<Exit>>,
+    progress: Progress,
     github: Option<GithubErrors>,
 ) -> Result<Arc<SuiteOutcome>, Exit> {
     let events = Events::default();
-    let mut reporters = vec![events.report_to(Summary), events.report_to(Progress::new())];
+    let mut reporters = vec![events.report_to(Summary), events.report_to(progress)];
     reporters.extend(github.map(|github| events.report_to(github)));
     let ended = batch::run(suite, options, interrupt.clone(), &events).await;
     let ended = ended.map_err(|error| {

@@ -11,6 +11,7 @@ use super::shrink::shrink_within;
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::events::SuiteOutcome;
+use crate::progress::Progress;
 use crate::suite::Suite;
 use crate::summary::GithubErrors;
 use crate::{interrupt, output};
@@ -60,7 +61,14 @@ pub async fn run(args: RunArgs) -> Exit {
         ));
         return Exit::Nothing;
     }
-    let ran = run_suite(&suite, &options, &interrupt, GithubErrors::if_wanted()).await;
+    let ran = run_suite(
+        &suite,
+        &options,
+        &interrupt,
+        Progress::new(),
+        GithubErrors::if_wanted(),
+    )
+    .await;
     let exit = match ran {
         Ok(ended) => {
             make_smaller(&suite, args.backend.machines, &options, &ended, &interrupt).await;

@@ -14,6 +14,7 @@ use crate::cli::ShrinkArgs;
 use crate::events::{Events, SuiteOutcome};
 use crate::interrupt::Interrupt;
 use crate::power::shown_after_ms;
+use crate::progress::Progress;
 use crate::shrink::{TrialOutcome, size, smallest};
 use crate::suite::{Cell, Suite};
 use crate::{interrupt, output};
@@ -109,7 +110,7 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         follow_up: Some(0),
     };
     let suite = trial.suite_of(&smallest);
-    let ended = match run_suite(&suite, &options, &trial.interrupt, None).await {
+    let ended = match run_suite(&suite, &options, &trial.interrupt, Progress::new(), None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,
     };

@@ -1,14 +1,16 @@
-//! The checks of `client-test` for the transaction and messaging workloads.
+//! The checks of `client-test` for the watch, transaction and messaging workloads.
 
 use params::Params;
 use serde_json::{Map, Value, json};
 
 use super::session::Session;
+use super::{SHORT, TIMEOUT};
 use crate::run::client_session::Response;
 
 /// A function and argument that change something; `None` for other workloads.
 pub(super) fn update(workload: &str, value: u64) -> Option<(&'static str, Value)> {
     Some(match workload {
+        "watch" => ("write", json!(value)),
         "append" => ("txn", json!([["append", 1, value]])),
         "wr" => ("txn", json!([["w", 2, value]])),
         "bank" => ("transfer", transfer(1)),
@@ -48,6 +50,36 @@ impl Session<'_> {
             Ok(Response::Ok(value)) => value,
             _ => Value::Null,
         }
+    }
+
+    pub(super) async fn watch(&mut self) {
+        let put = self.succeeds("write", json!(7)).await["revision"].clone();
+        let delete = self.succeeds("write", Value::Null).await["revision"].clone();
+        let grows = put.is_u64() && put.as_u64() < delete.as_u64();
+        let wrong = format!("{put}, then {delete}; expected `ok` with a growing `revision`");
+        self.note("revisions increase", (!grows).then_some(wrong));
+        self.succeeds("watch", json!({ "from": put })).await;
+        let mut events = Vec::new();
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        while events.len() < 2 && tokio::time::Instant::now() < deadline {
+            if let Ok(Response::Ok(messages)) = self.ask(2, "poll", "s", Value::Null).await {
+                let messages = messages.as_array().into_iter().flatten();
+                let new = messages.filter_map(|message| message["events"].as_array());
+                events.extend(new.flatten().map(|event| {
+                    json!(["revision", "key", "type", "value"].map(|field| &event[field]))
+                }));
+            }
+            tokio::time::sleep(SHORT / 20).await;
+        }
+        let (events, expected) = (
+            json!(events),
+            json!([
+                [put, "watch-s", "put", 7],
+                [delete, "watch-s", "delete", null]
+            ]),
+        );
+        let wrong = format!("{events} as revision, key, type and value; expected {expected}");
+        self.note("poll", (events != expected).then_some(wrong));
     }
 
     pub(super) async fn transactions(&mut self) {

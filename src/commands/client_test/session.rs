@@ -55,7 +55,7 @@ impl Session<'_> {
             .any(|check| check.wrong.is_some())
     }
 
-    fn note(&mut self, what: impl Into<String>, wrong: Option<String>) {
+    pub(super) fn note(&mut self, what: impl Into<String>, wrong: Option<String>) {
         self.checks.push(Check {
             workload: self.workload,
             what: what.into(),
@@ -86,6 +86,7 @@ impl Session<'_> {
             "set" => self.set().await,
             "ids" => self.ids().await,
             "append" | "wr" => self.transactions().await,
+            "watch" => self.watch().await,
             "bank" => self.bank().await,
             "queue" => self.queue().await,
             "message-log" => self.message_log().await,

@@ -12,11 +12,12 @@ use crate::batch::Options;
 use crate::commands::prepare::run_suite;
 use crate::commands::print_table;
 use crate::output;
+use crate::progress::Progress;
 use crate::suite::{Cell, Suite};
 
 /// The search for one bug.
 #[derive(Default)]
-struct Progress {
+struct Search {
     runs: u64,
     /// The cell that detected it, and the violated properties.
     detected: Option<(String, String)>,
@@ -42,9 +43,9 @@ pub(super) async fn search(
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Exit {
     let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
-    let mut bugs: BTreeMap<String, Progress> = queue
+    let mut bugs: BTreeMap<String, Search> = queue
         .iter()
-        .map(|cell| (split(&cell.id).1.to_owned(), Progress::default()))
+        .map(|cell| (split(&cell.id).1.to_owned(), Search::default()))
         .collect();
     let jobs = options.jobs.unwrap_or(suite.jobs).max(1);
     let mut options = options.clone();
@@ -53,7 +54,15 @@ pub(super) async fn search(
         let undetected = bugs.values().filter(|bug| bug.detected.is_none()).count();
         suite.cells = next_batch(&mut queue, (undetected / jobs).max(1) * jobs);
         options.deadline = Some(within_ns.saturating_sub(clock.now()));
-        let ended = match run_suite(&suite, &options, interrupt, None).await {
+        let ended = match run_suite(
+            &suite,
+            &options,
+            interrupt,
+            Progress::without_summary(),
+            None,
+        )
+        .await
+        {
             Ok(ended) => ended,
             Err(exit) => return exit,
         };
@@ -79,7 +88,7 @@ pub(super) async fn search(
     }
 }
 
-fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
+fn record(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
     let (cell, bug) = split(&result.cell);
     let Some(progress) = bugs.get_mut(bug) else {
         return;
@@ -100,7 +109,7 @@ fn record(bugs: &mut BTreeMap<String, Progress>, result: &RunResult) {
     }
 }
 
-fn show(bugs: &BTreeMap<String, Progress>, elapsed_ns: u64) {
+fn show(bugs: &BTreeMap<String, Search>, elapsed_ns: u64) {
     let rows = bugs.iter().map(|(bug, progress)| {
         let missed = || ("(missed)".to_owned(), String::new());
         let (cell, violated) = progress.detected.clone().unwrap_or_else(missed);
