@@ -4,7 +4,8 @@
 Every cell runs once. A cell without a violation is repeated until it has 5 passes and, if it tests
 a lock, 20 handovers. All runs are published, inconclusive ones included.
 
-Needs the packages that `./test all` installs, and zstd.
+Needs the packages that `./test all` installs, and zstd. The report `fenced` also needs
+`suites/track-record/track.py fetch`, and consul, kube-apiserver and kube-controller-manager on the PATH.
 """
 
 import argparse
@@ -18,7 +19,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 REPORTS = {
-    "fenced": ["fenced"],
+    "fenced": ["fenced", *(f"track-record/fenced-{part}" for part in ("consul", "kubernetes", "libraries"))],
     "etcd": ["etcd"],
     "nats": ["nats", "nats-sessions"],
     "patroni": ["patroni"],
@@ -53,18 +54,19 @@ def run_suite(schism: Path, suite: str, results: Path, jobs: int) -> list[Path]:
         if code not in (0, 1, 3, 4):
             sys.exit(code)
 
-    if not (results / suite).exists():
+    kept = results / Path(suite).name
+    if not kept.exists():
         run()
     for _ in range(RUNS_MAX):
         cells = defaultdict(list)
-        for path in (results / suite).glob("2*/**/result.json"):
+        for path in kept.glob("2*/**/result.json"):
             result = json.loads(path.read_text())
             cells[result["cell"]].append(result)
         needed = {cell: count for cell, done in cells.items() if (count := runs_needed(done))}
         if not needed:
             break
         run(f"--repeat={min(needed.values())}", *(f"--cell={cell}" for cell in needed))
-    return sorted((results / suite).glob("2*"))
+    return sorted(kept.glob("2*"))
 
 
 def publish(schism: Path, dirs: list[Path], out: Path) -> None:

@@ -109,13 +109,14 @@ class Client(Streams):
 
     def status(self, op):
         stream = schism.hello["workload"] if schism.hello["workload"] in WORKLOADS else "KV_it"
+        created = {}
         if op.value and stream in WORKLOADS:  # whether it is ready
             self._create(op)
         elif op.value:
-            self._ask(op, "$JS.API.STREAM.CREATE.KV_it", {**BUCKET, "num_replicas": len(self._nodes)})
+            created = self._ask(op, "$JS.API.STREAM.CREATE.KV_it", {**BUCKET, "num_replicas": len(self._nodes)})
         answer = self._ask(op, f"$JS.API.STREAM.INFO.{stream}")
         if "error" in answer:  # not enough servers have found each other to make it
-            raise RuntimeError(answer)
+            raise RuntimeError(created.get("error") or answer["error"])
         cluster = answer.get("cluster", {"leader": op.node})
         leader = node_of(cluster["leader"])
         if not op.value:
