@@ -298,6 +298,27 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_had_time_to_catch_up_after_a_stall_does_not_lag() {
+        let verdict = |stalled_until_ms: u64, read_ms: u64| {
+            let text = format!(
+                r#"1000 observer asked - {{"until_ns":1000000000}}
+                1000 observer host - {{"why":"starved","from_ns":0,"until_ns":{stalled_until_ms}000000}} @n2
+                {read_ms}-{read_ms} R final-read - null -> [1,2] @n1
+                {read_ms}-{read_ms} S final-read - null -> [2] @n2"#
+            );
+            check(&text).verdict
+        };
+        assert_eq!(verdict(2_000, 11_000), Verdict::Invalid);
+        for (until_ms, read_ms) in [(4_000, 11_000), (1_100, 4_000), (12_000, 11_000)] {
+            let verdict = verdict(until_ms, read_ms);
+            assert!(
+                matches!(verdict, Verdict::Unknown(Reason::Host(_))),
+                "{until_ms}"
+            );
+        }
+    }
+
+    #[test]
     fn only_nodes_that_are_running_need_a_final_read() {
         let verdict = |end_ms: u64| {
             let text = format!(

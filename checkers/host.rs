@@ -22,7 +22,7 @@ use history::{EventRef, History, ValueRef};
 use crate::exits::unexplained;
 use crate::faults::{Spans, covered, join};
 use crate::words;
-use crate::{Checked, Reason, Verdict};
+use crate::{Checked, Counterexample, Reason, Verdict};
 
 /// From this length on a pause may cost a leader its place, so that a service needs time after it.
 const LONG: u64 = 300_000_000;
@@ -170,16 +170,28 @@ pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Check
     }
 }
 
-/// Nodes that were kept from running may not have caught up yet: that they differ after such
-/// trouble says nothing, if it came after clients were no longer asked.
+/// Nodes that a host problem kept from running after the workload may not have caught up. Their
+/// final reads count only if the nodes then ran undisturbed for [`AFTERMATH`], and for at least four
+/// fifths of the time since the workload stopped.
 pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checked {
     let end = HostTimeline::of(history).end.unwrap_or(0);
-    let may_lag = || {
-        let mut serious = troubles(history).filter(|trouble| trouble.why != "waited");
-        serious.any(|trouble| trouble.until >= end)
+    let may_lag = |told: &Counterexample| {
+        let shown = told.rows.iter().map(|row| history.event(row.event));
+        let reads = shown.filter(|event| event.f() == "final-read");
+        let invoked = reads.map(|read| read.partner().unwrap_or(read).time().min(read.time()));
+        let read_ns = invoked.min().unwrap_or(0);
+        let needed_ns = AFTERMATH.max(read_ns.saturating_sub(end) / 5 * 4);
+        let mut late = troubles(history).filter(|trouble| trouble.until >= end);
+        late.any(|trouble| match trouble.why {
+            "waited" => false,
+            "stopped" | "suspended" | "starved" => {
+                read_ns.saturating_sub(trouble.until) < needed_ns
+            }
+            _ => true,
+        })
     };
     match &checked.counterexample {
-        Some(told) if checked.verdict == Verdict::Invalid && may_lag() => Checked {
+        Some(told) if checked.verdict == Verdict::Invalid && may_lag(told) => Checked {
             verdict: Verdict::Unknown(Reason::Host(format!(
                 "{}; but a recent host problem may have kept nodes from catching up",
                 told.summary

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use checkers::{Budget, Verdict};
+use checkers::{Budget, Reason, Verdict};
 use history::clock::Clock;
 use policy::{Observation, Recovery};
 use workloads::generator::Generator;
@@ -173,7 +173,13 @@ async fn lacks(path: &Path, checkers: &[String]) -> bool {
         let mut found = selected
             .iter()
             .map(|checker| checker.check(&read.history, &budget));
-        found.any(|checked| checked.verdict == Verdict::Invalid)
+        // A node that a host problem delayed needs the time most.
+        found.any(|checked| {
+            matches!(
+                checked.verdict,
+                Verdict::Invalid | Verdict::Unknown(Reason::Host(_))
+            )
+        })
     });
     looked.await.unwrap_or(false)
 }

@@ -50,6 +50,9 @@ const REASONS: &[(&str, &str)] = &[
         "inconclusive/time-limit-before-the-lease-ends",
         "raise or remove `time-limit`",
     ),
+    ("inconclusive/watch-falls-silent", "never delivered"),
+    ("violation/watch-has-wrong-values", "Unwritten event"),
+    ("violation/watch-reuses-revisions", "Reused revision"),
 ];
 
 #[test]
