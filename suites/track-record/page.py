@@ -10,6 +10,7 @@ from rows import HERE, ROOT, RUNS, Row, Run, read, runs_of
 
 MEASUREMENTS = HERE / "measurements.jsonl"
 PAGE = ROOT / "docs/track-record.md"
+ETCD_ROBUSTNESS = "13766 14370 14571 14685 15220 15271 17247 17529 17780 18089 18667 19179 20221".split()
 KINDS = ("bug", "documented", "unfenced", "observation")
 
 
@@ -74,6 +75,11 @@ def exceptions_table(rows: list[Row], runs: dict[str, list[Run]]) -> str:
     return table(["cell", "runs", "the first of them"], lines)
 
 
+def readme_is_current() -> bool:
+    """Whether the README has the page's headline, which is its first bold text."""
+    return PAGE.read_text().split("**")[1] in " ".join((ROOT / "README.md").read_text().split())
+
+
 def render(rows: list[Row]) -> str:
     runs = stored(rows)
     groups: dict[str, list[Row]] = {kind: [] for kind in (*KINDS, "short")}
@@ -88,6 +94,7 @@ def render(rows: list[Row]) -> str:
         tables={kind: results_table(group, runs) for kind, group in groups.items()},
         counts={kind: len(group) for kind, group in groups.items()},
         systems=len({row.id.split("/")[0] for row in counted}),
+        robustness=sum(row.id.removeprefix("etcd/") in ETCD_ROBUSTNESS for row in counted),
         runs=len(every),
         hours=sum(run["seconds"] for run in every) / 3600,
         hosts="; ".join(sorted({run["host"] for run in every})),

@@ -104,6 +104,8 @@ def main() -> None:
         page.PAGE.write_text(page.render(rows))
     elif page.PAGE.read_text() != page.render(rows):
         sys.exit("docs/track-record.md is out of date: run `suites/track-record/track.py page`")
+    if not page.readme_is_current():
+        sys.exit("README.md is out of date: copy the headline of docs/track-record.md into it")
 
 
 if __name__ == "__main__":

@@ -29,9 +29,12 @@ class Client:
 
     def renew(self, op: schism.Op) -> None:
         """Older versions notice a loss when the subscription's thread fails, and then interrupt the process."""
-        self._redis.ping()
+        subscribers = [client["addr"] for client in self._redis.client_list("pubsub")]
         if self._lock.lost if REPORTS_LOSS else not self._lock.thread.is_alive():
             raise schism.Fail("not-held")
+        # `ok` means that the server still has the lock, which the library may wrongly believe.
+        if "{}:{}".format(*self._lock.pubsub.connection._sock.getsockname()) not in subscribers:
+            raise ConnectionError("the server has dropped the subscription, and the library has not noticed")
 
     def release(self, op: schism.Op) -> None:
         try:
