@@ -3,6 +3,7 @@ import re
 import socket
 import threading
 import uuid
+from contextlib import nullcontext
 from typing import Any
 
 import schism
@@ -13,13 +14,14 @@ from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, Roll
 class Session(KazooClient):
     """kazoo connects again by itself, but sends a request once: what was open then fails with ConnectionLoss."""
 
-    def __init__(self, hosts, ttl=4):
+    def __init__(self, hosts, ttl=4, gate=nullcontext()):
         super().__init__(hosts, ttl, connection_retry={"max_tries": -1, "max_delay": 0.5})
         connect = self._connection._connect
 
         def note_ttl(*args):
             """kazoo does not expose the negotiated session timeout. Its read timeout is two thirds of it."""
-            timeouts = connect(*args)
+            with nullcontext() if self._session_id else gate:
+                timeouts = connect(*args)
             self.ttl_ms = round(timeouts[0] * 3 / 2)
             return timeouts
 
@@ -56,8 +58,11 @@ def commit(op, transaction):
 class Candidate:
     """An entry in an election queue: an ephemeral sequential node, whose number gives its fencing token."""
 
+    # kazoo abandons a handshake after a third of the TTL. If all candidates connect at once, a busy server completes none.
+    _CONNECTING = threading.Semaphore(2)
+
     def __init__(self, hosts: str, op: schism.Op) -> None:
-        self.session, self._election = Session(hosts, op.value["ttl_ms"] / 1000), "/" + op.key
+        self.session, self._election = Session(hosts, op.value["ttl_ms"] / 1000, self._CONNECTING), "/" + op.key
         self.path, self._fired, self._watched, self._deleted = "", threading.Event(), "", ""
 
     def enter(self, op: schism.Op) -> None:
