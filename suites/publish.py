@@ -28,7 +28,7 @@ REPORTS = {
 }
 PASSES_MIN = 5
 HANDOVERS_MIN = 20
-RUNS_MAX = 10
+RUNS_MAX = 25
 
 Result = dict[str, Any]
 
@@ -41,7 +41,7 @@ def runs_needed(results: list[Result]) -> int:
     passes = [result for result in results if result["outcome"] == "passed"]
     counts = [count for result in passes for count in result["coverage"]["counts"]]
     handovers = sum(count["number"] for count in counts if count["name"] == "handovers")
-    needs_handovers = results[0]["workload"] in ("lock", "leader") and handovers < HANDOVERS_MIN
+    needs_handovers = results[0]["workload"] in ("lock", "leader", "observed") and handovers < HANDOVERS_MIN
     return max(PASSES_MIN - len(passes), int(needs_handovers))
 
 
