@@ -13,6 +13,12 @@ pub(crate) const END: &str = "end";
 /// What that field says.
 pub(crate) const MARKED: &str = "marked";
 
+/// The version of the verdict rules that new runs record.
+const RULES_VERSION: u64 = 2;
+
+/// The header field with that version.
+const RULES: &str = "rules";
+
 /// The header of a history file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Header {
@@ -66,6 +72,21 @@ impl Header {
     pub fn with_end(mut self) -> Header {
         self.extra.insert(END.to_owned(), MARKED.into());
         self
+    }
+
+    /// Records the current version of the verdict rules.
+    #[must_use]
+    pub fn with_rules(mut self) -> Header {
+        self.extra.insert(RULES.to_owned(), RULES_VERSION.into());
+        self
+    }
+
+    /// The version of the verdict rules that apply, so that a stored run keeps its verdict. Runs of
+    /// schism 0.1 recorded none and have version 1. Imported histories get the current rules.
+    pub fn rules(&self) -> u64 {
+        let unrecorded = if self.is_of_run() { 1 } else { RULES_VERSION };
+        let recorded = self.extra.get(RULES).and_then(Value::as_u64);
+        recorded.unwrap_or(unrecorded)
     }
 
     /// Whether `schism run` recorded the history.

@@ -17,7 +17,7 @@ impl Run {
     pub(super) fn header(&self, placement: Placement) -> Header {
         let cell = &self.cell;
         let params = &cell.workload_params;
-        let mut header = Header::new(cell.workload.name(), &cell.checkers());
+        let mut header = Header::new(cell.workload.name(), &cell.checkers()).with_rules();
         header.system = Some(format!("{} {}", cell.system.name(), self.version));
         header.nodes.clone_from(&self.layout.servers);
         header.asserts = Some(cell.asserts.clone());
