@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Count, Exhausted};
 
+/// The prefix of a note that states a blind spot.
+const BLIND_SPOT: &str = "blind spot: ";
+
 /// Whether a property was kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "verdict", content = "reason")]
@@ -160,6 +163,19 @@ impl Checked {
     pub fn note(mut self, note: impl Into<String>) -> Checked {
         self.notes.push(note.into());
         self
+    }
+
+    /// The same result with a blind spot added: a failure that was excused, or something that was
+    /// not checked. Unlike other notes, blind spots are shown wherever the verdict is.
+    #[must_use]
+    pub fn blind_spot(self, what: impl std::fmt::Display) -> Checked {
+        self.note(format!("{BLIND_SPOT}{what}"))
+    }
+
+    /// The blind spots among the notes.
+    pub fn blind_spots(&self) -> impl Iterator<Item = &str> {
+        let notes = self.notes.iter();
+        notes.filter_map(|note| note.strip_prefix(BLIND_SPOT))
     }
 
     /// What was counted under this name of the whole history.
