@@ -24,7 +24,8 @@ use crate::membership::Membership;
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Law, Metric, Reason,
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
+    Law, Metric, Reason, Scope,
 };
 
 /// The header parameter with the system's longest election timeout.
@@ -115,6 +116,14 @@ impl Checker for Availability {
             actors::THREADS,
             actors::CLIENTS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::ByMeaning)
+                .in_scope(Scope::Configured)
+                .optional(),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -10,7 +10,9 @@ use crate::elements::{at, key, place};
 use crate::ident::integer;
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 const READS: &[&str] = &["read", "final-read"];
 
@@ -54,6 +56,14 @@ impl Checker for Bank {
                 about: "whether a balance may be negative",
             },
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "transfer",
+            "read",
+            "final-read",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

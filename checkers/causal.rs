@@ -6,7 +6,8 @@ use crate::causality::{self, Level, Sessions};
 use crate::params::{Param, Takes};
 use crate::registers::{self, Registers};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason, sessions,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason, Situation, sessions,
 };
 
 /// Whoever sees an effect sees its causes.
@@ -53,6 +54,10 @@ impl Checker for Causal {
             crate::params::FAILS,
             crate::actors::THREADS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

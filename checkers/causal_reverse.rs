@@ -7,7 +7,9 @@ use crate::ident::Ident;
 use crate::params::{self, Param};
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 /// What was written later is not seen without what was written before.
 pub struct CausalReverse;
@@ -40,6 +42,16 @@ impl Checker for CausalReverse {
 
     fn params(&self) -> &'static [Param] {
         &[params::READS, params::FAILS, ties::TIES, ties::CLOCK_ERROR]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "read",
+            "final-read",
+            "write",
+            "insert",
+            "add",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -11,7 +11,10 @@ use crate::leaders::views;
 use crate::membership::Membership;
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Situation,
+};
 
 /// At the end all nodes say the same.
 pub struct Convergence;
@@ -40,6 +43,14 @@ impl Checker for Convergence {
             default: "false",
             about: "whether the order of list elements matters",
         }]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Known)
+                .needing(&[Situation::CaughtUp])
+                .optional(),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -15,7 +15,10 @@ use crate::params::{self, Param, Takes};
 use crate::subset_sum::is_reachable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Exhausted, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Exhausted, Functions, Law, Metric,
+    Reason, Situation,
+};
 
 const READS: &[&str] = &["read", FINAL_READ];
 const FINAL_READ: &str = "final-read";
@@ -62,6 +65,13 @@ impl Checker for Counter {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Named(&["add", "read", "final-read"]))
+                .needing(&[Situation::IsolatedRead]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -13,7 +13,9 @@ use crate::faults::{Fault, Spans, faults, join};
 use crate::ident::Ident;
 use crate::leaders::Leaders;
 use crate::params::{self, Param, Takes};
-use crate::{Budget, Checked, Checker, Count, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 /// A function that was asked for so often, and never happened, is not tested.
 const IN_VAIN_MIN: u64 = 20;
@@ -77,6 +79,10 @@ impl Checker for Coverage {
                 ..params::READS
             },
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Any))
     }
 
     fn counts(&self) -> &'static [Metric] {

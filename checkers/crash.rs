@@ -7,7 +7,10 @@ use serde_json::Value;
 use crate::exits::{describe, text, unexplained};
 use crate::host;
 use crate::words::Story;
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason, Scope,
+};
 
 /// No program of the system or of a client ends by itself.
 pub struct Crash;
@@ -35,6 +38,10 @@ impl Checker for Crash {
          ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
          `start` event. O(n). Source: the crash checkers of Jepsen's tests; etcd's robustness \
          tests fail on a panic."
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Any).in_scope(Scope::Always))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -6,7 +6,9 @@ use crate::host::{self, Host};
 use crate::leaders::{Leaders, View, views};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Scope,
+};
 
 const MINUTE: u64 = 60_000_000_000;
 
@@ -47,6 +49,14 @@ impl Checker for ElectionChurn {
                 about: "maximum leader changes per minute",
             },
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Any)
+                .in_scope(Scope::Configured)
+                .limited_by(&["max_terms", "max_leader_changes"]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

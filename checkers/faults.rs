@@ -1,23 +1,18 @@
-//! Reads the faults of a history: their targets, their duration and whether they were verified.
+//! Interprets the faults of a history: what they did to which nodes and links, and when.
 //!
-//! A fault is recorded as two nemesis events, `{"id":3,"phase":"begin","target":"c1",
-//! "majority":false,"verified":true}` and the same with `end`. Its `programs` field gives the
+//! [`History::faults`] pairs the events. The `programs` field of a fault gives the
 //! effect on the target's processes: `running`, `frozen`, or `ended` or `degraded` with the
 //! permitted `exits`. Histories from other tools have only a name and a target. There the effect is
-//! inferred from well-known names, and the fault lasts until a healing event (`resume`, `heal`, ...)
-//! or the end of the history.
+//! inferred from well-known names.
 
-use history::{EventRef, History, ValueRef};
+use std::ops::Deref;
+
+use history::{History, RecordedFault, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::actors::Actors;
-use crate::ident::Ident;
 use crate::membership::servers;
 
-/// Names of events that end faults where no phases are recorded.
-const ENDS: &[&str] = &[
-    "resume", "heal", "start", "restart", "thaw", "restore", "recover",
-];
 /// Names of faults that freeze programs, in histories that do not say what a fault does.
 const FREEZES: &[&str] = &["freeze", "pause"];
 /// Names of faults that kill programs, in such histories.
@@ -55,10 +50,7 @@ pub(crate) enum Effect<'h> {
 /// One fault.
 #[derive(Clone, Copy)]
 pub(crate) struct Fault<'h> {
-    /// Where it began.
-    pub(crate) begin: EventRef<'h>,
-    /// Where it ended; `None` if it lasted to the end of the history.
-    pub(crate) end: Option<EventRef<'h>>,
+    recorded: RecordedFault<'h>,
     /// Whether a majority of servers was connected all the time, as far as that is known: the
     /// beginning says it of the moment, the end of all the time.
     pub(crate) majority: Option<bool>,
@@ -68,23 +60,15 @@ pub(crate) struct Fault<'h> {
     targets_servers: bool,
 }
 
+impl<'h> Deref for Fault<'h> {
+    type Target = RecordedFault<'h>;
+
+    fn deref(&self) -> &RecordedFault<'h> {
+        &self.recorded
+    }
+}
+
 impl<'h> Fault<'h> {
-    /// Since when it may have been felt: the `since_ns` of its beginning, which is recorded only
-    /// when it was looked whether the fault landed; else the time of that event.
-    pub(crate) fn begin_time(&self) -> u64 {
-        let since = self
-            .begin
-            .value()
-            .get("since_ns")
-            .and_then(ValueRef::as_u64);
-        self.begin.time().min(since.unwrap_or(u64::MAX))
-    }
-
-    /// When it was over: the end of time if it never was.
-    pub(crate) fn end_time(&self) -> u64 {
-        self.end.map_or(u64::MAX, EventRef::time)
-    }
-
     /// Whether it may have ended the programs of this node, verified or not.
     pub(crate) fn may_end(&self, node: &str) -> bool {
         self.programs() == ProcessEffect::Ended && self.targets().contains(&node)
@@ -204,21 +188,6 @@ impl<'h> Fault<'h> {
             _ => ProcessEffect::Run,
         }
     }
-
-    /// The names of its targets: a list, or a string with commas.
-    fn targets(&self) -> Vec<&'h str> {
-        let Some(target) = self.begin.value().get("target") else {
-            return Vec::new();
-        };
-        if let Some(items) = target.as_list() {
-            return items.filter_map(ValueRef::as_str).collect();
-        }
-        let names = target
-            .as_str()
-            .into_iter()
-            .flat_map(|names| names.split(','));
-        names.map(str::trim).collect()
-    }
 }
 
 /// The sorted ends of a target such as `n1-n2` or `n2>c1`.
@@ -228,45 +197,19 @@ fn link(target: &str) -> Option<(&str, &str)> {
 }
 
 /// All faults, in the order of their beginnings.
-pub(crate) fn faults(history: &History) -> Vec<Fault<'_>> {
-    let mut found: Vec<Fault<'_>> = Vec::new();
-    let mut open_by_id: FxHashMap<Ident, usize> = FxHashMap::default();
-    let mut open_by_target: FxHashMap<Ident, Vec<usize>> = FxHashMap::default();
-    for event in history.events().filter(|event| event.is_nemesis()) {
-        let value = event.value();
-        let phase = value.get("phase").and_then(ValueRef::as_str);
-        let target = value.get("target").map_or(Ident::Word(0), Ident::of);
-        let id = value.get("id").map(Ident::of);
-        match phase {
-            Some("end") => {
-                if let Some(at) = id.and_then(|id| open_by_id.remove(&id)) {
-                    found[at].end = Some(event);
-                    let lost_meanwhile = majority(value) == Some(false);
-                    if lost_meanwhile {
-                        found[at].majority = Some(false);
-                    }
-                }
-                continue;
-            }
-            Some(_) => {
-                if let Some(id) = id {
-                    open_by_id.insert(id, found.len());
-                }
-            }
-            None if ENDS.contains(&event.f()) => {
-                end_unphased(&mut found, &mut open_by_target, &target, event);
-                continue;
-            }
-            None => open_by_target.entry(target).or_default().push(found.len()),
-        }
-        found.push(Fault {
-            begin: event,
-            end: None,
-            majority: majority(value),
-            verified: value.get("verified").and_then(ValueRef::as_bool) != Some(false),
+pub(crate) fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
+    let interpret = |recorded: RecordedFault<'h>| {
+        let lost = recorded.end.and_then(|end| majority(end.value()));
+        Fault {
+            recorded,
+            majority: lost
+                .filter(|&kept| !kept)
+                .or(majority(recorded.begin.value())),
+            verified: recorded.is_verified(),
             targets_servers: false,
-        });
-    }
+        }
+    };
+    let mut found: Vec<Fault<'h>> = history.faults().into_iter().map(interpret).collect();
     if !found.is_empty() {
         let servers = servers(history);
         for fault in &mut found {
@@ -279,23 +222,6 @@ pub(crate) fn faults(history: &History) -> Vec<Fault<'_>> {
 /// The `majority` flag of one nemesis event.
 pub(crate) fn majority(value: ValueRef<'_>) -> Option<bool> {
     value.get("majority").and_then(ValueRef::as_bool)
-}
-
-/// Ends the open faults of one target, or all of them when none is named.
-fn end_unphased<'h>(
-    found: &mut [Fault<'h>],
-    open: &mut FxHashMap<Ident, Vec<usize>>,
-    target: &Ident,
-    event: EventRef<'h>,
-) {
-    let ended: Vec<usize> = if *target == Ident::Word(0) {
-        open.drain().flat_map(|(_, faults)| faults).collect()
-    } else {
-        open.remove(target).unwrap_or_default()
-    };
-    for at in ended {
-        found[at].end = Some(event);
-    }
 }
 
 /// Stretches of time, sorted and disjoint, nanoseconds.

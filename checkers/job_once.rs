@@ -5,7 +5,10 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Situation,
+};
 
 /// A job runs once for each time that it is due.
 pub struct JobOnce;
@@ -23,6 +26,13 @@ impl Checker for JobOnce {
         "Indexes successful runs by job and firing time: O(n). Runs with an unknown outcome are \
          counted, not checked. `job-skipped` finds missed firings. Source: ShedLock issue 231, Quartz \
          issue 548."
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
+                .needing(&[Situation::Contention]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -6,7 +6,10 @@ use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{due, job_name};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Situation,
+};
 
 /// A job runs for every firing between its first and its last run.
 pub struct JobSkipped;
@@ -25,6 +28,13 @@ impl Checker for JobSkipped {
          earlier and a later one succeeded, and it has no run that succeeded or whose outcome is \
          unknown. A late run counts. A job that stops for good is not detected; `lease-stuck` \
          checks its lock. Sorts the firings: O(n log n)."
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
+                .needing(&[Situation::Contention]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

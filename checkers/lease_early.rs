@@ -15,7 +15,9 @@ use crate::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
 use crate::params::Param;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Count, Evidence, Example, Law, Metric};
+use crate::{
+    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric,
+};
 
 /// A lease lasts as long as was promised.
 pub struct LeaseEarly;
@@ -64,6 +66,10 @@ impl Checker for LeaseEarly {
             actors::THREADS,
             actors::CLIENTS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Locks).optional())
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -17,7 +17,9 @@ use crate::leaders::Leaders;
 use crate::params::{Param, Takes};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Count, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 const SLACK_DEFAULT: u64 = 10_000_000_000;
 /// The least default slack: services look for expired leases periodically, however short they are.
@@ -84,6 +86,10 @@ impl Checker for LeaseStuck {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Locks).optional())
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -86,8 +86,8 @@ pub use membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use readings::run;
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
-    Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Exhausted, Law, Metric,
-    Param, Reason, Row, Setting, Unit, Verdict,
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Exhausted,
+    Functions, Law, Metric, Param, Reason, Row, Scope, Setting, Situation, Unit, Verdict,
 };
 pub use vocabulary::functions;
 
@@ -138,4 +138,14 @@ pub fn find(name: &str) -> Option<&'static dyn Checker> {
         .iter()
         .copied()
         .find(|checker| checker.name() == name || checker.aliases().contains(&name))
+}
+
+/// The declaration of the checker with this name or alias.
+pub fn declaration(name: &str) -> Option<Declaration> {
+    find(name)?.declaration()
+}
+
+/// Whether the checker with this name or alias needs a run to create this situation.
+pub fn needs(name: &str, situation: Situation) -> bool {
+    declaration(name).is_some_and(|declared| declared.situations.contains(&situation))
 }

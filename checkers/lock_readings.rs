@@ -7,8 +7,7 @@ use history::{History, Mapping, Meaning, Op, Outcome};
 use rustc_hash::FxHashSet;
 
 use crate::mutual_exclusion::MutualExclusion;
-use crate::vocabulary::LOCK_CHECKERS;
-use crate::{Budget, Checked, Checker, Reason, Verdict, autodetect};
+use crate::{Budget, Checked, Checker, Functions, Reason, Verdict, autodetect};
 
 /// Fields that may name a lock.
 const KEYS: &[&str] = &[
@@ -44,7 +43,7 @@ pub(crate) fn check(
     let found = check(history);
     let is_model = checker.name() == "linearizable";
     let applies = history.is_imported()
-        && (is_model || LOCK_CHECKERS.contains(&checker.name()))
+        && (is_model || checker.functions_of(&history.header) == Functions::Locks)
         && history.meanings().contains(&Meaning::Acquire);
     let is_comparable = matches!(
         found.verdict,

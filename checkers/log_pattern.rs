@@ -10,7 +10,10 @@ use serde_json::Value;
 use crate::host;
 use crate::params::{Param, Takes};
 use crate::words::Story;
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason, Scope,
+};
 
 /// The logs of the nodes say what they must and do not say what they must not.
 pub struct LogPattern;
@@ -71,6 +74,10 @@ impl Checker for LogPattern {
                 about: "regular expressions that no log line of the protected resource may match",
             },
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Any).in_scope(Scope::Always))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -9,7 +9,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::elements;
 use crate::params::{self, Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 use verdict::numbers::{NULL, Numbers};
 
 const FUNCTIONS: &[&str] = &["txn", "read", "write"];
@@ -47,6 +49,12 @@ impl Checker for LongFork {
             },
             params::FAILS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "txn", "read", "write",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

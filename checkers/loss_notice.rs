@@ -12,7 +12,9 @@ use crate::host::{self, Host};
 use crate::params::{Param, Takes};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Count, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 const BOUND_DEFAULT: u64 = 10_000_000_000;
 
@@ -64,6 +66,10 @@ impl Checker for LossNotice {
             actors::THREADS,
             actors::CLIENTS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Locks).optional())
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -15,7 +15,10 @@ use crate::params::{self, Param};
 use crate::sets::{Removals, Sets, last_of_nodes};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason, Situation,
+};
 
 /// What was acknowledged is there at the end.
 pub struct LostWrites;
@@ -53,6 +56,22 @@ impl Checker for LostWrites {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Named(&[
+                "add",
+                "remove",
+                "delete",
+                "write",
+                "cas",
+                "read",
+                "final-read",
+                "contains",
+            ]))
+            .needing(&[Situation::CaughtUp]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

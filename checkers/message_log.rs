@@ -14,7 +14,10 @@ use history::{History, Op, ValueRef};
 
 use crate::deliveries::DELIVERY;
 use crate::params::{self, Param, Takes};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason,
+};
 
 use log::Logs;
 
@@ -62,6 +65,18 @@ impl Checker for MessageLog {
 
     fn params(&self) -> &'static [Param] {
         &[DELIVERY, ISOLATION, params::FAILS]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "send",
+            "poll",
+            "txn",
+            "subscribe",
+            "assign",
+            "crash",
+            "debug-topic-partitions",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

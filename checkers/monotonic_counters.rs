@@ -15,7 +15,9 @@ use crate::constraints::{Before, Constraints};
 use crate::ident::integer;
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 const READS: &[&str] = &["read", "final-read"];
 const FUNCTIONS: &[&str] = &["read", "final-read", "inc", "increment"];
@@ -49,6 +51,15 @@ impl Checker for MonotonicCounters {
 
     fn params(&self) -> &'static [Param] {
         &[ORDER]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "inc",
+            "increment",
+            "read",
+            "final-read",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -4,7 +4,10 @@ use history::History;
 
 use crate::params::Param;
 use crate::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Situation,
+};
 
 /// A session never reads an older value of a key than it has read.
 pub struct MonotonicReads;
@@ -32,6 +35,10 @@ impl Checker for MonotonicReads {
 
     fn params(&self) -> &'static [Param] {
         sessions::PARAMS_WITH_ORDER
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

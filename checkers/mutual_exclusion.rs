@@ -16,7 +16,10 @@ use crate::intervals::{Furthest, Interval, clashes, overlap};
 use crate::params::Param;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Law, Metric};
+use crate::{
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
+    Law, Metric, Situation,
+};
 
 /// A lock has one holder at a time.
 pub struct MutualExclusion;
@@ -52,6 +55,10 @@ impl Checker for MutualExclusion {
             actors::THREADS,
             actors::CLIENTS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Locks).needing(&[Situation::Contention]))
     }
 
     fn counts(&self) -> &'static [Metric] {

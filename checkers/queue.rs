@@ -10,7 +10,10 @@ use crate::elements::{self, Elements};
 use crate::params::{self, Param};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason,
+};
 
 /// What comes out of a queue was put in before.
 pub struct Queue;
@@ -41,6 +44,12 @@ impl Checker for Queue {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(
+            crate::deliveries::FUNCTIONS,
+        )))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -4,7 +4,10 @@ use history::History;
 
 use crate::params::Param;
 use crate::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Situation,
+};
 
 /// A session that wrote a key never reads an older value of it.
 pub struct ReadYourWrites;
@@ -32,6 +35,10 @@ impl Checker for ReadYourWrites {
 
     fn params(&self) -> &'static [Param] {
         sessions::PARAMS_WITH_ORDER
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -14,8 +14,8 @@ use crate::registers::{self, Registers};
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Evidence, Example, Exhausted, Law, Metric, Reason,
-    Verdict, sessions,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
+    Law, Metric, Reason, Situation, Verdict, sessions,
 };
 
 /// Some order explains every answer and keeps that of each session.
@@ -80,6 +80,10 @@ impl Checker for Sequential {
             crate::params::FAILS,
             crate::actors::THREADS,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -13,7 +13,8 @@ use crate::sets::{Removals, Sets, last_of_nodes};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Law, Metric, Reason,
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
+    Law, Metric, Reason,
 };
 
 const READS: &[&str] = &["read", "final-read"];
@@ -60,6 +61,16 @@ impl Checker for SetFull {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "add",
+            "remove",
+            "delete",
+            "read",
+            "final-read",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

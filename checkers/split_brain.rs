@@ -26,7 +26,8 @@ use crate::leaders::{Claim, TermProof, View, claims, views};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Law, Metric, Reason,
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
+    Law, Metric, Reason, Scope,
 };
 
 const LEADERS_BOUND: &str = "overlapping_leaders_bound_ms";
@@ -84,6 +85,14 @@ impl Checker for SplitBrain {
                 actors::CLIENTS,
             ]
         }
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::ByMeaning)
+                .in_scope(Scope::Configured)
+                .optional(),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {

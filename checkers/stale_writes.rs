@@ -23,7 +23,8 @@ use crate::params::Param;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Evidence, Example, Law, Metric, Reason,
+    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
+    Law, Metric, Reason, Situation,
 };
 
 /// No write of a former holder is accepted after one of its successor.
@@ -64,6 +65,10 @@ impl Checker for StaleWrites {
 
     fn params(&self) -> &'static [Param] {
         &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Locks).needing(&[Situation::Contention]))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -6,7 +6,10 @@
 use history::{History, Outcome};
 
 use crate::params::{Param, Takes};
-use crate::{Budget, Checked, Checker, Count, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Scope,
+};
 
 /// Enough of every function worked.
 pub struct Stats;
@@ -44,6 +47,10 @@ impl Checker for Stats {
                 about: "minimum success rate per function, in percent",
             },
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Any).in_scope(Scope::Configured))
     }
 
     fn counts(&self) -> &'static [Metric] {

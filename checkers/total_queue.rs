@@ -9,7 +9,10 @@ use crate::elements::{self, Elements};
 use crate::params::{self, Param};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason,
+};
 
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];
@@ -46,6 +49,12 @@ impl Checker for TotalQueue {
             TIES,
             CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(
+            crate::deliveries::FUNCTIONS,
+        )))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -5,7 +5,9 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 /// No id is given out twice.
 pub struct UniqueIds;
@@ -21,6 +23,10 @@ impl Checker for UniqueIds {
 
     fn method(&self) -> &'static str {
         "Checks each returned id against a table of earlier ids: O(n). Source: Cilium issue 42920."
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&["generate"])))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -7,17 +7,9 @@ use history::{FUNCTIONS, History, Meaning, Outcome};
 use serde_json::Value;
 
 use crate::params::{FAILS, READS};
-use crate::{Checked, Checker, Reason, Verdict, hints};
+use crate::{CHECKERS, Checked, Checker, Functions, Reason, Verdict, hints};
 
-/// Checkers that find lock operations by their [`Meaning`].
-pub(crate) const LOCK_CHECKERS: &[&str] = &[
-    "stale-writes",
-    "mutual-exclusion",
-    "lease-early",
-    "lease-stuck",
-    "loss-notice",
-];
-
+/// The functions of [`Functions::Locks`] that need no declared meaning.
 const LOCKS: &[&str] = &[
     "acquire",
     "renew",
@@ -35,108 +27,21 @@ const LOCKS: &[&str] = &[
     "list",
 ];
 
-/// Checkers, and the functions that they read or that cannot affect their property.
-const VOCABULARIES: &[(&[&str], &[&str])] = &[
-    (LOCK_CHECKERS, LOCKS),
-    (
-        &[
-            "read-your-writes",
-            "monotonic-reads",
-            "monotonic-writes",
-            "writes-follow-reads",
-            "causal",
-            "sequential",
-        ],
-        &["read", "write", "cas", "read-init", "read-serializable"],
-    ),
-    (
-        &["causal-reverse"],
-        &["read", "final-read", "write", "insert", "add"],
-    ),
-    (&["append", "wr"], &["txn"]),
-    (
-        &["lost-writes"],
-        &[
-            "add",
-            "remove",
-            "delete",
-            "write",
-            "cas",
-            "read",
-            "final-read",
-            "contains",
-        ],
-    ),
-    (
-        &["set-full"],
-        &["add", "remove", "delete", "read", "final-read"],
-    ),
-    (&["queue", "total-queue"], crate::deliveries::FUNCTIONS),
-    (
-        &["message-log"],
-        &[
-            "send",
-            "poll",
-            "txn",
-            "subscribe",
-            "assign",
-            "crash",
-            "debug-topic-partitions",
-        ],
-    ),
-    (&["counter"], &["add", "read", "final-read"]),
-    (
-        &["monotonic-counters"],
-        &["inc", "increment", "read", "final-read"],
-    ),
-    (&["bank"], &["transfer", "read", "final-read"]),
-    (&["long-fork"], &["txn", "read", "write"]),
-    (&["unique-ids"], &["generate"]),
-    (
-        &["job-once", "job-skipped"],
-        &["run", "acquire", "renew", "release"],
-    ),
-    (
-        &["wake-ups"],
-        &["wait", "acquire", "renew", "release", "put", "get"],
-    ),
-    (
-        &["watch"],
-        &[
-            "watch",
-            "multi-watch",
-            "poll",
-            "request-progress",
-            "put",
-            "write",
-            "append",
-            "cas",
-            "txn",
-            "delete",
-            "compact",
-            "read",
-            "get",
-            "final-read",
-        ],
-    ),
-];
-
-/// Checkers that read no client operations, or treat all functions alike.
-const INDIFFERENT: &[&str] = &[
-    "crash",
-    "log-pattern",
-    "stats",
-    "coverage",
-    "election-churn",
-];
+/// The names of functions, if a declaration lists them.
+fn listed(functions: Functions) -> Option<&'static [&'static str]> {
+    match functions {
+        Functions::Locks => Some(LOCKS),
+        Functions::Named(names) => Some(names),
+        _ => None,
+    }
+}
 
 /// Every function that some checker understands, sorted.
 pub fn functions() -> Vec<&'static str> {
-    let mut all: Vec<&str> = VOCABULARIES
+    let lists = CHECKERS
         .iter()
-        .flat_map(|entry| entry.1)
-        .copied()
-        .collect();
+        .filter_map(|checker| listed(checker.declaration()?.functions));
+    let mut all: Vec<&str> = lists.flatten().copied().collect();
     all.sort_unstable();
     all.dedup();
     all
@@ -144,18 +49,10 @@ pub fn functions() -> Vec<&'static str> {
 
 /// The functions that a checker understands; `None` if it skips none.
 fn of_checker(checker: &dyn Checker, history: &History) -> Option<Vec<&'static str>> {
-    let name = checker.name();
-    if name == "linearizable" {
-        // All other models reject an unknown function themselves.
-        let is_register = linearizable::models::of_header(&history.header).name == "register";
-        return is_register.then(|| vec!["read", "write", "cas"]);
+    match checker.functions_of(&history.header) {
+        Functions::Any => None,
+        declared => Some(listed(declared).map_or_else(functions, <[_]>::to_vec)),
     }
-    if INDIFFERENT.contains(&name) || crate::find(name).is_none() {
-        return None;
-    }
-    // A checker without an entry, such as `availability`, applies to any known workload.
-    let entry = VOCABULARIES.iter().find(|entry| entry.0.contains(&name));
-    Some(entry.map_or_else(functions, |entry| entry.1.to_vec()))
 }
 
 /// The functions of the operations that may have taken effect, in order of first use.
@@ -181,8 +78,10 @@ fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool
         .params
         .get(FUNCTIONS)
         .is_some_and(|all| all.get(function).is_some());
-    let reads_meanings = LOCK_CHECKERS.contains(&checker.name())
-        || ["availability", "split-brain"].contains(&checker.name());
+    let reads_meanings = matches!(
+        checker.functions_of(header),
+        Functions::Locks | Functions::ByMeaning
+    );
     let is_passive = matches!(header.meaning(function), Meaning::Read | Meaning::Other);
     is_read || has_meaning && (reads_meanings || is_passive)
 }
@@ -223,22 +122,13 @@ pub(crate) fn guard(checker: &dyn Checker, history: &History, found: Checked) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Budget, CHECKERS, script};
-
-    #[test]
-    fn the_tables_name_existing_checkers() {
-        let listed = VOCABULARIES.iter().flat_map(|entry| entry.0);
-        for name in listed.chain(INDIFFERENT) {
-            assert_eq!(crate::find(name).map(Checker::name), Some(*name));
-        }
-    }
+    use crate::{Budget, script};
 
     #[test]
     fn no_checker_decides_after_skipping_an_operation() {
-        for &checker in CHECKERS
-            .iter()
-            .filter(|checker| !INDIFFERENT.contains(&checker.name()))
-        {
+        for &checker in CHECKERS.iter().filter(|checker| {
+            checker.declaration().expect(checker.name()).functions != Functions::Any
+        }) {
             let example = checker.example();
             let broken = example
                 .history
@@ -255,7 +145,7 @@ mod tests {
                 assert!(!is_decided(&with("info timeout")), "{name}");
                 assert!(
                     is_decided(&with("fail refused")),
-                    "{name}: list its functions in VOCABULARIES"
+                    "{name}: list its functions in its declaration"
                 );
                 let mut of_run = with("1");
                 of_run.header = of_run.header.with_end();

@@ -7,7 +7,9 @@ use history::{EventRef, History, NONE, Op};
 use crate::actors::{Actors, THREADS};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+};
 
 const LIMIT: Param = Param {
     name: "max_wake_ups",
@@ -41,6 +43,12 @@ impl Checker for WakeUps {
 
     fn params(&self) -> &'static [Param] {
         &[LIMIT, THREADS]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "wait", "acquire", "renew", "release", "put", "get",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

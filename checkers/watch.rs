@@ -14,7 +14,10 @@ use history::History;
 
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Reason};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Reason,
+};
 
 use guarantees::{Expected, Findings, GUARANTEES, Guarantee, Violation};
 use stream::{Commits, ItemKind, Stream, content, streams};
@@ -57,6 +60,25 @@ impl Checker for Watch {
             default: "the revisions in write responses",
             about: "all revisions that were committed, in order",
         }]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&[
+            "watch",
+            "multi-watch",
+            "poll",
+            "request-progress",
+            "put",
+            "write",
+            "append",
+            "cas",
+            "txn",
+            "delete",
+            "compact",
+            "read",
+            "get",
+            "final-read",
+        ])))
     }
 
     fn counts(&self) -> &'static [Metric] {

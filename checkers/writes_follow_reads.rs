@@ -5,7 +5,10 @@ use history::History;
 use crate::params::Param;
 use crate::registers;
 use crate::sessions::{self, Guarantee};
-use crate::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric};
+use crate::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Situation,
+};
 
 /// A write comes after what its session had read.
 pub struct WritesFollowReads;
@@ -33,6 +36,10 @@ impl Checker for WritesFollowReads {
 
     fn params(&self) -> &'static [Param] {
         registers::PARAMS
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -1,6 +1,6 @@
 //! Reads the obligations of a run, and the facts they are compared with, from its history.
 
-use history::{EventRef, History, Process, ValueRef};
+use history::{EventRef, History, Process, RecordedFault};
 
 use crate::{FaultObligation, MissedFault, Obligations, Observation, Recovery};
 
@@ -12,7 +12,7 @@ pub(crate) struct Evidence<'h> {
     pub(crate) recovery: Option<Recovery>,
     /// When the workload stopped.
     pub(crate) stopped_ns: u64,
-    nemesis: Vec<EventRef<'h>>,
+    pub(crate) faults: Vec<RecordedFault<'h>>,
 }
 
 /// A fault as the nemesis recorded it.
@@ -42,26 +42,19 @@ impl<'h> Evidence<'h> {
             stopped_ns: asked
                 .and_then(|event| number(event, "until_ns"))
                 .unwrap_or(0),
-            nemesis: history
-                .events()
-                .filter(|event| event.is_nemesis())
-                .collect(),
+            faults: history.faults(),
         }))
     }
 
     /// What happened to a planned fault; `None` if it never began.
     pub(crate) fn injection(&self, fault: &FaultObligation) -> Option<Injection<'h>> {
-        let events = self.nemesis.iter().copied();
-        let mut events = events.filter(|&event| number(event, "id") == Some(fault.id));
-        let (begin, end) = (events.next()?, events.next());
-        let is_verified = |event: EventRef<'_>| {
-            event.value().get("verified").and_then(ValueRef::as_bool) == Some(true)
-        };
+        let mut faults = self.faults.iter();
+        let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
         Some(Injection {
-            target: begin.value().get("target")?.as_str()?,
-            begin_ns: number(begin, "since_ns").unwrap_or(begin.time()),
-            end_ns: end.map_or(self.history.end(), EventRef::time),
-            verified: is_verified(begin) && end.is_some_and(is_verified),
+            target: recorded.text("target")?,
+            begin_ns: recorded.begin_time(),
+            end_ns: recorded.end_time().min(self.history.end()),
+            verified: recorded.held(),
         })
     }
 

@@ -100,13 +100,14 @@ fn updates_stopped(evidence: &Evidence<'_>) -> Option<String> {
 }
 
 /// When a fault last restarted the programs of each node.
-fn last_restarts(history: &History) -> BTreeMap<&str, u64> {
+fn last_restarts<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
     let mut restarts = BTreeMap::new();
-    for event in history.events().filter(|event| event.is_nemesis()) {
-        let text = |field| event.value().get(field)?.as_str();
-        if text("phase") == Some("end") && text("programs") == Some("ended") {
-            let nodes = text("target").unwrap_or_default().split(',');
-            restarts.extend(nodes.map(|node| (node, event.time())));
+    for fault in &evidence.faults {
+        if let (Some(end), Some("ended")) = (fault.end, fault.text("programs")) {
+            for node in fault.targets() {
+                let latest = restarts.entry(node).or_default();
+                *latest = end.time().max(*latest);
+            }
         }
     }
     restarts
@@ -128,7 +129,7 @@ fn silent_clients(evidence: &Evidence<'_>) -> Vec<String> {
         last_ops.extend(evidence.thread(op.invoke).map(|thread| (thread, op)));
     }
     // A restart includes a handshake, which counts as a reply.
-    let restarts = last_restarts(evidence.history);
+    let restarts = last_restarts(evidence);
     let mut replies: BTreeMap<&str, bool> = BTreeMap::new();
     for (thread, op) in last_ops {
         if let Some(client) = evidence.client(thread) {

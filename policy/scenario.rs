@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, Kind, Meaning};
+use history::{EventRef, Kind, Meaning, Op, Operations, RecordedFault};
 
 use crate::Scenario;
 use crate::evidence::{Evidence, Injection};
@@ -62,14 +62,13 @@ pub(crate) fn is_missed(
 
 /// Whether pauses that outlast the lease had to begin at the holder's barrier, and none did.
 fn is_barrier_missed(evidence: &Evidence<'_>) -> bool {
-    let at_barrier = |event: EventRef<'_>| {
-        let id = event.value().get("id")?.as_u64()?;
+    let at_barrier = |recorded: &RecordedFault<'_>| {
+        let id = recorded.id()?;
         let mut faults = evidence.obligations.faults.iter();
         faults.find(|fault| fault.id == id && fault.scenario == Some(Scenario::Takeover))?;
-        event.value().get("barrier")?.as_bool()
+        recorded.begin.value().get("barrier")?.as_bool()
     };
-    let events = evidence.history.events().filter(|event| event.is_nemesis());
-    events.filter_map(at_barrier).max() == Some(false)
+    evidence.faults.iter().filter_map(at_barrier).max() == Some(false)
 }
 
 pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
@@ -115,6 +114,11 @@ fn isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) -> b
         .election_ns
         .map_or(half_ns, |ns| ns.min(half_ns));
     let moved_on_ns = injection.begin_ns + failover_ns;
+    let declared = Operations::of(&evidence.history.header).unwrap_or_default();
+    let is_read = |op: Op<'_>| match declared.functions.get(op.f()) {
+        Some(operation) => !operation.writes(op.invoke.value()),
+        None => op.invoke.meaning() == Meaning::Read,
+    };
     // A read that the server refuses or leaves waiting counts: that is the correct behavior.
     let mut ops = evidence
         .history
@@ -124,7 +128,7 @@ fn isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) -> b
         op.completion
             .is_none_or(|reply| reply.time() >= moved_on_ns)
             && op.node().is_some_and(|node| isolated.contains(&node))
-            && op.invoke.meaning() == Meaning::Read
+            && is_read(op)
     })
 }
 

@@ -5,7 +5,7 @@ use params::{Param, Params};
 use serde_json::{Map, Value};
 
 use crate::transactions::{self, PARAMS, TXN};
-use crate::{Error, Generator, Placement, Setup, Workload, clients};
+use crate::{Declaration, Error, Generator, Placement, Setup, Workload, clients};
 
 /// The workload `append`.
 pub(crate) struct Append;
@@ -30,6 +30,10 @@ See [transactions](transactions.md).
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         vec![(TXN, Meaning::Write)]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        Some(transactions::declaration())
     }
 
     fn params(&self) -> &'static [Param] {

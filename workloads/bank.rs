@@ -1,6 +1,6 @@
 //! `bank`: transfers between accounts, and reads of all balances.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
@@ -8,7 +8,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
 use crate::transactions::{self, ISOLATION, RATE};
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 const TRANSFER: &str = "transfer";
 const READ: &str = "read";
@@ -58,6 +58,14 @@ See [transactions](transactions.md).
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         vec![(TRANSFER, Meaning::Write), (READ, Meaning::Read)]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[TRANSFER])
+            .steady(Access::Read, &[READ])
+            .tunable(&["clients", "processes", "rate", "accounts"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

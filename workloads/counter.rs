@@ -1,14 +1,14 @@
 //! `counter`: increments and reads one counter.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::readers::KeepReading;
-use crate::{Error, Placement, Setup, Workload};
+use crate::readers::keep_reading;
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `counter`.
 pub(crate) struct Counter;
@@ -64,6 +64,15 @@ After healing, the counter is read, with up to twenty attempts.
         vec![(ADD, Meaning::Add), (READ, Meaning::Read)]
     }
 
+    fn declaration(&self, params: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[ADD])
+            .steady(Access::Read, &[READ])
+            .reading(params.ratio("read-ratio"))
+            .tunable(&["clients", "processes", "rate", "read-ratio"]);
+        Some(declaration)
+    }
+
     fn params(&self) -> &'static [Param] {
         PARAMS
     }
@@ -95,7 +104,7 @@ After healing, the counter is read, with up to twenty attempts.
             })
         });
         let ops = ops.map(Route::new(params, setup).applied());
-        KeepReading::new(ops, (read_ratio > 0.0).then_some(READ), setup)
+        keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
             .rate(params.int("rate"), seed)
             .boxed()
     }

@@ -1,6 +1,6 @@
 //! `herd`: candidates queue for a leadership, and sleep until a watch wakes them.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
@@ -8,7 +8,7 @@ use crate::clients::{self, ROUTE_ANY};
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
 use crate::holder::{self, Holders};
-use crate::{Error, Placement, Setup, Vault, Workload};
+use crate::{Declaration, Error, Placement, Setup, Vault, Workload, declaration};
 
 /// The workload `herd`.
 pub(crate) struct Herd;
@@ -99,6 +99,14 @@ The [client protocol](client-protocol.md#election-queues) specifies both functio
 
     fn header_params(&self, params: &Params) -> Map<String, Value> {
         holder::header_params(&holder_params(params))
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = declaration::of_holders()
+            .steady(Access::Resource, &["put"])
+            .occasional(Access::Read, &[WAIT])
+            .tunable(&["processes", "writes-per-hold"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

@@ -1,13 +1,13 @@
 //! `ids`: generates ids that must be unique.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, op};
 use crate::random::Seed;
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `ids`.
 pub(crate) struct Ids;
@@ -50,6 +50,13 @@ After the faults are healed five more ids are generated, so that a late failover
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         vec![(GENERATE, Meaning::Other)]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[GENERATE])
+            .tunable(&["clients", "processes", "rate"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

@@ -1,6 +1,6 @@
 //! `job`: the holder of a lock runs a periodic job, and records each run in the protected resource.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
@@ -8,7 +8,7 @@ use crate::clients::{self, CLIENTS, ROUTE_ANY};
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, op};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL, UNTIL_HANDOVER};
 use crate::holder::{self, Holders};
-use crate::{Error, Placement, Setup, Vault, Workload};
+use crate::{Declaration, Error, Placement, Setup, Vault, Workload, declaration};
 
 /// The workload `job`.
 pub(crate) struct Job;
@@ -98,6 +98,13 @@ the same firing. With `catch-up = false`, firings are skipped until a dead holde
         header.insert("required".to_owned(), json!(["acquire", "run"]));
         header.insert("unique".to_owned(), params.bool("unique").into());
         header
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = declaration::of_holders()
+            .steady(Access::Resource, &["run"])
+            .tunable(&["every"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

@@ -1,12 +1,12 @@
 //! `leader`: clients campaign, and the leader writes to the protected resource. See `holder.rs`.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, Params};
 use serde_json::{Map, Value};
 
 use crate::generator::Generator;
 use crate::holder::{self, Holders};
-use crate::{Error, Placement, Setup, Vault, Workload, clients};
+use crate::{Declaration, Error, Placement, Setup, Vault, Workload, clients, declaration};
 
 /// The workload `leader`.
 pub(crate) struct Leader;
@@ -29,6 +29,13 @@ impl Workload for Leader {
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         holder::FUNCTIONS.to_vec()
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = declaration::of_holders()
+            .steady(Access::Resource, &["put"])
+            .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

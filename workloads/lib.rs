@@ -14,6 +14,7 @@ mod append;
 mod bank;
 mod clients;
 mod counter;
+mod declaration;
 mod herd;
 mod holder;
 mod ids;
@@ -35,6 +36,7 @@ use history::Meaning;
 use params::{Param, Params};
 use serde_json::{Map, Value};
 
+pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use generator::Generator;
 pub use holder::{CLIENT_EXITED, TARGETED, is_grant, is_loss};
@@ -97,6 +99,12 @@ pub trait Workload: Sync {
     /// The functions that its operations call, and what each of them does: reports, pictures and
     /// the nemesis know functions by their meaning only. A client must know them all.
     fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)>;
+
+    /// Which of its functions read and write, its units of progress, and what a suite may derive
+    /// or vary. Every registered workload has one.
+    fn declaration(&self, _params: &Params) -> Option<Declaration> {
+        None
+    }
 
     /// The parameters that a spec may give it.
     fn params(&self) -> &'static [Param];

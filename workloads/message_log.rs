@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use history::Meaning;
+use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, each_ok, op, phases};
 use crate::random::{Random, Seed};
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 const SEND: &str = "send";
 const POLL: &str = "poll";
@@ -83,6 +83,16 @@ After healing, the message 0 is sent to each log, and one consumer reads all log
             (POLL, Meaning::Read),
             (ASSIGN, Meaning::Other),
         ]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[SEND])
+            .steady(Access::Read, &[POLL])
+            .occasional(Access::Read, &[ASSIGN])
+            .keys(Keys::FirstStep)
+            .tunable(&["clients", "processes", "rate", "logs"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

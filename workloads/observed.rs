@@ -5,7 +5,7 @@ use params::{Param, Params};
 use serde_json::{Map, Value};
 
 use crate::generator::{Generator, sleep};
-use crate::{Error, OBSERVED, Placement, Setup, Workload};
+use crate::{Declaration, Error, OBSERVED, Placement, Setup, Workload};
 
 /// The workload `observed`.
 pub(crate) struct Observed;
@@ -26,6 +26,13 @@ impl Workload for Observed {
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         Vec::new()
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        Some(Declaration {
+            min_ok: Some(2),
+            ..Declaration::default()
+        })
     }
 
     fn params(&self) -> &'static [Param] {

@@ -1,13 +1,13 @@
 //! `queue`: producers and competing consumers of one queue, which is drained at the end.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 const ENQUEUE: &str = "enqueue";
 const DEQUEUE: &str = "dequeue";
@@ -70,6 +70,16 @@ Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. 
             (DEQUEUE, Meaning::Other),
             (DRAIN, Meaning::Read),
         ]
+    }
+
+    fn declaration(&self, params: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[ENQUEUE, DEQUEUE])
+            .occasional(Access::Read, &[DRAIN])
+            // `drain` waits for unacknowledged messages.
+            .waiting_up_to(2 * params.duration_ns("redeliver-after"))
+            .tunable(&["clients", "processes", "rate"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

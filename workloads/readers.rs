@@ -3,6 +3,8 @@
 //! An isolated leader leaves writes waiting. If all its threads waited, nobody would read it, and
 //! its stale reads would go unseen.
 
+use std::fmt;
+
 use serde_json::Value;
 
 use crate::Setup;
@@ -12,22 +14,51 @@ use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 const STUCK_NS: u64 = 20_000_000;
 
 /// Replaces a write by a read when all other threads of its server wait for writes.
-#[derive(Debug, Clone)]
-pub(crate) struct KeepReading<G> {
+#[derive(Clone)]
+pub(crate) struct KeepReading<G, R> {
     inner: G,
-    /// The function that reads; `None` if the workload is not to read.
-    read: Option<&'static str>,
+    /// Whether an operation with this argument writes.
+    writes: fn(&Value) -> bool,
+    /// Turns a write into a read.
+    to_read: R,
     servers: usize,
     /// When each thread invoked its open write.
     writing_since: Vec<Option<u64>>,
 }
 
-impl<G> KeepReading<G> {
-    /// Wraps a generator whose operations are already routed. Only writes have an argument.
-    pub(crate) fn new(inner: G, read: Option<&'static str>, setup: &Setup) -> KeepReading<G> {
+/// Wraps routed operations of which only writes have an argument. `read` is the function that reads,
+/// or `None` if the workload is not to read.
+pub(crate) fn keep_reading<G>(
+    inner: G,
+    read: Option<&'static str>,
+    setup: &Setup,
+) -> KeepReading<G, impl Fn(&mut Invocation) + Clone + Send + use<G>> {
+    let to_read = move |op: &mut Invocation| {
+        if let Some(read) = read {
+            (op.f, op.value) = (read, Value::Null);
+        }
+    };
+    KeepReading::new(inner, |value| !value.is_null(), to_read, setup)
+}
+
+impl<G: fmt::Debug, R> fmt::Debug for KeepReading<G, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("KeepReading").field(&self.inner).finish()
+    }
+}
+
+impl<G, R> KeepReading<G, R> {
+    /// Wraps a generator whose operations are already routed.
+    pub(crate) fn new(
+        inner: G,
+        writes: fn(&Value) -> bool,
+        to_read: R,
+        setup: &Setup,
+    ) -> KeepReading<G, R> {
         KeepReading {
             inner,
-            read,
+            writes,
+            to_read,
             servers: setup.servers.len(),
             writing_since: vec![None; setup.threads],
         }
@@ -46,14 +77,18 @@ impl<G> KeepReading<G> {
     }
 }
 
-impl<G: Generator + Clone + 'static> Generator for KeepReading<G> {
+impl<G, R> Generator for KeepReading<G, R>
+where
+    G: Generator + Clone + 'static,
+    R: Fn(&mut Invocation) + Clone + Send + 'static,
+{
     fn next(&mut self, context: &Context) -> Next {
         let mut next = self.inner.next(context);
-        if let (Next::Op { op, .. }, Some(read)) = (&mut next, self.read)
-            && !op.value.is_null()
+        if let Next::Op { op, .. } = &mut next
+            && (self.writes)(&op.value)
             && self.is_last_reader(op, context.time)
         {
-            (op.f, op.value) = (read, Value::Null);
+            (self.to_read)(op);
         }
         next
     }
@@ -66,7 +101,7 @@ impl<G: Generator + Clone + 'static> Generator for KeepReading<G> {
         if update.outcome != Outcome::Unasked
             && let Some(since) = self.writing_since.get_mut(update.thread)
         {
-            let is_write = update.outcome == Outcome::Invoked && !update.value.is_null();
+            let is_write = update.outcome == Outcome::Invoked && (self.writes)(update.value);
             *since = is_write.then_some(update.time);
         }
         self.inner.update(update);

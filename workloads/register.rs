@@ -1,14 +1,14 @@
 //! `register`: reads, writes and compare-and-set of a few keys.
 
-use history::Meaning;
+use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, count};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
-use crate::readers::KeepReading;
-use crate::{Error, Placement, Setup, Workload};
+use crate::readers::keep_reading;
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `register`.
 pub(crate) struct Register;
@@ -115,6 +115,23 @@ check serializable reads too. The suite `consistency` has examples.
         functions
     }
 
+    fn declaration(&self, params: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &["write", "cas"])
+            .steady(Access::Read, &[READ, READ_SERIALIZABLE])
+            .keys(Keys::Key)
+            .reading(params.ratio("read-ratio"))
+            .tunable(&[
+                "clients",
+                "processes",
+                "rate",
+                "keys",
+                "read-ratio",
+                "cas-ratio",
+            ]);
+        Some(declaration)
+    }
+
     fn params(&self) -> &'static [Param] {
         PARAMS
     }
@@ -180,7 +197,7 @@ check serializable reads too. The suite `consistency` has examples.
             ReadKind::Linearizable => READ,
             ReadKind::Serializable | ReadKind::Both => READ_SERIALIZABLE,
         });
-        KeepReading::new(ops, read, setup)
+        keep_reading(ops, read, setup)
             .rate(params.int("rate"), seed)
             .boxed()
     }

@@ -1,13 +1,13 @@
 //! `set`: adds elements, then reads the final set from every server.
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `set`.
 pub(crate) struct Set;
@@ -53,6 +53,14 @@ After healing, every server is read, with up to twenty attempts.
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         vec![(ADD, Meaning::Add), (FINAL_READ, Meaning::Read)]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[ADD])
+            .occasional(Access::Read, &[FINAL_READ])
+            .tunable(&["clients", "processes", "rate"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

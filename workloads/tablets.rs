@@ -2,7 +2,7 @@
 
 mod server;
 
-use history::Meaning;
+use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
@@ -13,7 +13,7 @@ use crate::holder::settings::{
 };
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
-use crate::{Error, HOLDER_KEY, Placement, Setup, Vault, Workload};
+use crate::{Declaration, Error, HOLDER_KEY, Placement, Setup, Vault, Workload, declaration};
 use server::TabletServer;
 
 /// The workload `tablets`.
@@ -123,6 +123,14 @@ A run is inconclusive unless every tablet was leased. Raise `time-limit` for tho
         header.insert("tablets".to_owned(), params.int("tablets").into());
         header.insert(HOLDER_KEY.to_owned(), format!("{KEY_PREFIX}0").into());
         header
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = declaration::of_holders()
+            .steady(Access::Resource, &["put"])
+            .steady(Access::Write, &["renew"])
+            .tunable(&["processes", "tablets"]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

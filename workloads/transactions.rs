@@ -5,13 +5,15 @@
 
 use std::ops::Range;
 
+use history::Access;
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
-use crate::Setup;
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Context, Generator, Next, Op, Outcome, Update, each_ok, op};
+use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
+use crate::readers::KeepReading;
+use crate::{Declaration, Setup};
 
 pub(crate) const TXN: &str = "txn";
 const READ: &str = "r";
@@ -70,6 +72,13 @@ pub(crate) const PARAMS: &[Param] = &[
     },
 ];
 
+pub(crate) fn declaration() -> Declaration {
+    Declaration::default()
+        .steady(Access::Transaction, &[TXN])
+        .reading(GROUP_READS)
+        .tunable(&["clients", "processes", "rate", "keys", "max-length"])
+}
+
 pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, Value> {
     Map::from_iter([
         ("required".to_owned(), json!(required)),
@@ -94,10 +103,20 @@ pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> 
         upcoming: op(TXN),
     };
     transactions.draw();
-    transactions
+    let size = params.int("keys");
+    let read_group = move |op: &mut Invocation| {
+        let first = op.value[0][1].as_u64().unwrap_or(0) / size * size;
+        op.value = reads(first..first + size).into();
+    };
+    let routed = transactions.map(Route::new(params, setup).applied());
+    KeepReading::new(routed, writes, read_group, setup)
         .rate(params.int(RATE.name), seed)
-        .map(Route::new(params, setup).applied())
         .boxed()
+}
+
+fn writes(steps: &Value) -> bool {
+    let mut steps = steps.as_array().into_iter().flatten();
+    steps.any(|step| step[0] != READ)
 }
 
 /// Reads the oldest keys, whose values must have survived every fault.

@@ -3,14 +3,14 @@
 mod end_marker;
 mod watchers;
 
-use history::Meaning;
+use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, Outcome, Update, any, from_fn, op};
 use crate::random::Seed;
-use crate::{Error, Placement, Setup, Workload};
+use crate::{Declaration, Error, Placement, Setup, Workload};
 use end_marker::EndMarker;
 use watchers::Watchers;
 
@@ -147,6 +147,29 @@ delivers that write. One that makes no progress for 10 s makes the run inconclus
             functions.push((COMPACT, Meaning::Other));
         }
         functions
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        let declaration = Declaration::default()
+            .steady(Access::Write, &[WRITE])
+            .steady(Access::Read, &[POLL])
+            .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
+            .occasional(Access::Write, &[COMPACT])
+            .keys(Keys::Key)
+            .tunable(&[
+                "clients",
+                "processes",
+                "rate",
+                "keys",
+                "delete-ratio",
+                "reconnect-every",
+                "rewind",
+                "skip",
+                "compact-every",
+                REQUEST_PROGRESS,
+                "extra-watches",
+            ]);
+        Some(declaration)
     }
 
     fn params(&self) -> &'static [Param] {

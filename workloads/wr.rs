@@ -5,7 +5,7 @@ use params::{Param, Params};
 use serde_json::{Map, Value};
 
 use crate::transactions::{self, PARAMS, TXN};
-use crate::{Error, Generator, Placement, Setup, Workload, clients};
+use crate::{Declaration, Error, Generator, Placement, Setup, Workload, clients};
 
 /// The workload `wr`.
 pub(crate) struct Wr;
@@ -31,6 +31,10 @@ With `writes-per-key = 1` and several keys, `long-fork` is checked too. See [tra
 
     fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
         vec![(TXN, Meaning::Write)]
+    }
+
+    fn declaration(&self, _: &Params) -> Option<Declaration> {
+        Some(transactions::declaration())
     }
 
     fn params(&self) -> &'static [Param] {

@@ -81,7 +81,10 @@ pub type Told<O> = CounterexampleOp<O>;
 pub type Why = ExplainFn;
 
 use history::{Header, History};
-use verdict::{Budget, Checked, Checker, Counterexample, Evidence, Example, Law, Metric, Param};
+use verdict::{
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
+    Metric, Param, Situation,
+};
 
 /// An object behaves as if there were one copy of it.
 pub struct Linearizable;
@@ -113,6 +116,21 @@ impl Checker for Linearizable {
 
     fn params_of(&self, header: &Header) -> Vec<Param> {
         models::params_of(header)
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(
+            Declaration::reading(Functions::Named(&["read", "write", "cas"]))
+                .needing(&[Situation::IsolatedRead]),
+        )
+    }
+
+    fn functions_of(&self, header: &Header) -> Functions {
+        // All other models reject an unknown function themselves.
+        match self.declaration() {
+            Some(declared) if models::of_header(header).name == "register" => declared.functions,
+            _ => Functions::Any,
+        }
     }
 
     fn counts(&self) -> &'static [Metric] {

@@ -21,7 +21,8 @@ use crate::report::{Demand, Report, SESSION_ORDER};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Evidence, Example, Exhausted, Law, Metric, Reason,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
+    Law, Metric, Reason, Situation,
 };
 
 use explain::Explainer;
@@ -70,6 +71,10 @@ impl Checker for Append {
             input::TIES,
             input::CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&["txn"])).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

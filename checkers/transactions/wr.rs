@@ -26,8 +26,8 @@ use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels, number};
 use verdict::params::{INITIAL, NIL_READS, Param};
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Evidence, Example, Exhausted, Law, Metric, Reason,
-    Verdict,
+    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
+    Law, Metric, Reason, Situation, Verdict,
 };
 
 use explain::Explainer;
@@ -87,6 +87,10 @@ impl Checker for Wr {
             input::TIES,
             input::CLOCK_ERROR,
         ]
+    }
+
+    fn declaration(&self) -> Option<Declaration> {
+        Some(Declaration::reading(Functions::Named(&["txn"])).needing(&[Situation::IsolatedRead]))
     }
 
     fn counts(&self) -> &'static [Metric] {

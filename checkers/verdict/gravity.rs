@@ -3,10 +3,7 @@
 //! The first violation is rarely the most informative. A brief one before any fault was injected
 //! could hide one that a fault caused and that lasted seconds.
 
-use history::{EventRef, History, ValueRef};
-use rustc_hash::FxHashMap;
-
-use crate::ident::Ident;
+use history::{History, RecordedFault};
 
 /// How much a violation says; the greatest is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,23 +21,13 @@ pub struct InForce(Vec<(u64, u64)>);
 impl InForce {
     /// The faults of a history that landed.
     pub fn of(history: &History) -> InForce {
-        let mut spans: Vec<(u64, u64)> = Vec::new();
-        let mut open: FxHashMap<Option<Ident>, usize> = FxHashMap::default();
-        for event in history.events().filter(|event| event.is_nemesis()) {
-            let value = event.value();
-            let id = value.get("id").map(Ident::of);
-            if value.get("verified").and_then(ValueRef::as_bool) == Some(false) {
-                continue;
-            }
-            // What says nothing of phases begins and ends in turn.
-            if let Some(at) = open.remove(&id) {
-                spans[at].1 = event.time();
-            } else if phase(event) != Some("end") {
-                open.insert(id, spans.len());
-                spans.push((since(event), u64::MAX));
-            }
-        }
-        InForce(spans)
+        let faults = history.faults().into_iter();
+        let verified = faults.filter(RecordedFault::is_verified);
+        InForce(
+            verified
+                .map(|fault| (fault.begin_time(), fault.end_time()))
+                .collect(),
+        )
     }
 
     /// How much a violation says that was wrong `by` so much, between these times.
@@ -48,16 +35,6 @@ impl InForce {
         let is_explained = self.0.iter().any(|span| span.0 <= to && from <= span.1);
         Gravity { is_explained, by }
     }
-}
-
-fn phase<'h>(event: EventRef<'h>) -> Option<&'h str> {
-    event.value().get("phase").and_then(ValueRef::as_str)
-}
-
-/// A fault may be felt before it was recorded.
-fn since(event: EventRef<'_>) -> u64 {
-    let since = event.value().get("since_ns").and_then(ValueRef::as_u64);
-    since.unwrap_or(u64::MAX).min(event.time())
 }
 
 /// The first of those that weigh most.

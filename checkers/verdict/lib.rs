@@ -41,6 +41,7 @@ pub mod actors;
 mod budget;
 mod checked;
 mod counts;
+mod declaration;
 mod evidence;
 mod example;
 pub mod gravity;
@@ -56,6 +57,7 @@ use history::{Header, History};
 pub use budget::{Budget, Exhausted};
 pub use checked::{Checked, Counterexample, Reason, Row, Setting, Verdict};
 pub use counts::{Count, Metric, Unit};
+pub use declaration::{Declaration, Functions, Scope, Situation};
 pub use evidence::{Evidence, weigh};
 pub use example::{Example, Law};
 pub use params::Param;
@@ -75,6 +77,17 @@ pub trait Checker: Sync {
 
     /// How it is decided, at what cost, and where the rule comes from.
     fn method(&self) -> &'static str;
+
+    /// What it needs from a history and from a run. Every registered checker has one.
+    fn declaration(&self) -> Option<Declaration> {
+        None
+    }
+
+    /// The client functions that it understands in a history with this header.
+    fn functions_of(&self, _header: &Header) -> Functions {
+        self.declaration()
+            .map_or(Functions::Any, |declared| declared.functions)
+    }
 
     /// The header parameters that its verdict depends on.
     fn params(&self) -> &'static [Param] {

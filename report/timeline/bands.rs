@@ -1,8 +1,8 @@
 //! The time intervals of faults, from the result's fault ledger or else from the history.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use history::{History, ValueRef};
+use history::{EventRef, History, RecordedFault, ValueRef};
 
 use crate::result::RunResult;
 use crate::text;
@@ -63,16 +63,11 @@ impl Band {
 
 /// The faults that began, by number.
 pub fn of(run: &RunResult, history: &History) -> Vec<Band> {
-    let (mut ending, mut moving) = (HashSet::new(), HashSet::new());
-    let (mut begins, mut reconfigured) = (HashMap::new(), HashMap::new());
-    for event in history.events().filter(|event| event.is_nemesis()) {
-        let value = event.value();
-        let id = value.get("id").and_then(ValueRef::as_u64);
-        begins.entry(id).or_insert(value);
-        reconfigured.extend(value.get("members").and(id).map(|id| (id, event.time())));
-        ending.extend(id.filter(|_| ends_programs(value)));
-        moving.extend(id.filter(|_| moves_clocks(value)));
-    }
+    let recorded = history.faults();
+    let by_id: HashMap<u64, &RecordedFault<'_>> = recorded
+        .iter()
+        .filter_map(|fault| Some((fault.id()?, fault)))
+        .collect();
     let mut bands: Vec<Band> = run
         .faults
         .iter()
@@ -84,24 +79,28 @@ pub fn of(run: &RunResult, history: &History) -> Vec<Band> {
                 begin: fault.begin_ms?.saturating_mul(1_000_000),
                 end: fault.end_ms.map(|ms| ms.saturating_mul(1_000_000)),
                 landed: fault.landed,
-                ends_programs: ending.contains(&fault.id),
-                moves_clocks: moving.contains(&fault.id),
+                ends_programs: false,
+                moves_clocks: false,
                 details: Vec::new(),
             })
         })
         .collect();
     if bands.is_empty() {
-        bands = of_history(history);
+        bands = recorded.iter().filter_map(of_history).collect();
     }
     for band in &mut bands {
+        let Some(fault) = by_id.get(&band.id) else {
+            continue;
+        };
         // The ledger ends a fault when healing starts, but restoring the members takes seconds.
-        if let Some(&restored) = reconfigured.get(&band.id) {
-            band.end = band.end.map(|end| end.max(restored));
+        if let Some(restored) = fault.end.filter(|end| end.value().get("members").is_some()) {
+            band.end = band.end.map(|end| end.max(restored.time()));
         }
-        if let Some(&begin) = begins.get(&Some(band.id)) {
-            band.begin = band.begin.min(gradual_since(begin).unwrap_or(u64::MAX));
-            band.details = details(begin);
-        }
+        let begin = fault.begin.value();
+        band.begin = band.begin.min(gradual_since(begin).unwrap_or(u64::MAX));
+        band.ends_programs = fault.text("programs") == Some("ended");
+        band.moves_clocks = fault.text("clock") == Some("moved");
+        band.details = details(begin);
     }
     bands.sort_by_key(|band| (band.begin, band.id));
     bands
@@ -152,47 +151,18 @@ fn trigger(trigger: ValueRef<'_>) -> Option<String> {
     ))
 }
 
-/// Whether an event of the nemesis says that programs end by it.
-fn ends_programs(value: ValueRef<'_>) -> bool {
-    value.get("programs").and_then(ValueRef::as_str) == Some("ended")
-}
-
-/// The same of clocks.
-fn moves_clocks(value: ValueRef<'_>) -> bool {
-    value.get("clock").and_then(ValueRef::as_str) == Some("moved")
-}
-
-/// What the nemesis recorded with phases; without phases nobody knows what ends what.
-fn of_history(history: &History) -> Vec<Band> {
-    let mut bands: Vec<Band> = Vec::new();
-    let mut open: HashMap<u64, usize> = HashMap::new();
-    for event in history.events().filter(|event| event.is_nemesis()) {
-        let value = event.value();
-        let Some(id) = value.get("id").and_then(ValueRef::as_u64) else {
-            continue;
-        };
-        match value.get("phase").and_then(ValueRef::as_str) {
-            Some("begin") => {
-                open.insert(id, bands.len());
-                bands.push(Band {
-                    id,
-                    fault: event.f().to_owned(),
-                    target: value.get("target").map(text::targets).unwrap_or_default(),
-                    begin: event.time(),
-                    end: None,
-                    landed: value.get("verified").and_then(ValueRef::as_bool) == Some(true),
-                    ends_programs: ends_programs(value),
-                    moves_clocks: moves_clocks(value),
-                    details: Vec::new(),
-                });
-            }
-            Some("end") => {
-                if let Some(at) = open.remove(&id) {
-                    bands[at].end = Some(event.time());
-                }
-            }
-            _ => {}
-        }
-    }
-    bands
+/// The band of a fault that has a number, for a run without a ledger.
+fn of_history(fault: &RecordedFault<'_>) -> Option<Band> {
+    let target = fault.begin.value().get("target");
+    Some(Band {
+        id: fault.id()?,
+        fault: fault.begin.f().to_owned(),
+        target: target.map(text::targets).unwrap_or_default(),
+        begin: fault.begin.time(),
+        end: fault.end.map(EventRef::time),
+        landed: fault.is_verified(),
+        ends_programs: false,
+        moves_clocks: false,
+        details: Vec::new(),
+    })
 }

@@ -57,6 +57,7 @@ impl Run {
         if !functions.is_empty() {
             map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
         }
+        map.extend([cell.declaration().operations.to_param()]);
         if cell.is_asserted("stale-writes") {
             map.insert("fencing".to_owned(), json!(true));
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use checkers::{Budget, Reason, Verdict};
+use checkers::{Budget, Reason, Situation, Verdict};
 use history::clock::Clock;
 use policy::{Observation, Recovery};
 use workloads::generator::Generator;
@@ -154,9 +154,8 @@ impl Run {
 
     /// Whether final reads lack what should be there, as far as the history is written.
     async fn lacks_something(&self) -> bool {
-        let checked = self.cell.checkers();
-        let of_final_reads = ["lost-writes", "convergence"].into_iter();
-        let names = of_final_reads.filter(|name| checked.contains(name));
+        let names = self.cell.checkers().into_iter();
+        let names = names.filter(|name| checkers::needs(name, Situation::CaughtUp));
         let names: Vec<String> = names.map(str::to_owned).collect();
         lacks(&self.history_path(), &names).await
     }

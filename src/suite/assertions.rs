@@ -1,6 +1,6 @@
 //! Resolves what a cell checks: `asserts`, `expect`, `known` and `checker-params`.
 
-use checkers::log_pattern;
+use checkers::{Scope, log_pattern};
 use history::Header;
 use params::{SpecError, did_you_mean};
 use policy::Known;
@@ -11,17 +11,18 @@ use super::raw::{RawCell, RawKnown, RawKnowns, RawParams};
 use super::usage::Usage;
 use super::{Cell, Expect};
 
-/// Checkers that apply to any workload. Setting one of their parameters turns them on.
-const GENERAL: &[&str] = &["split-brain", "election-churn", "availability", "stats"];
-/// It only counts elections unless the cell sets a limit.
-const CHURN: &str = "election-churn";
+/// The checkers that run in this scope.
+fn in_scope(scope: Scope) -> impl Iterator<Item = &'static str> {
+    let names = checkers::CHECKERS.iter().map(|checker| checker.name());
+    names.filter(move |name| checkers::declaration(name).is_some_and(|all| all.scope == scope))
+}
 
 impl Cell {
     /// The checkers that run: the workload's, those of every run, and those that the cell asserts
     /// or configures.
     pub fn checkers(&self) -> Vec<&'static str> {
         let mut names = self.workload.checkers(&self.workload_params);
-        names.extend(["crash", "log-pattern"]);
+        names.extend(in_scope(Scope::Always));
         for checker in self.asserts.iter().filter_map(|name| checkers::find(name)) {
             if !names.contains(&checker.name()) {
                 names.push(checker.name());
@@ -29,7 +30,7 @@ impl Cell {
         }
         for param in self.checker_params.keys() {
             if !names.iter().any(|name| self.reads(name, param)) {
-                names.extend(GENERAL.iter().find(|name| self.reads(name, param)));
+                names.extend(in_scope(Scope::Configured).find(|name| self.reads(name, param)));
             }
         }
         names
@@ -60,6 +61,12 @@ impl Cell {
             .any(|param| self.reads(checker, param))
     }
 
+    /// The limits of a checker that cannot fail because the cell sets none of them.
+    fn missing_limits(&self, checker: &str) -> Option<&'static [&'static str]> {
+        let limits = checkers::declaration(checker)?.limits;
+        (!limits.is_empty() && !self.configures(checker)).then_some(limits)
+    }
+
     fn reads(&self, checker: &str, param: &str) -> bool {
         let mut header = Header::new(self.workload.name(), &[]);
         header.params.clone_from(&self.checker_params);
@@ -81,15 +88,20 @@ impl Context<'_> {
     ) -> Result<(), SpecError> {
         self.log_patterns(&raw.checker_params)?;
         cell.checker_params = self.checker_params(&raw.checker_params)?;
-        let limits_churn = cell.configures(CHURN);
         if let Some(asserts) = &raw.asserts {
             cell.asserts = self.checker_names(asserts, cell)?;
-            usage.record(asserts.span(), limits_churn || !cell.is_asserted(CHURN), || {
-                format!("`{CHURN}` cannot fail without `max_terms` or `max_leader_changes` in `checker-params`")
+            let mut names = cell.asserts.iter();
+            let unlimited = names.find_map(|name| Some((name, cell.missing_limits(name)?)));
+            usage.record(asserts.span(), unlimited.is_none(), || {
+                let message = unlimited.map(|(name, limits)| {
+                    let limits = limits.join("` or `");
+                    format!("`{name}` cannot fail without `{limits}` in `checker-params`")
+                });
+                message.unwrap_or_default()
             });
         } else {
             let mut names = cell.checkers();
-            names.retain(|&name| name != "coverage" && (name != CHURN || limits_churn));
+            names.retain(|&name| name != "coverage" && cell.missing_limits(name).is_none());
             cell.asserts = names.into_iter().map(str::to_owned).collect();
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }

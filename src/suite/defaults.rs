@@ -1,20 +1,15 @@
 //! Derives the defaults that depend on the rest of a cell, so that a short suite is a strong test.
 //! Fault times and the time limit are derived in `schedule.rs`.
 
+use checkers::Situation;
 use nemeses::Effect;
 use params::{Params, exact_ns};
 use serde_json::Value;
+use workloads::Declaration;
 
 use super::raw::RawCell;
 use super::{Cell, Expect, VAULT};
 
-/// Properties that cannot be violated unless clients compete for a lock.
-const NEED_CONTENTION: &[&str] = &[
-    "stale-writes",
-    "mutual-exclusion",
-    "job-once",
-    "job-skipped",
-];
 /// More client nodes than this must be asked for.
 const CLIENTS_MAX: u64 = 24;
 /// A low rate does not raise the time limit above this.
@@ -89,13 +84,13 @@ impl Cell {
         self.has_holders()
             && subject
                 .iter()
-                .any(|name| NEED_CONTENTION.contains(&name.as_str()))
+                .any(|name| checkers::needs(name, Situation::Contention))
     }
 
-    /// Whether clients read from the servers while faults are active.
-    pub(super) fn reads_servers(&self) -> bool {
-        let ratio = self.workload_param("read-ratio").and_then(Value::as_f64);
-        ratio.is_some_and(|ratio| ratio > 0.0)
+    /// What the workload declares about itself.
+    pub fn declaration(&self) -> Declaration {
+        let declaration = self.workload.declaration(&self.workload_params);
+        declaration.unwrap_or_default()
     }
 
     fn give_each_lock_a_rival(&mut self) {
@@ -118,7 +113,7 @@ impl Cell {
 
     /// Raises `processes` or `clients` until each server has two writers and, if any reads, a reader.
     fn cover_each_server(&mut self, name: &str) {
-        let wanted = self.nodes as u64 * (2 + u64::from(self.reads_servers()));
+        let wanted = self.nodes as u64 * (2 + u64::from(self.declaration().reads_servers));
         let current = self.workload_params.int(name);
         let threads_each =
             self.workload.placement(&self.workload_params).threads() as u64 / current;

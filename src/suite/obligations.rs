@@ -1,30 +1,11 @@
 //! What a run of a cell must show to pass. The crate `policy` compares it with the history.
 
+use checkers::Situation;
 use nemeses::PlannedFault;
 use policy::{FaultObligation, Obligations, Scenario};
 
 use super::{Cell, Expect};
 
-/// Default assertions about concepts that a system may lack: leaders, election timeouts, leases.
-const OPTIONAL: &[&str] = &[
-    "split-brain",
-    "availability",
-    "convergence",
-    "lease-early",
-    "lease-stuck",
-    "loss-notice",
-];
-/// Properties that a stale read may violate.
-const NEED_FRESH_READS: &[&str] = &[
-    "linearizable",
-    "counter",
-    "read-your-writes",
-    "monotonic-reads",
-    "monotonic-writes",
-    "writes-follow-reads",
-    "causal",
-    "sequential",
-];
 /// Stands in for the election timeout of a system that declares none.
 const ELECTION_NS: u64 = 1_000_000_000;
 
@@ -35,7 +16,7 @@ impl Cell {
         let mut optional = self.asserts.clone();
         optional.retain(|name| {
             self.asserts_all
-                && OPTIONAL.contains(&name.as_str())
+                && checkers::declaration(name).is_some_and(|declared| declared.optional)
                 && !self.configures(name)
                 && !expected.contains(name)
         });
@@ -88,8 +69,8 @@ impl Cell {
         if fault.silences_holder() && self.needs_contention() && outlasts(timing.ttl_ns) {
             return Some(Scenario::Takeover);
         }
-        let checks_reads =
-            self.reads_servers() && NEED_FRESH_READS.iter().any(|name| self.is_asserted(name));
+        let needs_reads = |name: &String| checkers::needs(name, Situation::IsolatedRead);
+        let checks_reads = self.declaration().reads_servers && self.asserts.iter().any(needs_reads);
         (fault.isolates_server() && checks_reads && outlasts(timing.election_timeout_ns))
             .then_some(Scenario::IsolatedRead)
     }

@@ -154,6 +154,9 @@ impl Context<'_> {
         let max_harmed = raw.max_harmed.as_ref();
         let max_harmed = max_harmed.map(|max| self.count(Some(max), &fields::MAX_HARMED));
         let coverage = raw.coverage.clone().unwrap_or_default();
+        let declared_min_ok = workload
+            .declaration(&workload_params)
+            .and_then(|declared| declared.min_ok);
         let mut cell = Cell {
             suite: suite.name.clone(),
             id: id.get_ref().clone(),
@@ -181,13 +184,7 @@ impl Context<'_> {
             known: Vec::new(),
             asserts: Vec::new(),
             asserts_all: raw.asserts.is_none(),
-            min_ok: coverage
-                .min_ok
-                .unwrap_or(if workload.name() == workloads::OBSERVED {
-                    2
-                } else {
-                    20
-                }),
+            min_ok: coverage.min_ok.or(declared_min_ok).unwrap_or(20),
             required: coverage.required.map(|names| {
                 names
                     .iter()

@@ -1,0 +1,110 @@
+//! What a workload tells the rest of schism about itself, so that the controller, the verdict
+//! policy and the test tools know no workload by name.
+
+use history::{Access, Keys, Operation, Operations};
+
+/// A workload's functions, its units of progress, and what a suite may derive or vary.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// Its functions and units of progress. A run records them in its history.
+    pub operations: Operations,
+    /// Whether it reads from the servers while faults are active. A suite then gives each server
+    /// a thread that stays free for reads.
+    pub reads_servers: bool,
+    /// The shortest `op-timeout` that a suite may derive, in nanoseconds.
+    pub op_timeout_min_ns: u64,
+    /// The default of `coverage.min-ok`, if it is not the usual one.
+    pub min_ok: Option<u64>,
+    /// The parameters that change the load but not what the system must guarantee.
+    pub tunable: Vec<&'static str>,
+}
+
+impl Declaration {
+    /// Adds functions that succeed throughout a run of a healthy system.
+    #[must_use]
+    pub fn steady(self, access: Access, functions: &[&str]) -> Declaration {
+        self.with(Operation::steady(access), functions)
+    }
+
+    /// Adds functions that a healthy run may go without for a long time.
+    #[must_use]
+    pub fn occasional(self, access: Access, functions: &[&str]) -> Declaration {
+        self.with(Operation::occasional(access), functions)
+    }
+
+    /// Makes each key a unit of progress.
+    #[must_use]
+    pub fn keys(mut self, keys: Keys) -> Declaration {
+        self.operations.keys = keys;
+        self
+    }
+
+    /// Says that it reads from the servers while faults are active, if `ratio` of its operations
+    /// is more than none.
+    #[must_use]
+    pub fn reading(mut self, ratio: f64) -> Declaration {
+        self.reads_servers = ratio > 0.0;
+        self
+    }
+
+    /// Says that requests may wait this long for a healthy system.
+    #[must_use]
+    pub fn waiting_up_to(mut self, ns: u64) -> Declaration {
+        self.op_timeout_min_ns = ns;
+        self
+    }
+
+    /// Adds tunable parameters.
+    #[must_use]
+    pub fn tunable(mut self, params: &[&'static str]) -> Declaration {
+        self.tunable.extend(params);
+        self
+    }
+
+    fn with(mut self, operation: Operation, functions: &[&str]) -> Declaration {
+        let named = functions.iter().map(|&name| (name.to_owned(), operation));
+        self.operations.functions.extend(named);
+        self
+    }
+}
+
+/// The functions that every workload of lease holders has. Its own are added to them.
+pub(crate) fn of_holders() -> Declaration {
+    Declaration::default()
+        .occasional(Access::Write, &["acquire", "renew", "release"])
+        .occasional(Access::Resource, &["get"])
+        .keys(Keys::Key)
+        // A request that times out may cost a holder its lease.
+        .waiting_up_to(5_000_000_000)
+        .tunable(&["clients"])
+}
+
+#[cfg(test)]
+mod tests {
+    use params::Params;
+
+    use crate::WORKLOADS;
+
+    #[test]
+    fn every_workload_declares_its_functions_and_names_real_parameters() {
+        for workload in WORKLOADS {
+            let name = workload.name();
+            let params = Params::resolve(workload.params(), []).unwrap();
+            let declaration = workload.declaration(&params).expect(name);
+            let (functions, declared) = (
+                workload.functions(&params),
+                &declaration.operations.functions,
+            );
+            for (function, _) in &functions {
+                assert!(declared.contains_key(*function), "{name}: {function}");
+            }
+            let has_steady = declared.values().any(|operation| operation.steady);
+            assert_eq!(has_steady, !functions.is_empty(), "{name}");
+            for tunable in declaration.tunable {
+                let mut all = workload.params().iter();
+                assert!(all.any(|param| param.name == tunable), "{name}: {tunable}");
+            }
+        }
+    }
+}
