@@ -15,7 +15,7 @@ REFUSALS = {100: "not-held", 101: "not-held", 105: "held"}
 class Client:
     def __init__(self, nodes: dict[str, str]) -> None:
         self._nodes = nodes
-        self._owner = ""
+        self._owners: dict[str, str] = {}
 
     def _request(self, op: schism.Op, method: str, path: str, **query: object) -> Any:
         url = f"http://{self._nodes[op.node]}/v2/{path}?{urllib.parse.urlencode(query)}"
@@ -30,10 +30,10 @@ class Client:
 
     def _put(self, op: schism.Op, **condition: str) -> Any:
         ttl = -(-op.value["ttl_ms"] // 1000)
-        return self._request(op, "PUT", f"keys/{op.key}", value=self._owner, ttl=ttl, **condition)
+        return self._request(op, "PUT", f"keys/{op.key}", value=self._owners[op.key], ttl=ttl, **condition)
 
     def acquire(self, op: schism.Op) -> dict[str, int]:
-        self._owner = uuid.uuid4().hex
+        self._owners[op.key] = uuid.uuid4().hex
         return {"token": self._put(op, prevExist="false")["node"]["createdIndex"]}
 
     def renew(self, op: schism.Op) -> None:
@@ -41,10 +41,10 @@ class Client:
         # first, so that the outcome does not depend on a race with that tick.
         if self._request(op, "GET", f"keys/{op.key}", quorum="true")["node"].get("ttl", 0) <= 0:
             raise schism.Fail("expiring")
-        self._put(op, prevValue=self._owner)
+        self._put(op, prevValue=self._owners[op.key])
 
     def release(self, op: schism.Op) -> None:
-        self._request(op, "DELETE", f"keys/{op.key}", prevValue=self._owner)
+        self._request(op, "DELETE", f"keys/{op.key}", prevValue=self._owners[op.key])
 
     def status(self, op: schism.Op) -> dict[str, str | None]:
         names = {one["id"]: one["name"] for one in self._request(op, "GET", "members")["members"]}

@@ -5,11 +5,16 @@ from typing import Any
 
 import pymongo
 import schism
-from pymongo.errors import AutoReconnect, ServerSelectionTimeoutError
+from pymongo.errors import AutoReconnect, PyMongoError, ServerSelectionTimeoutError
 
 WRITE_CONCERN = int(sys.argv[1]) if sys.argv[1].isdigit() else sys.argv[1]
 NOT_WRITABLE_PRIMARY = 10107
 PRIMARY, SECONDARY = 1, 2
+
+
+def assign(value: object) -> dict[str, object]:
+    """An update is linearizable only if it changes the document, so each one increments a counter."""
+    return {"$set": {"v": value}, "$inc": {"updates": 1}}
 
 
 class Client:
@@ -51,14 +56,20 @@ class Client:
         return self.read(op, "local")
 
     def write(self, op: schism.Op) -> object:
-        self._write(op, "update", "registers", updates=[{"q": {"_id": op.key}, "u": {"v": op.value}, "upsert": True}])
+        update = {"q": {"_id": op.key}, "u": assign(op.value), "upsert": True}
+        self._write(op, "update", "registers", updates=[update])
         return op.value
 
     def cas(self, op: schism.Op) -> object:
         old, new = op.value
-        if not self._write(op, "update", "registers", updates=[{"q": {"_id": op.key, "v": old}, "u": {"v": new}}]):
-            raise schism.Fail("mismatch")
-        return op.value
+        if self._write(op, "update", "registers", updates=[{"q": {"_id": op.key, "v": old}, "u": assign(new)}]):
+            return op.value
+        # A deposed primary may find no match in old state. Only a linearizable read shows that the value differs.
+        try:
+            differs = self.read(op) != old
+        except PyMongoError as error:
+            raise schism.Fail(f"unavailable: {error}") from error
+        raise schism.Fail("mismatch" if differs else "unavailable: the update did not see the current value")
 
     def add(self, op: schism.Op) -> object:
         if schism.hello["workload"] == "counter":

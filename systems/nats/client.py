@@ -16,7 +16,7 @@ def node_of(server: str) -> str:
 
 class Client(Streams):
     def __init__(self, nodes):
-        self._nodes, self._ttl_ms = nodes, None
+        self._nodes, self._ttl_ms, self._owners = nodes, None, {}  # lock -> owner id
 
     def _ask(self, op, subject, body=None, header=""):
         with Connection(self._nodes[op.node], op) as server:
@@ -41,6 +41,8 @@ class Client(Streams):
 
     def write(self, op, header="", bucket="it"):
         answer = self._ask(op, f"$KV.{bucket}.{op.key}", op.value, header)
+        if answer.get("error", {}).get("err_code") == 10164:  # also "wrong last sequence", but nothing was compared
+            raise schism.Fail("unavailable: another write to the key is in flight")
         if "error" in answer:
             raise schism.Fail("mismatch") if "wrong last sequence" in str(answer) else RuntimeError(answer)
         op.revision = answer["seq"]
@@ -77,7 +79,7 @@ class Client(Streams):
             if "error" in bucket:
                 raise schism.Fail(f"unavailable: {bucket['error']}")
             self._ttl_ms = bucket["config"]["max_age"] // 1_000_000
-        op.value = self._me = str(uuid.uuid4())
+        op.value = self._owners[op.key] = str(uuid.uuid4())
         try:
             self.write(op, "Nats-Expected-Last-Subject-Sequence: 0\r\n", "lock")
         except schism.Fail as error:
@@ -85,8 +87,8 @@ class Client(Streams):
         return {"token": op.revision, "ttl_ms": self._ttl_ms}
 
     def _own(self, op):
-        op.value = self._me
-        if self.read(op, "lock") != self._me:
+        op.value = self._owners.get(op.key)
+        if op.value is None or self.read(op, "lock") != op.value:
             raise schism.Fail("not-held")
 
     def renew(self, op):

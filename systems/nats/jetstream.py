@@ -26,6 +26,11 @@ class Message(NamedTuple):
     headers: str
     body: str  # empty in a status message
 
+    def sequence(self) -> str:
+        """From `$JS.ACK.[domain.account.]stream.consumer.deliveries.sequence...`, which has 9 tokens or at least 11."""
+        tokens = self.reply_to.split(".")
+        return tokens[5 if len(tokens) == 9 else 7]
+
 
 class Connection:
     """Used for one operation, so that no late reply is mistaken for that of another."""
@@ -142,7 +147,10 @@ class Streams:
 
     def _sequence(self, reply: Any) -> int:
         Streams._exists = "error" not in reply  # a restart may have lost the stream itself
-        return int(checked(reply)["seq"])
+        if sequence := int(checked(reply)["seq"]):
+            return sequence
+        # Some 2.10 servers answer a resend like this while its first copy is uncommitted.
+        raise RuntimeError(f"acknowledged without a sequence: {reply}")
 
     def enqueue(self, op: schism.Op) -> Any:
         self._store(op, "queue.jobs", op.value)
@@ -160,8 +168,7 @@ class Streams:
         while op.timeout > 0.1:
             with self._definite(op) as server:
                 batch = pull(server, BATCH)
-            # $JS.ACK.stream.consumer.deliveries.sequence...
-            held.update((message.reply_to.split(".")[5], message) for message in batch)
+            held.update((message.sequence(), message) for message in batch)
             with self._definite(op) as server:
                 state = checked(server.api(f"CONSUMER.INFO.{CONSUMER}"))
                 stream = checked(server.api("STREAM.INFO.queue"))

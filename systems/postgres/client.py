@@ -7,6 +7,7 @@ from typing import Any
 
 import psycopg2
 import schism
+from psycopg2.errors import StatementCompletionUnknown
 from psycopg2.extensions import TransactionRollbackError
 
 LEVELS = {"serializable": "serializable", "snapshot-isolation": "repeatable read", "read-committed": "read committed"}
@@ -38,9 +39,9 @@ class Client:
             with self._connection, self._connection.cursor() as cursor:
                 yield cursor
                 committing = True
-        except TransactionRollbackError as error:
-            raise schism.Fail(f"mismatch: {error.diag.message_primary}") from error
         except psycopg2.Error as error:
+            if isinstance(error, TransactionRollbackError) and not isinstance(error, StatementCompletionUnknown):
+                raise schism.Fail(f"mismatch: {error.diag.message_primary}") from error
             if self._connection is not None:
                 self._connection.close()
             if committing:

@@ -182,16 +182,19 @@ class Nats(Case):
             "$JS.API.STREAM.INFO.KV_lock": {"config": {"max_age": 5_000_000_000}},
             "$JS.API.STREAM.MSG.DELETE.KV_lock": {"error": {"code": 503}},
             "$KV.lock.L": {"seq": 3},
+            "$KV.lock.M": {"seq": 4},
         }
         answers = self.answers
+        stored: dict[str, str] = {}
 
         class Handler(socketserver.StreamRequestHandler):
             def handle(self) -> None:
                 request = next(line for line in self.rfile if line.startswith(b"HPUB"))
                 _, subject, inbox, head, size = request.decode().split()
-                data = base64.b64encode(self.rfile.read(int(size) + 2)[int(head) :]).decode()
-                if subject == "$KV.lock.L":
-                    answers["$JS.API.STREAM.MSG.GET.KV_lock"] = {"message": {"seq": 3, "data": data}}
+                body = self.rfile.read(int(size) + 2)[int(head) :]
+                stored[subject] = base64.b64encode(body).decode()
+                if subject == "$JS.API.STREAM.MSG.GET.KV_lock":
+                    answers[subject] = {"message": {"seq": 3, "data": stored[json.loads(body)["last_by_subj"]]}}
                 answer = json.dumps(answers[subject])
                 self.wfile.write(f"MSG {inbox} 1 {len(answer)}\r\n{answer}\r\n".encode())
 
@@ -203,12 +206,52 @@ class Nats(Case):
         self.answers["$JS.API.STREAM.MSG.DELETE.KV_lock"] = {"success": True}
         self.assertEqual(self.client.ask("release"), ("ok", None))
 
+    def test_a_thread_holds_several_locks(self) -> None:
+        self.assertEqual(self.client.ask("acquire", TTL, key="M")[0], "ok")
+        for key in "LM":
+            self.assertEqual(self.client.ask("renew", TTL, key=key), ("ok", {"ttl_ms": 5000}))
+        self.assertEqual(self.client.ask("renew", TTL, key="N"), ("fail", "not-held"))
+
+    def test_a_write_in_flight_is_not_a_mismatch(self) -> None:
+        self.answers["$KV.lock.L"] = {"error": {"err_code": 10164, "description": "wrong last sequence"}}
+        self.assertEqual(self.client.ask("acquire", TTL), ("fail", "unavailable"))
+
     def test_only_a_mismatch_means_held(self) -> None:
         self.answers["$KV.lock.L"] = {"error": {"description": "wrong last sequence: 3"}}
         self.assertEqual(self.client.ask("acquire", TTL), ("fail", "held"))
         self.server.shutdown()
         self.server.server_close()
         self.assertEqual(self.client.ask("acquire", TTL), ("fail", "unreachable"))
+
+
+class NatsStreams(Case):
+    def client(self, answers: dict[str, Any], deliveries: list[str]) -> Program:
+        """Each of `deliveries` is the reply subject of a queued message, whose body is its position."""
+        answers["$JS.API.STREAM.INFO.queue"] = {"state": {"last_seq": 2}, "cluster": {"leader": "n1"}}
+        consumer = {"delivered": {"stream_seq": 2}, "num_ack_pending": 2, "cluster": {"leader": "n1"}}
+        answers["$JS.API.CONSUMER.INFO.queue.workers"] = consumer
+
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                for request in (line for line in self.rfile if line.startswith(b"HPUB")):
+                    _, subject, inbox, *_ = request.decode().split()
+                    if ".MSG.NEXT." in subject:
+                        for position, reply_to in enumerate(deliveries):
+                            self.wfile.write(f"MSG {inbox} 1 {reply_to} 1\r\n{position}\r\n".encode())
+                    answer = json.dumps(answers[subject]) if subject in answers else ""
+                    self.wfile.write(f"MSG {inbox} 1 {len(answer)}\r\n{answer}\r\n".encode())
+
+        return self.start([sys.executable, str(ROOT / "systems/nats/client.py")], self.serve(Handler), "queue")
+
+    def test_an_acknowledgement_without_a_sequence_is_indefinite(self) -> None:
+        for sequence, expected in (1, ("ok", 7)), (0, ("info", "unknown")):
+            client = self.client({"queue.jobs": {"seq": sequence, "duplicate": True}}, [])
+            self.assertEqual(client.ask("enqueue", 7), expected)
+
+    def test_a_drain_reads_both_forms_of_reply_subject(self) -> None:
+        for prefix in "$JS.ACK", "$JS.ACK._.account":
+            client = self.client({}, [f"{prefix}.queue.workers.1.{sequence}.{sequence}.99.0" for sequence in (1, 2)])
+            self.assertEqual(client.ask("drain"), ("ok", [0, 1]))
 
 
 @unittest.skipUnless(importlib.util.find_spec("kazoo") and Path(ZOOKEEPER).exists(), "needs ZooKeeper and kazoo")
