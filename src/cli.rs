@@ -194,6 +194,9 @@ pub struct PlanArgs {
     /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
+    /// Do not start the client programs of custom systems to ask for their functions.
+    #[arg(long)]
+    pub no_client: bool,
 }
 
 /// Arguments of `schism merge`.

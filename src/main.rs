@@ -67,7 +67,7 @@ fn main() -> ExitCode {
                 .unwrap_or(commands::exec::FAILED)
                 .into();
         }
-        Command::Plan(args) => commands::plan::plan(&args),
+        Command::Plan(args) => with_runtime(commands::plan::plan(&args)),
         Command::Merge(args) => commands::merge::merge(&args),
         Command::Render(args) => commands::render::render(&args),
         Command::Trends(args) => commands::trends::trends(&args),

@@ -50,6 +50,7 @@ pub fn with_mistakes(suite: &Suite) -> Suite {
     let cells = suite.cells.iter().filter(|cell| cell.expect.is_none());
     Suite {
         identity: Default::default(),
+        origins: Default::default(),
         name: format!("{}-power", suite.name),
         about: "the same plans on a system with seeded bugs".to_owned(),
         jobs: suite.jobs,

@@ -2,17 +2,17 @@
 //! that its systems are installed, and that their clients support the required functions.
 
 pub mod actions;
+pub mod clients;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster::{Backend, CUT_LINKS, MACHINE_CLOCK, Machine, NODE_NETWORKS, SLOW_LINKS, WALL_CLOCKS};
 use nemeses::{Capabilities, Capability, Fault};
-use params::Params;
+use params::{Params, SpecError};
 use systems::System;
 use systems::look::{LookError, SystemInfo};
 
-use crate::run::observe::STATUS;
 use crate::run::own_executable;
 use crate::suite::{Cell, Suite};
 use crate::{backend, machines};
@@ -177,6 +177,8 @@ pub struct SystemProblems {
     pub missing: BTreeMap<String, String>,
     /// What is wrong with others.
     pub refusals: Vec<String>,
+    /// Functions that cells need and clients lack, and outdated declarations of functions.
+    pub errors: Vec<SpecError>,
 }
 
 impl SystemProblems {
@@ -219,9 +221,14 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
         }
     };
     let mut looks: Vec<(&System, (Params, &Backend), Option<SystemInfo>)> = Vec::new();
-    // What is on machines shows when it is started there.
-    let is_near = |cell: &&Cell| !matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
-    for cell in suite.cells.iter().filter(is_near) {
+    for cell in &suite.cells {
+        // The clients of other hosts can be asked only once their nodes exist.
+        if matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_)) {
+            let declared = cell.system.functions();
+            let lacks = declared.map(|can| clients::system_lacks(suite, cell, &can));
+            unfit.errors.extend(lacks.unwrap_or_default());
+            continue;
+        }
         for (at, (system, params)) in tested(cell).into_iter().enumerate() {
             let same = |(other, with, _): &&(&System, (Params, &Backend), _)| {
                 other.name() == system.name() && with.0 == params && with.1 == &cell.backend
@@ -231,7 +238,12 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
             } else {
                 let within = Duration::from_nanos(cell.start_within);
                 let seen = match backend::look(&cell.backend, system, &params, &exe, within).await {
-                    Ok(seen) => Some(seen),
+                    Ok(seen) => {
+                        unfit
+                            .errors
+                            .extend(system.check_functions(&seen.client).err());
+                        Some(seen)
+                    }
                     Err(error) => {
                         let why = system.secrets().hide(error.to_string());
                         let name = system.name().to_owned();
@@ -246,63 +258,17 @@ pub async fn try_systems(suite: &Suite) -> SystemProblems {
                 seen
             };
             let Some(seen) = seen else { continue };
-            let lacks = match at {
-                0 => lacks(cell, &seen),
-                _ if std::ptr::eq(system, &*cell.resource) => resource_lacks(cell, &seen),
-                _ => continue,
-            };
-            let lacks = lacks.into_iter();
-            unfit
-                .refusals
-                .extend(lacks.map(|lack| format!("{}: {lack}", cell.id)));
+            let can = &seen.client.can;
+            if at == 0 {
+                unfit.errors.extend(clients::system_lacks(suite, cell, can));
+            } else if std::ptr::eq(system, &*cell.resource) {
+                unfit
+                    .errors
+                    .extend(clients::resource_lacks(suite, cell, can));
+            }
         }
     }
     unfit
-}
-
-/// What a holder needs and the client program of a resource does not know.
-fn resource_lacks(cell: &Cell, seen: &SystemInfo) -> Vec<String> {
-    let write =
-        systems::holder::record_function(&cell.workload.header_params(&cell.workload_params));
-    let needed = [write, "get"].into_iter().filter(|f| !seen.can(f));
-    let lacks = needed.map(|f| {
-        let name = cell.resource.name();
-        format!("the client of {name} does not support {f}, which a protected resource needs")
-    });
-    lacks.collect()
-}
-
-/// What a cell needs that the client program of its system does not know.
-fn lacks(cell: &Cell, seen: &SystemInfo) -> Vec<String> {
-    let functions = cell.workload.functions(&cell.workload_params).into_iter();
-    // A client with `put` is its own holder, and must run jobs itself.
-    let by_holder = |f: &str| {
-        cell.has_vault()
-            && systems::holder::FUNCTIONS.contains(&f)
-            && !(f == "run" && seen.can("put"))
-    };
-    let missing = functions.map(|(f, _)| f);
-    let missing: Vec<&str> = missing.filter(|f| !seen.can(f) && !by_holder(f)).collect();
-    let mut lacks = Vec::new();
-    if !missing.is_empty() {
-        lacks.push(format!(
-            "the client of {} does not support {}, which the workload {} needs; it supports {}",
-            cell.system.name(),
-            missing.join(", "),
-            cell.workload.name(),
-            seen.client.can.join(", "),
-        ));
-    }
-    let roster = cell.roster();
-    let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
-    if !seen.can(STATUS) && !cell.is_observed() && (needs_leader || !cell.random_faults.is_empty())
-    {
-        lacks.push(format!(
-            "a fault may target the leader, but the client of {} has no `{STATUS}` function to identify it",
-            cell.system.name()
-        ));
-    }
-    lacks
 }
 
 #[cfg(test)]

@@ -81,6 +81,22 @@ impl SystemInfo {
     }
 }
 
+/// The functions among `needed` that a client which supports `can` lacks. In a workload with a
+/// protected resource, the built-in holder provides some.
+pub fn missing_functions<'a>(
+    can: &[String],
+    needed: impl IntoIterator<Item = &'a str>,
+    has_resource: bool,
+) -> Vec<&'a str> {
+    let can = |f: &str| can.iter().any(|can| can == f);
+    // A client with `put` is its own holder, and must run jobs itself.
+    let by_holder = |f: &str| {
+        has_resource && crate::holder::FUNCTIONS.contains(&f) && !(f == "run" && can("put"))
+    };
+    let missing = needed.into_iter().filter(|f| !can(f) && !by_holder(f));
+    missing.collect()
+}
+
 /// The program that runs a line of shell, given after `-c`, as on a node: in this folder, with
 /// these secrets.
 pub type Shell<'a> = &'a (dyn Fn(&Path, &Secrets) -> Vec<String> + Sync);
@@ -113,8 +129,11 @@ impl System {
     }
 
     /// A temporary copy of its directory, and the command of a shell in it.
-    async fn copy_with_shell(&self, shell: Shell<'_>) -> Result<(TempDir, Vec<String>), LookError> {
-        let secrets = self.ask_secrets().await?;
+    fn copy_with_shell(
+        &self,
+        shell: Shell<'_>,
+        secrets: &Secrets,
+    ) -> Result<(TempDir, Vec<String>), LookError> {
         let copy = tempfile::tempdir().map_err(LookError::Temporary)?;
         self.folder().write_to(copy.path())?;
         let shell = shell(copy.path(), secrets);
@@ -131,19 +150,39 @@ impl System {
         within: Duration,
         shell: Shell<'_>,
     ) -> Result<ClientHello, LookError> {
-        let (copy, shell) = self.copy_with_shell(shell).await?;
+        self.ask_secrets().await?;
+        self.handshake(line, within, shell, self.secrets()).await
+    }
+
+    /// Starts its client on this host and returns the handshake. The commands that print its
+    /// secrets are not run, and their variables are empty.
+    ///
+    /// # Errors
+    /// As [`System::probe_client`].
+    pub async fn probe_without_secrets(
+        &self,
+        params: &Params,
+        schism: &str,
+        within: Duration,
+    ) -> Result<ClientHello, LookError> {
+        let (line, secrets) = (self.client_line(params, schism)?, self.empty_secrets());
+        self.handshake(&line, within, &here, &secrets).await
+    }
+
+    async fn handshake(
+        &self,
+        line: &str,
+        within: Duration,
+        shell: Shell<'_>,
+        secrets: &Secrets,
+    ) -> Result<ClientHello, LookError> {
+        let (copy, shell) = self.copy_with_shell(shell, secrets)?;
         let failed = |error| LookError::Client {
             error,
             install: self.install(),
         };
-        let (child, mut events) = Child::start(
-            &shell,
-            line,
-            copy.path(),
-            self.secrets().env(),
-            Errors::Kept,
-        )
-        .map_err(failed)?;
+        let (child, mut events) =
+            Child::start(&shell, line, copy.path(), secrets.env(), Errors::Kept).map_err(failed)?;
         // Not the system's port: a server that we did not start may listen there.
         let reserved = closed_port().ok();
         let port = reserved.as_ref().map_or(0, |(_, port)| *port);
@@ -181,7 +220,7 @@ impl System {
         let Some(line) = line else {
             return Ok("unknown".to_owned());
         };
-        let (copy, shell) = self.copy_with_shell(shell).await?;
+        let (copy, shell) = self.copy_with_shell(shell, self.ask_secrets().await?)?;
         #[expect(
             clippy::disallowed_methods,
             reason = "it asks the installed program for its version and runs on no node"

@@ -1,6 +1,7 @@
 //! A system definition: a directory with `system.toml`, and usually a client
 //! in any language. `guide.md` documents the keys.
 
+mod functions;
 pub mod hooks;
 mod instance;
 mod parameters;
@@ -50,6 +51,7 @@ static NO_SECRETS: Secrets = Secrets::none();
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct Raw {
     client: Option<Spanned<String>>,
+    functions: Option<Spanned<Vec<String>>>,
     start: Option<Spanned<String>>,
     restart: Option<Spanned<Vec<String>>>,
     after_start: Option<hooks::Hook>,
@@ -107,6 +109,7 @@ pub struct System {
     path: String,
     source: String,
     client: Text,
+    functions: Option<Spanned<Vec<String>>>,
     services: Vec<(String, ServiceDefinition)>,
     roles: Vec<roles::Role>,
     setup: Option<hooks::Setup>,
@@ -194,6 +197,7 @@ impl System {
             folder,
             path: path.to_owned(),
             client: client.into(),
+            functions: raw.functions,
             services,
             roles,
             setup: raw
@@ -335,6 +339,14 @@ impl System {
             Ok(secrets.with(self.generated_variables().map(|name| (name, String::new()))))
         };
         self.secrets.get_or_try_init(ask).await
+    }
+
+    /// Its secrets with empty values, for a client that is started only for its handshake.
+    pub(crate) fn empty_secrets(&self) -> Secrets {
+        let names = self.secret_lines.keys();
+        let variables = names.map(|name| crate::secrets::variable(name));
+        let variables = variables.chain(self.generated_variables());
+        Secrets::none().with(variables.map(|name| (name, String::new())))
     }
 
     /// Its secrets, as far as they were asked for.

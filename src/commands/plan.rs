@@ -1,18 +1,30 @@
-//! `schism plan`: lists the cells of a suite without running them.
+//! `schism plan`: validates a suite and lists its cells without running them.
 
 use report::result::Exit;
 use serde_json::json;
 
 use crate::cli::PlanArgs;
 use crate::suite::Cell;
-use crate::{backend, output};
+use crate::{backend, interrupt, output, preflight};
 
 /// Lists the cells with their ids, which nothing but the suite decides.
-pub fn plan(args: &PlanArgs) -> Exit {
+pub async fn plan(args: &PlanArgs) -> Exit {
     let suite = match super::read_suite(&args.spec) {
         Ok(suite) => suite,
         Err(exit) => return exit,
     };
+    let mut interrupt = interrupt::listen();
+    let review = tokio::select! {
+        review = preflight::clients::review(&suite, !args.no_client) => review,
+        // Dropping the review kills the client and deletes its directory.
+        _ = interrupt.changed() => return interrupt.borrow().unwrap_or(Exit::Interrupted),
+    };
+    for warning in &review.warnings {
+        output::remark(format_args!("warning: {warning}"));
+    }
+    if !review.errors.is_empty() {
+        return super::prepare::spec_errors(review.errors);
+    }
     if args.json {
         let cells: Vec<serde_json::Value> = suite.cells.iter().map(as_json).collect();
         output::line(json!({ "suite": suite.name, "jobs": suite.jobs, "cells": cells }));

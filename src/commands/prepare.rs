@@ -89,6 +89,9 @@ pub(super) async fn runnable(
     if let Some(exit) = *interrupt.borrow() {
         return Err(exit);
     }
+    if !unfit.errors.is_empty() {
+        return Err(spec_errors(unfit.errors));
+    }
     if wanted.if_installed {
         suite.cells.retain(|cell| !unfit.lacks(cell));
         let left_out = unfit.missing.iter();
@@ -115,6 +118,19 @@ pub(super) async fn runnable(
         output::remark("hint: `--if-installed` skips systems that are not installed");
     }
     Err(Exit::Usage)
+}
+
+/// Prints the first error at each place, which the cells of a matrix may share.
+pub(super) fn spec_errors(errors: Vec<params::SpecError>) -> Exit {
+    let mut places = Vec::new();
+    for error in errors {
+        let place = (error.path.clone(), error.span.clone(), error.help.clone());
+        if !places.contains(&place) {
+            places.push(place);
+            super::spec_error(error);
+        }
+    }
+    Exit::Usage
 }
 
 /// Runs a suite, shows how it goes, and writes its summary.

@@ -232,6 +232,7 @@ impl Trial {
     fn suite_of(&self, cell: &Cell) -> Suite {
         Suite {
             identity: Default::default(),
+            origins: Default::default(),
             name: self.suite.name.clone(),
             about: "the smallest plan that reproduces a violation".to_owned(),
             jobs: self.suite.jobs,

@@ -20,6 +20,7 @@ mod faults;
 mod fields;
 mod names;
 mod obligations;
+mod origin;
 mod plan_file;
 mod raw;
 mod resolve;
@@ -30,6 +31,7 @@ mod usage;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
 use params::SpecError;
 use report::night::identity::Identity;
@@ -37,6 +39,8 @@ use report::night::identity::Identity;
 pub use cell::{Cell, VAULT};
 use context::Context;
 pub use error::render;
+use origin::Origin;
+pub use origin::Setting;
 pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::fresh_seed;
@@ -63,6 +67,8 @@ pub struct Suite {
     pub warnings: Vec<String>,
     /// Its digest, and which run and which part of it this is.
     pub identity: Identity,
+    /// Where each cell is written, by its id.
+    pub origins: BTreeMap<String, Origin>,
 }
 
 /// Reads a spec file.
@@ -118,6 +124,7 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
             .collect(),
         warnings: Vec::new(),
         identity: Identity::default(),
+        origins: BTreeMap::new(),
     };
     for include in &raw.include {
         let here = Path::new(path).parent().unwrap_or(Path::new(""));
@@ -138,6 +145,7 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
         }
         suite.warnings.extend(included.warnings);
         suite.without.extend(included.without);
+        suite.origins.extend(included.origins);
     }
     let cells = raw
         .all_cells()
@@ -153,8 +161,16 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
         return Err(error.help("move the settings into the included file"));
     }
     let mut usage = Usage::default();
+    let shared_source: Arc<str> = source.into();
     for (cell, span) in cells {
-        let cell = context.cell(&suite, &cell.over(&raw.defaults), span, &mut usage)?;
+        let origin = Origin {
+            path: path.to_owned(),
+            source: shared_source.clone(),
+            span: span.clone(),
+            raw: cell.over(&raw.defaults),
+        };
+        let cell = context.cell(&suite, &origin.raw, span, &mut usage)?;
+        suite.origins.insert(cell.id.clone(), origin);
         suite.warnings.extend(cell.warnings());
         suite.cells.push(cell);
     }

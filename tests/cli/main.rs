@@ -22,6 +22,7 @@ mod nights;
 mod others;
 mod own_reports;
 mod pipes;
+mod plan;
 mod published;
 mod released;
 mod rootless;

@@ -1,0 +1,244 @@
+//! Compares the functions that a cell needs with those that its clients support. `run` and `plan`
+//! refuse the same cells; they differ only in how they learn the functions.
+
+use std::time::Duration;
+
+use cluster::Backend;
+use params::{Param, ParamKind, Params, SpecError};
+use serde_json::{Value, json};
+use systems::System;
+use systems::look::missing_functions;
+use workloads::Workload;
+
+use crate::run::observe::STATUS;
+use crate::run::own_executable;
+use crate::suite::{Cell, Setting, Suite};
+
+/// What `plan` finds out about the clients of a suite.
+#[derive(Default)]
+pub struct ClientReview {
+    /// Why `run` would refuse the suite.
+    pub errors: Vec<SpecError>,
+    /// The clients whose functions are unknown, and why.
+    pub warnings: Vec<String>,
+    may_start: bool,
+    /// The functions of each client so far, by the digest of its system and its parameters.
+    known: Vec<(String, Params, Option<Vec<String>>)>,
+}
+
+/// Checks the clients of a suite without a cluster. With `may_start`, clients of the local backend
+/// are started for their handshake, unless a built-in definition lists their functions.
+pub async fn review(suite: &Suite, may_start: bool) -> ClientReview {
+    let mut review = ClientReview {
+        may_start,
+        ..ClientReview::default()
+    };
+    for cell in suite.cells.iter().filter(|cell| !cell.is_observed()) {
+        if let Some(can) = review.ask(cell, &cell.system, &cell.system_params).await {
+            review.errors.extend(system_lacks(suite, cell, &can));
+        }
+        if cell.has_vault()
+            && !cell.resource.is_built_in()
+            && let Some(can) = review
+                .ask(cell, &cell.resource, &cell.resource_params)
+                .await
+        {
+            review.errors.extend(resource_lacks(suite, cell, &can));
+        }
+    }
+    review
+}
+
+impl ClientReview {
+    async fn ask(&mut self, cell: &Cell, system: &System, params: &Params) -> Option<Vec<String>> {
+        let declared = system.functions();
+        if system.is_built_in() && declared.is_some() {
+            return declared;
+        }
+        if !self.may_start || cell.backend != Backend::Local {
+            let why = "it was not started; list its `functions` in system.toml";
+            return declared.or_else(|| self.unknown(system, why));
+        }
+        let digest = system.folder().digest();
+        let mut known = self.known.iter();
+        if let Some((.., can)) = known.find(|(other, with, _)| *other == digest && with == params) {
+            return can.clone();
+        }
+        let exe = own_executable().unwrap_or_else(|_| "schism".to_owned());
+        let within = Duration::from_nanos(cell.start_within);
+        let can = match system.probe_without_secrets(params, &exe, within).await {
+            Ok(hello) => {
+                self.errors.extend(system.check_functions(&hello).err());
+                Some(hello.can)
+            }
+            // A suite may be planned on a host that will not run it.
+            Err(error) => declared.or_else(|| self.unknown(system, &error.to_string())),
+        };
+        self.known.push((digest, params.clone(), can.clone()));
+        can
+    }
+
+    fn unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
+        let name = system.name();
+        let warning = format!("cannot tell which functions the client of {name} supports: {why}");
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+        None
+    }
+}
+
+/// What a holder needs and the resource's client, which supports `can`, lacks.
+pub(super) fn resource_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
+    let header = cell.workload.header_params(&cell.workload_params);
+    let needed = [systems::holder::record_function(&header), "get"];
+    let missing = missing_functions(can, needed, false);
+    let message = format!(
+        "the client of {} does not support {}, which a protected resource needs",
+        cell.resource.name(),
+        missing.join(", ")
+    );
+    (!missing.is_empty()).then(|| suite.error_at(cell, Setting::Resource, &message))
+}
+
+/// What a cell needs and the system's client, which supports `can`, lacks.
+pub(super) fn system_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<SpecError> {
+    let mut errors = Vec::from_iter(workload_lacks(suite, cell, can));
+    let roster = cell.roster();
+    let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
+    if !can.iter().any(|f| f == STATUS)
+        && !cell.is_observed()
+        && (needs_leader || !cell.random_faults.is_empty())
+    {
+        let message = format!(
+            "a fault may target the leader, but the client of {} has no `{STATUS}` function to identify it",
+            cell.system.name()
+        );
+        let error = suite.error_at(cell, Setting::System, &message);
+        errors.push(error.help("give each fault a `target` such as `one` or `n1`"));
+    }
+    errors
+}
+
+fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
+    let (workload, params, name) = (cell.workload, &cell.workload_params, cell.system.name());
+    let missing = missing(can, workload, params);
+    if missing.is_empty() {
+        return None;
+    }
+    let message = format!(
+        "the client of {name} does not support {}, which the workload {} needs; it supports {}",
+        missing.join(", "),
+        workload.name(),
+        can.join(", "),
+    );
+    let supported = match supported_workloads(can).join(", ") {
+        none if none.is_empty() => "none; see `schism docs systems`".to_owned(),
+        list => list,
+    };
+    let supported = format!("workloads that {name} supports: {supported}");
+    Some(match workaround(can, workload, params) {
+        Some((param, value)) => suite
+            .error_at(cell, Setting::WorkloadParam(param), &message)
+            .help(format!(
+                "set `{param} = {value}` in `workload-params`\n{supported}"
+            )),
+        None => suite
+            .error_at(cell, Setting::Workload, &message)
+            .help(supported),
+    })
+}
+
+/// The functions of a workload that a client which supports `can` lacks.
+pub fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'static str> {
+    let needed = workload.functions(params).into_iter().map(|(f, _)| f);
+    missing_functions(can, needed, workload.vault(params).is_some())
+}
+
+/// The workloads that run with their defaults, or with one parameter changed.
+fn supported_workloads(can: &[String]) -> Vec<String> {
+    let describe = |workload: &dyn Workload| {
+        let defaults = Params::resolve(workload.params(), []).ok()?;
+        if missing(can, workload, &defaults).is_empty() {
+            return Some(workload.name().to_owned());
+        }
+        let (param, value) = workaround(can, workload, &defaults)?;
+        Some(format!("{} (with `{param} = {value}`)", workload.name()))
+    };
+    workloads::driven().filter_map(describe).collect()
+}
+
+/// A parameter and a value with which the workload needs only functions in `can`.
+fn workaround(
+    can: &[String],
+    workload: &dyn Workload,
+    params: &Params,
+) -> Option<(&'static str, Value)> {
+    workload.params().iter().find_map(|param| {
+        let suffices = |value: &Value| {
+            let changed = Params::from_iter([(param.name.to_owned(), value.clone())]);
+            let changed = params.merged(&changed);
+            workload.validate(&changed).is_ok() && missing(can, workload, &changed).is_empty()
+        };
+        Some((param.name, alternatives(param).into_iter().find(suffices)?))
+    })
+}
+
+/// The default of a parameter, and the values that may turn an operation off.
+fn alternatives(param: &Param) -> Vec<Value> {
+    let others = match param.kind {
+        ParamKind::Bool(default) => vec![json!(!default)],
+        ParamKind::Int { least, .. } => vec![json!(least)],
+        ParamKind::Ratio(_) => vec![json!(0.0)],
+        ParamKind::Duration { least, .. } => vec![json!(least)],
+        ParamKind::Choice(words) => words.iter().map(|word| json!(word)).collect(),
+        ParamKind::Text(_) => Vec::new(),
+    };
+    [vec![param.default()], others].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The line and the help of each error.
+    async fn refusals(system: &str, workload: &str, params: &str) -> Vec<(usize, String)> {
+        let source = format!(
+            "name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'\n\
+             workload-params = {{ {params} }}"
+        );
+        let suite = crate::suite::parse("s.toml", &source).unwrap();
+        let errors = review(&suite, false).await.errors.into_iter();
+        errors
+            .map(|error| (error.place().0, error.help.unwrap()))
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn a_missing_workload_is_refused_with_the_supported_ones() {
+        let help = "workloads that postgres supports: append, wr, bank";
+        assert_eq!(refusals("postgres", "lock", "").await, [(5, help.into())]);
+        assert_eq!(refusals("postgres", "bank", "").await, []);
+        assert_eq!(refusals("conclave", "job", "").await, []);
+    }
+
+    #[tokio::test]
+    async fn a_parameter_that_needs_a_missing_function_is_named() {
+        let refused = refusals("redis", "register", "read-kind = 'both'").await;
+        assert_eq!(refused[0].0, 6);
+        assert!(
+            refused[0]
+                .1
+                .starts_with("set `read-kind = \"linearizable\"`")
+        );
+    }
+
+    #[test]
+    fn a_workload_is_supported_if_a_parameter_avoids_the_missing_function() {
+        let can = ["read", "write"].map(str::to_owned);
+        assert_eq!(
+            supported_workloads(&can),
+            ["register (with `cas-ratio = 0.0`)"]
+        );
+    }
+}

@@ -1,0 +1,61 @@
+//! `plan` refuses a workload that a client lacks, without a cluster.
+
+use std::fs;
+use std::path::Path;
+
+use crate::support::{Ran, schism};
+
+fn plan(dir: &Path, system: &str, workload: &str, flags: &[&str]) -> Ran {
+    let suite =
+        format!("name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'");
+    fs::write(dir.join("s.toml"), suite).unwrap();
+    schism(dir, &[&["plan", "s.toml"], flags].concat())
+}
+
+#[track_caller]
+fn assert_says(ran: &Ran, code: i32, texts: &[&str]) {
+    assert_eq!(ran.code, code, "{}", ran.stderr);
+    for text in texts {
+        assert!(ran.stderr.contains(text), "{text} in {}", ran.stderr);
+    }
+}
+
+#[test]
+fn the_client_of_a_custom_system_is_asked() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_eq!(schism(dir, &["init", "db"]).code, 0);
+    let queue = |flags: &[&str]| plan(dir, "./db", "queue", flags);
+    let refusal = ["does not support enqueue", "s.toml:5", "register (with"];
+    assert_says(&queue(&[]), 2, &refusal);
+    assert_says(&queue(&["--no-client"]), 0, &["cannot tell"]);
+
+    let path = dir.join("db/system.toml");
+    let definition = fs::read_to_string(&path).unwrap();
+    let keys = "functions = ['read', 'write']\nsecrets.password = 'touch asked'";
+    fs::write(&path, format!("{keys}\n{definition}")).unwrap();
+    assert_says(&queue(&["--no-client"]), 2, &refusal);
+    assert_says(&queue(&[]), 2, &["disagree about status", "system.toml:1"]);
+    assert!(!dir.join("db/asked").exists());
+
+    fs::write(&path, definition).unwrap();
+    fs::write(dir.join("db/client.py"), "import not_installed").unwrap();
+    assert_says(&queue(&[]), 0, &["cannot tell", "not_installed"]);
+}
+
+/// A copy is not built in, so its client is started. One whose library is missing is not compared.
+#[test]
+fn built_in_systems_list_the_functions_of_their_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    for system in ::systems::SYSTEMS
+        .iter()
+        .filter(|one| one.events().is_none())
+    {
+        let copy = dir.path().join(system.name());
+        fs::create_dir(&copy).unwrap();
+        system.folder().write_to(&copy).unwrap();
+        let ran = plan(dir.path(), &format!("./{}", system.name()), "ids", &[]);
+        assert!(ran.code == 0 || ran.stderr.contains("does not support generate"));
+        assert!(!ran.stderr.contains("disagree"), "{}", ran.stderr);
+    }
+}
