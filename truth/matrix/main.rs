@@ -1,0 +1,146 @@
+//! The defect matrix: injects defects into correct systems and requires schism to report them.
+//! See `CONTRIBUTING.md` for usage.
+//!
+//! `pairs` generates the matrix from the registries, `run` executes one run, and `summary` judges
+//! the results. The `saboteur` subcommand wraps a system's client program on every node; `aim`
+//! chooses its victim, and `order` defines the files through which the two communicate.
+
+mod aim;
+mod order;
+mod pairs;
+mod profile;
+mod run;
+mod saboteur;
+mod summary;
+mod testbed;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+use futures_util::{StreamExt, stream};
+
+use pairs::{Matrix, Pair};
+use run::{Case, Runner};
+use summary::Summary;
+use testbed::Testbeds;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Inject defects into correct systems, and require schism to report each one
+#[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
+struct Options {
+    /// Run only the pairs whose ids contain one of these, such as `register/` or `/crash`
+    #[arg(value_name = "PAIR")]
+    patterns: Vec<String>,
+    /// Run only the fixed sample of `./test all`
+    #[arg(long)]
+    sample: bool,
+    /// Print the pairs and the exclusions, and run nothing
+    #[arg(long)]
+    list: bool,
+    /// How many clusters run at once
+    #[arg(long, short, default_value = "4")]
+    jobs: NonZeroUsize,
+    /// The seed of every run
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The binary under test
+    #[arg(long, default_value = "target/debug/schism", value_name = "FILE")]
+    schism: PathBuf,
+    /// Where runs are stored; an earlier run of the same pair is replaced
+    #[arg(long, default_value = "target/matrix", value_name = "DIR")]
+    out: PathBuf,
+    /// Keep every run, not only those with a wrong result
+    #[arg(long)]
+    keep: bool,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Wrap a client program; generated system definitions use this
+    #[command(hide = true)]
+    Saboteur { dir: PathBuf },
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let options = Options::parse();
+    let result = match &options.command {
+        Some(Command::Saboteur { dir }) => saboteur::serve(dir).await,
+        None => campaign(&options).await,
+    };
+    result.unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::from(2)
+    })
+}
+
+async fn campaign(options: &Options) -> Result<ExitCode> {
+    let mut matrix = Matrix::generate();
+    if options.sample {
+        matrix = matrix.sample();
+    }
+    matrix.select(&options.patterns)?;
+    if options.list {
+        print!("{matrix}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let out = std::path::absolute(&options.out)?;
+    fs::create_dir_all(&out).map_err(|error| format!("--out {}: {error}", out.display()))?;
+    // Private copies survive a rebuild during the campaign.
+    let copies = tempfile::tempdir_in(&out)?;
+    let runner = Runner {
+        schism: copy_program(&options.schism, &copies.path().join("schism"))?,
+        saboteur: copy_program(&std::env::current_exe()?, &copies.path().join("saboteur"))?,
+        out,
+        seed: options.seed,
+    };
+    let cases = cases(&matrix.pairs, &mut Testbeds::new(&runner.schism)).await?;
+    let mut running = stream::iter(&cases)
+        .map(|case| runner.run(case))
+        .buffer_unordered(options.jobs.get());
+    let mut reports = Vec::new();
+    while let Some(report) = running.next().await {
+        println!("[{}/{}] {report}", reports.len() + 1, cases.len());
+        if !options.keep && report.is_right() {
+            fs::remove_dir_all(&report.dir)?;
+        }
+        reports.push(report);
+    }
+    reports.sort_by(|one, other| one.id.cmp(&other.id));
+    let summary = Summary {
+        reports,
+        exclusions: matrix.exclusions,
+    };
+    print!("\n{summary}");
+    Ok(ExitCode::from(u8::from(!summary.failures().is_empty())))
+}
+
+fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
+    fs::copy(from, to).map_err(|error| {
+        let path = from.display();
+        format!("cannot copy {path}: {error}; run `cargo build`, or pass --schism")
+    })?;
+    Ok(to.to_owned())
+}
+
+/// The runs of the pairs, after the twins that they share.
+async fn cases(pairs: &[Pair], testbeds: &mut Testbeds) -> Result<Vec<Case>> {
+    let mut twins = BTreeMap::new();
+    let mut cases = Vec::new();
+    for pair in pairs {
+        let testbed = testbeds.choose(pair).await;
+        let case = Case::of(pair, testbed.map_err(|why| format!("{}: {why}", pair.id))?);
+        let twin = case.twin();
+        twins.insert(twin.id.clone(), twin);
+        cases.push(case);
+    }
+    Ok(twins.into_values().chain(cases).collect())
+}

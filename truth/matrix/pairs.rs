@@ -1,0 +1,364 @@
+//! Generates the matrix from the registries: every workload with every defect, and every fault
+//! with a crash and an outage.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::mem::{Discriminant, discriminant};
+
+use checkers::Scope;
+use history::{Access, Meaning};
+use nemeses::{Effect, FAULTS, Fault, Requirement};
+use params::Params;
+
+use crate::Result;
+use crate::profile::{Profile, Traffic};
+
+/// The fault in the rows of workloads. Every system survives it, even on one node.
+const USUAL_FAULT: &str = "freeze";
+/// The workload in the rows of faults.
+const USUAL_WORKLOAD: &str = "register";
+/// The sample has one in this many pairs of faults.
+const FAULT_SAMPLE_STEP: usize = 15;
+
+/// The properties that say that a system serves requests.
+const LIVENESS: &[&str] = &["availability", "lease-stuck", "job-skipped"];
+
+/// Pairs that no client can observe, where that does not follow from a declaration. A pair that
+/// schism misses does not belong here.
+const UNOBSERVABLE: &[(&str, &str)] = &[
+    ("set/duplicate-writes", "a set has each element once"),
+    ("ids/duplicate-writes", "ids may have gaps"),
+    (
+        "queue/duplicate-writes",
+        "the default delivery is at least once, which allows duplicates",
+    ),
+    (
+        "queue/frozen-server",
+        "every operation changes the queue, so a frozen state can serve none",
+    ),
+];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Defect {
+    RefuseKind(String),
+    RefuseKey,
+    RefuseGroup,
+    RefuseServer,
+    DropWrites,
+    DuplicateWrites,
+    FrozenServer,
+    SilentWatches,
+    Outage,
+    Crash,
+}
+
+impl Defect {
+    fn all_of(profile: &Profile) -> impl Iterator<Item = Defect> + use<> {
+        let refusals = profile.kinds().into_iter().map(Defect::RefuseKind);
+        refusals.chain([
+            Defect::RefuseKey,
+            Defect::RefuseGroup,
+            Defect::RefuseServer,
+            Defect::DropWrites,
+            Defect::DuplicateWrites,
+            Defect::FrozenServer,
+            Defect::SilentWatches,
+            Defect::Outage,
+            Defect::Crash,
+        ])
+    }
+
+    /// Whether it affects the clients of one server while the others are served.
+    pub fn hits_one_server(&self) -> bool {
+        matches!(self, Defect::RefuseServer | Defect::FrozenServer)
+    }
+
+    /// Why a workload cannot observe it, if that follows from the workload's declarations.
+    fn unobservable_in(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
+        let has_watches = (profile.functions()).any(|(f, _)| profile.silent_reply(f).is_some());
+        let only_locks = profile.functions().all(|(f, meaning)| {
+            matches!(
+                meaning,
+                Meaning::Acquire | Meaning::Renew | Meaning::Release
+            ) || profile.silent_reply(f).is_some()
+        });
+        Some(match self {
+            Defect::RefuseKey if !traffic.has_keys => "it has no key that lasts for a whole run",
+            Defect::RefuseGroup if !traffic.is_divisible => {
+                "it uses one lock or object, which cannot be divided among groups"
+            }
+            _ if self.hits_one_server() && !traffic.has_servers => {
+                "its operations address no server: the client chooses one"
+            }
+            Defect::FrozenServer if !profile.has_access(Access::Read) => "it has no reads",
+            Defect::DuplicateWrites if only_locks => {
+                "repeating an operation on one's own lock changes nothing"
+            }
+            Defect::SilentWatches if !has_watches => "it has no watches",
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Defect::RefuseKind(kind) => return write!(f, "refuse-{kind}"),
+            Defect::RefuseKey => "refuse-key",
+            Defect::RefuseGroup => "refuse-group",
+            Defect::RefuseServer => "refuse-server",
+            Defect::DropWrites => "drop-writes",
+            Defect::DuplicateWrites => "duplicate-writes",
+            Defect::FrozenServer => "frozen-server",
+            Defect::SilentWatches => "silent-watches",
+            Defect::Outage => "outage",
+            Defect::Crash => "crash",
+        })
+    }
+}
+
+/// When a defect begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    DuringFault,
+    AfterFault,
+}
+
+/// A defect in a run of one workload with one fault.
+#[derive(Clone)]
+pub struct Pair {
+    /// `WORKLOAD/DEFECT` or `FAULT/DEFECT`.
+    pub id: String,
+    pub profile: Profile,
+    pub fault: &'static dyn Fault,
+    pub defect: Defect,
+}
+
+fn default_effect(fault: &dyn Fault) -> Effect {
+    let params = Params::resolve(&nemeses::declared(fault), []);
+    fault.effect(&params.expect("the defaults are valid"))
+}
+
+impl Pair {
+    /// A defect begins during the fault, where it is most easily excused, unless it needs a running
+    /// process, a reachable server or an open watch.
+    pub fn moment(&self) -> Moment {
+        let keeps_target_running = match default_effect(self.fault) {
+            Effect::Frozen | Effect::Ended { .. } => false,
+            Effect::Degraded { exits } => {
+                exits.is_empty() && !self.fault.requirements().contains(&Requirement::Membership)
+            }
+            _ => true,
+        };
+        match self.defect {
+            Defect::Crash if !keeps_target_running => Moment::AfterFault,
+            Defect::FrozenServer | Defect::SilentWatches => Moment::AfterFault,
+            _ => Moment::DuringFault,
+        }
+    }
+
+    /// The properties of which the defect must violate one.
+    pub fn matching_properties(&self) -> Vec<&'static str> {
+        let is_own = |name: &&str| {
+            let declaration = checkers::find(name).and_then(|checker| checker.declaration());
+            declaration.is_some_and(|declared| declared.scope == Scope::Workload)
+        };
+        let own = self.profile.checkers().into_iter().filter(is_own);
+        let (mut liveness, mut safety): (Vec<_>, Vec<_>) =
+            own.partition(|name| LIVENESS.contains(name));
+        liveness.insert(0, "availability");
+        safety.retain(|name| *name != "coverage");
+        match self.defect {
+            Defect::RefuseKind(_)
+            | Defect::RefuseKey
+            | Defect::RefuseGroup
+            | Defect::RefuseServer
+            | Defect::Outage => liveness,
+            Defect::DropWrites | Defect::DuplicateWrites | Defect::FrozenServer => safety,
+            Defect::SilentWatches => [safety, liveness].concat(),
+            Defect::Crash => vec!["crash"],
+        }
+    }
+
+    fn is_of_workload(&self) -> bool {
+        row_of(&self.id) == self.profile.name()
+    }
+}
+
+/// The workload or fault in the id of a pair.
+pub fn row_of(id: &str) -> &str {
+    id.split_once('/').map_or(id, |(row, _)| row)
+}
+
+/// A pair that is not run.
+#[derive(Debug, Clone)]
+pub struct Exclusion {
+    pub id: String,
+    pub reason: &'static str,
+}
+
+#[derive(Default)]
+pub struct Matrix {
+    pub pairs: Vec<Pair>,
+    pub exclusions: Vec<Exclusion>,
+}
+
+impl Matrix {
+    pub fn generate() -> Matrix {
+        let mut matrix = Matrix::default();
+        let usual_fault = nemeses::find(USUAL_FAULT).expect("it is registered");
+        for profile in workloads::WORKLOADS.iter().copied().map(Profile::of) {
+            let traffic = profile.functions().next().map(|_| profile.traffic());
+            for defect in Defect::all_of(&profile) {
+                let reason = match &traffic {
+                    Some(traffic) => defect.unobservable_in(&profile, traffic),
+                    None => Some("it has no client for the saboteur to wrap"),
+                };
+                matrix.add(profile.name(), &profile, usual_fault, defect, reason);
+            }
+        }
+        let profile = Profile::of(workloads::find(USUAL_WORKLOAD).expect("it is registered"));
+        for &fault in FAULTS {
+            let needs_machines = fault.stops_agent()
+                || matches!(default_effect(fault), Effect::MachineClockMoved { .. });
+            let reason = needs_machines
+                .then_some("it needs a machine for each node, and the saboteur needs shared files");
+            for defect in [Defect::Crash, Defect::Outage] {
+                matrix.add(fault.name(), &profile, fault, defect, reason);
+            }
+        }
+        matrix
+    }
+
+    fn add(
+        &mut self,
+        row: &str,
+        profile: &Profile,
+        fault: &'static dyn Fault,
+        defect: Defect,
+        derived_reason: Option<&'static str>,
+    ) {
+        let id = format!("{row}/{defect}");
+        let written = UNOBSERVABLE.iter().find(|(other, _)| *other == id);
+        match derived_reason.or(written.map(|(_, reason)| *reason)) {
+            Some(reason) => self.exclusions.push(Exclusion { id, reason }),
+            None => self.pairs.push(Pair {
+                id,
+                profile: profile.clone(),
+                fault,
+                defect,
+            }),
+        }
+    }
+
+    /// One pair of each workload, spread over all defects, and a few pairs of faults.
+    pub fn sample(self) -> Matrix {
+        let (mut candidates, of_faults): (Vec<_>, Vec<_>) =
+            self.pairs.into_iter().partition(Pair::is_of_workload);
+        let mut pairs: Vec<Pair> = Vec::new();
+        let count = |pairs: &[Pair], defect: Discriminant<Defect>| {
+            let all = pairs.iter().map(|pair| discriminant(&pair.defect));
+            all.filter(|other| *other == defect).count()
+        };
+        // The defects that few workloads can observe choose first.
+        while let Some(next) = candidates.iter().min_by_key(|pair| {
+            let defect = discriminant(&pair.defect);
+            (count(&pairs, defect), count(&candidates, defect))
+        }) {
+            let next = next.clone();
+            candidates.retain(|pair| pair.profile.name() != next.profile.name());
+            pairs.push(next);
+        }
+        pairs.extend(of_faults.into_iter().rev().step_by(FAULT_SAMPLE_STEP));
+        Matrix {
+            pairs,
+            exclusions: Vec::new(),
+        }
+    }
+
+    /// Keeps the pairs whose ids contain one of the patterns; all if there are none.
+    pub fn select(&mut self, patterns: &[String]) -> Result<()> {
+        for pattern in patterns {
+            if !self.pairs.iter().any(|pair| pair.id.contains(pattern)) {
+                let hint = "`--list` shows the pairs and the exclusions";
+                return Err(format!("no pair matches `{pattern}`; {hint}").into());
+            }
+        }
+        let is_selected =
+            |id: &str| patterns.is_empty() || patterns.iter().any(|pattern| id.contains(pattern));
+        self.pairs.retain(|pair| is_selected(&pair.id));
+        self.exclusions.retain(|excluded| is_selected(&excluded.id));
+        Ok(())
+    }
+}
+
+impl fmt::Display for Matrix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{} pairs:", self.pairs.len())?;
+        for pair in &self.pairs {
+            let moment = match pair.moment() {
+                Moment::DuringFault => "during",
+                Moment::AfterFault => "after",
+            };
+            let (fault, properties) = (pair.fault.name(), pair.matching_properties().join(" or "));
+            writeln!(f, "  {}: {moment} {fault}, violates {properties}", pair.id)?;
+        }
+        write_exclusions(f, &self.exclusions)
+    }
+}
+
+/// Lists exclusions by their reason.
+pub fn write_exclusions(f: &mut fmt::Formatter<'_>, exclusions: &[Exclusion]) -> fmt::Result {
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for Exclusion { id, reason } in exclusions {
+        by_reason.entry(reason).or_default().push(id);
+    }
+    if !exclusions.is_empty() {
+        writeln!(f, "{} excluded:", exclusions.len())?;
+    }
+    for (reason, ids) in by_reason {
+        writeln!(f, "  {reason}: {}", ids.join(", "))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeSet, HashSet};
+
+    use super::*;
+
+    #[test]
+    fn ids_are_unique_and_every_written_exclusion_is_needed() {
+        let matrix = Matrix::generate();
+        let excluded = matrix.exclusions.iter().map(|excluded| &excluded.id);
+        let ids: BTreeSet<_> = excluded.chain(matrix.pairs.iter().map(|p| &p.id)).collect();
+        assert_eq!(ids.len(), matrix.pairs.len() + matrix.exclusions.len());
+        for &(id, reason) in UNOBSERVABLE {
+            let mut all = matrix.exclusions.iter();
+            assert!(all.any(|one| one.id == id && one.reason == reason), "{id}");
+        }
+        for pair in &matrix.pairs {
+            assert!(!pair.matching_properties().is_empty(), "{}", pair.id);
+        }
+    }
+
+    #[test]
+    fn the_sample_has_every_defect() {
+        let defects = |matrix: Matrix| -> HashSet<_> {
+            let pairs = matrix.pairs.iter();
+            pairs.map(|pair| discriminant(&pair.defect)).collect()
+        };
+        let sample = Matrix::generate().sample();
+        assert_eq!(defects(sample), defects(Matrix::generate()));
+    }
+
+    #[test]
+    fn a_pattern_that_matches_no_pair_is_an_error() {
+        let mut matrix = Matrix::generate();
+        assert!(matrix.select(&["set/silent-watches".to_owned()]).is_err());
+        matrix.select(&["/silent-watches".to_owned()]).unwrap();
+        let ids: Vec<&str> = matrix.pairs.iter().map(|pair| &*pair.id).collect();
+        assert_eq!(ids, ["herd/silent-watches", "watch/silent-watches"]);
+    }
+}

@@ -1,0 +1,216 @@
+//! Runs one case: writes its suite and its wrapped system, starts schism, and activates the defect
+//! when the fault ledger shows that its moment has come.
+
+use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use history::Header;
+use nemeses::{Entry, Step};
+use serde_json::json;
+
+use crate::order::{self, ORDER, SETUP, Setup};
+use crate::pairs::{Defect, Moment, Pair};
+use crate::summary::Report;
+use crate::testbed::Testbed;
+use crate::{Result, aim};
+
+/// Several times what the longest run takes.
+const TIMEOUT: Duration = Duration::from_secs(300);
+const LEDGER_POLL: Duration = Duration::from_millis(50);
+/// From the verification of a fault to a defect during it.
+const INTO_FAULT: Duration = Duration::from_millis(500);
+/// From the healing of a fault to a defect after it: longer than a late exit is excused.
+const AFTER_HEALING: Duration = Duration::from_millis(1500);
+const SUITE: &str = "matrix";
+const CELL: &str = "cell";
+
+/// One run: a pair on its testbed, or the twin without the defect.
+#[derive(Clone)]
+pub struct Case {
+    pub id: String,
+    pub pair: Pair,
+    pub testbed: &'static Testbed,
+    pub is_twin: bool,
+}
+
+impl Case {
+    pub fn of(pair: &Pair, testbed: &'static Testbed) -> Case {
+        Case {
+            id: pair.id.clone(),
+            pair: pair.clone(),
+            testbed,
+            is_twin: false,
+        }
+    }
+
+    /// The same run without the defect. Its id names everything that it depends on.
+    pub fn twin(&self) -> Case {
+        let (workload, fault) = (self.pair.profile.name(), self.pair.fault.name());
+        let sharded = if self.is_sharded() { "sharded-" } else { "" };
+        Case {
+            id: format!("twin/{workload}-{fault}-{sharded}{}", self.testbed.name),
+            is_twin: true,
+            ..self.clone()
+        }
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.pair.defect == Defect::RefuseGroup
+    }
+}
+
+/// How cases are run. All paths are absolute.
+pub struct Runner {
+    pub schism: PathBuf,
+    pub saboteur: PathBuf,
+    pub out: PathBuf,
+    pub seed: u64,
+}
+
+impl Runner {
+    pub async fn run(&self, case: &Case) -> Report {
+        let mut report = Report {
+            id: case.id.clone(),
+            system: case.testbed.name,
+            dir: self.out.join(&case.id),
+            expected: (!case.is_twin).then(|| case.pair.matching_properties()),
+            ..Report::default()
+        };
+        if let Err(error) = self.fill(case, &mut report).await {
+            report.exit = None;
+            report.sentence = error.to_string();
+        }
+        report
+    }
+
+    async fn fill(&self, case: &Case, report: &mut Report) -> Result<()> {
+        let dir = &report.dir;
+        self.write_files(case, dir)?;
+        let output = File::create(dir.join("run.txt"))?;
+        #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]
+        let mut schism = tokio::process::Command::new(&self.schism)
+            .args(["run", "suite.toml", "--seed", &self.seed.to_string()])
+            .current_dir(dir)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            .kill_on_drop(true)
+            .spawn()?;
+        let status = tokio::select! {
+            status = tokio::time::timeout(TIMEOUT, schism.wait()) => {
+                status.map_err(|_| format!("timed out after {TIMEOUT:?}"))??
+            }
+            Err(error) = sabotage(case, dir), if !case.is_twin => return Err(error),
+        };
+        report.exit = Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
+        report.effect = order::first_effect(dir);
+        let result = run_dir(dir).map(|run| report::results::read_result(&run));
+        let Some(result) = result.transpose()?.flatten() else {
+            let output = fs::read_to_string(dir.join("run.txt"))?;
+            report.sentence = output.lines().next().unwrap_or_default().to_owned();
+            return Ok(());
+        };
+        let violated = result.properties.iter().filter(|one| one.is_violated());
+        report.violated = violated.map(|one| one.name.clone()).collect();
+        report.sentence = result.sentence;
+        Ok(())
+    }
+
+    fn write_files(&self, case: &Case, dir: &Path) -> Result<()> {
+        if dir.exists() {
+            fs::remove_dir_all(dir)?;
+        }
+        let (system, name) = (case.testbed.system(), case.testbed.name);
+        system.folder().write_to(&dir.join(name))?;
+        let setup = Setup {
+            client: system.client_line(system.defaults(), &quoted(&self.schism))?,
+            workload: case.pair.profile.name().to_owned(),
+            is_sharded: case.is_sharded(),
+        };
+        order::write(&dir.join(SETUP), &setup)?;
+
+        let path = dir.join(name).join("system.toml");
+        let mut definition: toml::Table = fs::read_to_string(&path)?.parse()?;
+        let client = format!("exec {} saboteur {}", quoted(&self.saboteur), quoted(dir));
+        definition.insert("client".to_owned(), client.into());
+        if let Some(timeout) = case.testbed.election_timeout {
+            let params = definition.entry("params");
+            let params = params.or_insert(toml::Table::new().into()).as_table_mut();
+            let params = params.ok_or("`params` is not a table")?;
+            params.insert("election-timeout".to_owned(), timeout.into());
+        }
+        fs::write(path, toml::to_string(&definition)?)?;
+
+        let cell = json!({
+            "id": CELL,
+            "system": format!("./{name}"),
+            "nodes": case.testbed.nodes,
+            "workload": case.pair.profile.name(),
+            "workload-params": case.pair.profile.settings(),
+            "faults": [{"fault": case.pair.fault.name()}],
+        });
+        let suite = json!({"name": SUITE, "cell": [cell]});
+        Ok(fs::write(dir.join("suite.toml"), toml::to_string(&suite)?)?)
+    }
+}
+
+fn quoted(path: &Path) -> String {
+    systems::quote(&path.to_string_lossy())
+}
+
+/// Activates the defect at its moment, and ends an outage. It never returns if the fault does not
+/// get that far.
+async fn sabotage(case: &Case, dir: &Path) -> Result<()> {
+    let (run, fault) = ledger_entry(dir, Step::Verified).await;
+    if case.pair.moment() == Moment::DuringFault {
+        tokio::time::sleep(INTO_FAULT).await;
+    } else {
+        ledger_entry(dir, Step::VerifiedHealed).await;
+        tokio::time::sleep(AFTER_HEALING).await;
+    }
+    let history = history::read_path(&run.join("history.jsonl"))?.history;
+    let target = fault.resolved.unwrap_or_default();
+    order::write(&dir.join(ORDER), &aim::order(case, &history, &target)?)?;
+    if case.pair.defect == Defect::Outage {
+        ledger_entry(dir, Step::VerifiedHealed).await;
+        tokio::time::sleep(outage_after_healing(&history.header)?).await;
+        fs::rename(dir.join(ORDER), dir.join("ended-order.json"))?;
+    }
+    Ok(())
+}
+
+/// A second more than the default bound, which elections can extend by three election timeouts.
+fn outage_after_healing(header: &Header) -> Result<Duration> {
+    let param = |name| {
+        let missing = || format!("the history header has no `{name}`");
+        header.param_ms(name).ok_or_else(missing)
+    };
+    let bound_ms = param("bound_ms")? + 3 * param("election_timeout_ms")?;
+    Ok(Duration::from_millis(bound_ms + 1000))
+}
+
+/// Waits for a step of the fault, and returns the run's directory and the ledger entry.
+async fn ledger_entry(dir: &Path, step: Step) -> (PathBuf, Entry) {
+    let find = || {
+        let run = run_dir(dir)?;
+        let ledger = fs::read_to_string(run.join("faults.jsonl")).ok()?;
+        let mut entries = nemeses::read_ledger(&ledger).ok()?.into_iter();
+        Some((run, entries.find(|entry| entry.step == step)?))
+    };
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
+        tokio::time::sleep(LEDGER_POLL).await;
+    }
+}
+
+/// The directory of the only cell. The link `latest` exists only after the run.
+fn run_dir(dir: &Path) -> Option<PathBuf> {
+    let runs = fs::read_dir(dir.join("results").join(SUITE)).ok()?;
+    let mut cells = runs.flatten().map(|run| run.path().join(CELL));
+    cells.find(|cell| cell.is_dir())
+}

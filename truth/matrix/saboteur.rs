@@ -1,0 +1,124 @@
+//! The saboteur: a client program that wraps another, and makes a correct system look defective.
+//!
+//! This file does the I/O. `proxy` decides what happens to each message.
+
+mod crash;
+mod forge;
+mod proxy;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
+
+use crate::Result;
+use crate::order::{self, ORDER, Order, SETUP, Setup};
+use crate::profile::Profile;
+use proxy::{Output, Proxy};
+
+/// How often the order file is read.
+const POLL: Duration = Duration::from_millis(50);
+
+/// Relays the client protocol between standard input and output and the wrapped client, until that
+/// exits. `dir` is the directory of the run.
+pub async fn serve(dir: &Path) -> Result<ExitCode> {
+    let setup: Setup = order::read(&dir.join(SETUP))?.ok_or("the setup file is missing")?;
+    let workload = workloads::find(&setup.workload).ok_or("unknown workload")?;
+    let mut proxy = Proxy::new(Profile::of(workload), setup.is_sharded);
+    #[expect(clippy::disallowed_methods, reason = "starts the wrapped client")]
+    let mut client = tokio::process::Command::new("/bin/sh")
+        .args(["-c", &setup.client])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let (stdin, stdout) = standard_pipes()?;
+    let mut requests = BufReader::new(stdin).lines();
+    let mut replies = BufReader::new(client.stdout.take().expect("it is piped")).lines();
+    let mut to_client = Some(writer(client.stdin.take().expect("it is piped")));
+    let to_harness = writer(stdout);
+    let mut poll = tokio::time::interval(POLL);
+    let mut has_fired = false;
+    loop {
+        let outputs = tokio::select! {
+            line = requests.next_line(), if to_client.is_some() => match line? {
+                Some(line) => proxy.request(serde_json::from_str(&line)?),
+                None => {
+                    to_client = None;
+                    continue;
+                }
+            },
+            line = replies.next_line() => match line? {
+                Some(line) => proxy.reply(serde_json::from_str(&line)?),
+                None => break,
+            },
+            _ = poll.tick() => match order::read(&dir.join(ORDER))? {
+                Some(Order::Crash { node, services }) if !has_fired => {
+                    Vec::from_iter(crash::abort(&node, &services).map(Output::Effect))
+                }
+                order => {
+                    proxy.obey(order);
+                    continue;
+                }
+            },
+        };
+        for output in outputs {
+            match output {
+                Output::ToHarness(message, delay) => send(&to_harness, message, delay),
+                Output::ToClient(message, delay) => {
+                    if let Some(to_client) = &to_client {
+                        send(to_client, message, delay);
+                    }
+                }
+                Output::Effect(_) if has_fired => {}
+                Output::Effect(effect) => {
+                    has_fired = true;
+                    order::record_effect(dir, &effect)?;
+                }
+            }
+        }
+    }
+    Ok(ExitCode::from(u8::from(!client.wait().await?.success())))
+}
+
+/// Tokio's own standard input blocks a thread, which would delay the exit until the input ends.
+fn standard_pipes() -> std::io::Result<(pipe::Receiver, pipe::Sender)> {
+    use std::os::fd::AsFd as _;
+    Ok((
+        pipe::Receiver::from_owned_fd(std::io::stdin().as_fd().try_clone_to_owned()?)?,
+        pipe::Sender::from_owned_fd(std::io::stdout().as_fd().try_clone_to_owned()?)?,
+    ))
+}
+
+/// A queue of messages for a stream, which is closed when the last sender is dropped.
+fn writer(mut stream: impl AsyncWrite + Send + Unpin + 'static) -> mpsc::UnboundedSender<Value> {
+    let (sender, mut messages) = mpsc::unbounded_channel::<Value>();
+    tokio::spawn(async move {
+        while let Some(message) = messages.recv().await {
+            let line = format!("{message}\n");
+            if stream.write_all(line.as_bytes()).await.is_err() {
+                break;
+            }
+        }
+    });
+    sender
+}
+
+/// A closed queue is ignored: the end of the stream in the other direction ends the saboteur.
+fn send(queue: &mpsc::UnboundedSender<Value>, message: Value, delay: Duration) {
+    if delay.is_zero() {
+        let _ = queue.send(message);
+        return;
+    }
+    let queue = queue.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(delay).await;
+        let _ = queue.send(message);
+    });
+}

@@ -1,0 +1,288 @@
+//! What the saboteur does with each message: a state machine without I/O.
+//!
+//! Messages stay untyped JSON, so that the fields that a defect does not concern pass unchanged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Deserialize as _;
+use serde_json::{Map, Value, json};
+
+use super::forge::{self, Examples};
+use crate::order::{Order, Request, Victim};
+use crate::profile::{GROUPS, Profile};
+
+const NOW: Duration = Duration::ZERO;
+/// The latency of a reply that the saboteur makes up.
+const LATENCY: Duration = Duration::from_millis(5);
+/// A withheld notification takes as long as a poll that finds none.
+const SILENT_POLL: Duration = Duration::from_millis(100);
+/// A repetition is late enough for other writes to come in between.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
+/// The ids of the saboteur's own requests start here, above all of the harness.
+const FIRST_OWN_ID: u64 = 1 << 52;
+
+/// Something to do. Messages are sent after the delay.
+#[derive(Debug, PartialEq)]
+pub enum Output {
+    ToHarness(Value, Duration),
+    ToClient(Value, Duration),
+    /// The defect had this effect.
+    Effect(String),
+}
+
+/// Why a request was sent to the client.
+#[derive(Debug, Clone, Copy)]
+enum Purpose {
+    Relay,
+    Repetition,
+    Snapshot,
+}
+
+pub struct Proxy {
+    profile: Profile,
+    is_sharded: bool,
+    order: Option<Order>,
+    /// The invocations that the client has not answered, by id.
+    pending: BTreeMap<u64, (Purpose, Value)>,
+    next_own_id: u64,
+    examples: Examples,
+    /// The server that each thread addressed last, which also serves its watch.
+    servers: BTreeMap<u64, String>,
+    /// The threads whose last operation waited for notifications.
+    watching: BTreeSet<u64>,
+    /// The threads whose watch is silent, until they replace it.
+    silenced: BTreeSet<u64>,
+    /// The results of reads at the time of the freeze; `None` until they are requested.
+    snapshot: Option<Vec<(Request, Value)>>,
+}
+
+fn request_of(invoke: &Value) -> Request {
+    Request::deserialize(invoke).expect("the harness sends valid invocations")
+}
+
+fn thread_of(invoke: &Value) -> u64 {
+    let thread = invoke["thread"].as_u64();
+    thread.or(invoke["process"].as_u64()).unwrap_or(0)
+}
+
+fn is_operation(message: &Value) -> bool {
+    message["x"] == "invoke" && message["f"] != "status"
+}
+
+impl Proxy {
+    pub fn new(profile: Profile, is_sharded: bool) -> Proxy {
+        Proxy {
+            profile,
+            is_sharded,
+            order: None,
+            pending: BTreeMap::new(),
+            next_own_id: FIRST_OWN_ID,
+            examples: Examples::default(),
+            servers: BTreeMap::new(),
+            watching: BTreeSet::new(),
+            silenced: BTreeSet::new(),
+            snapshot: None,
+        }
+    }
+
+    /// Starts, continues or ends a defect.
+    pub fn obey(&mut self, order: Option<Order>) {
+        if order == Some(Order::Silence) && self.order.is_none() {
+            self.silenced = self.watching.clone();
+        }
+        self.order = order;
+    }
+
+    /// Handles a message from the harness.
+    pub fn request(&mut self, message: Value) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        if is_operation(&message) {
+            let request = request_of(&message);
+            self.track(&message, &request);
+            if let Some((mut reply, delay, effect)) = self.intercept(&message, &request) {
+                reply["id"] = message["id"].clone();
+                self.name_group(&request, &mut reply);
+                return vec![Output::Effect(effect), Output::ToHarness(reply, delay)];
+            }
+            outputs = self.take_snapshot(&message);
+        }
+        if let Some(id) = message["id"].as_u64() {
+            self.pending.insert(id, (Purpose::Relay, message.clone()));
+        }
+        outputs.push(Output::ToClient(message, NOW));
+        outputs
+    }
+
+    /// Handles a message from the client.
+    pub fn reply(&mut self, mut reply: Value) -> Vec<Output> {
+        let pending = reply["id"].as_u64().and_then(|id| self.pending.remove(&id));
+        let Some((purpose, invoke)) = pending else {
+            return vec![Output::ToHarness(reply, NOW)];
+        };
+        let request = request_of(&invoke);
+        match purpose {
+            Purpose::Relay if is_operation(&invoke) => {
+                self.name_group(&request, &mut reply);
+                self.complete(&invoke, &request, reply)
+            }
+            Purpose::Relay => {
+                if self.is_sharded && reply["x"] == "ok" {
+                    reply["value"] = sharded_status(reply["value"].take());
+                }
+                vec![Output::ToHarness(reply, NOW)]
+            }
+            _ if reply["x"] != "ok" => Vec::new(),
+            Purpose::Repetition => vec![Output::Effect(format!("applied `{}` twice", request.f))],
+            Purpose::Snapshot => {
+                let snapshot = self.snapshot.get_or_insert_default();
+                snapshot.push((request, reply["value"].take()));
+                Vec::new()
+            }
+        }
+    }
+
+    fn track(&mut self, invoke: &Value, request: &Request) {
+        let thread = thread_of(invoke);
+        if let Some(node) = invoke["node"].as_str() {
+            self.servers.insert(thread, node.to_owned());
+        }
+        if self.profile.silent_reply(&request.f).is_some() {
+            self.watching.insert(thread);
+        } else {
+            self.watching.remove(&thread);
+            self.silenced.remove(&thread);
+        }
+    }
+
+    fn is_addressed_to(&self, invoke: &Value, server: &str) -> bool {
+        let addressed = self.servers.get(&thread_of(invoke));
+        addressed.is_some_and(|addressed| addressed == server)
+    }
+
+    /// The reply, its delay and the effect, for an operation that must not reach the system.
+    fn intercept(&self, invoke: &Value, request: &Request) -> Option<(Value, Duration, String)> {
+        let f = &request.f;
+        match self.order.as_ref()? {
+            Order::Refuse(victim) if self.belongs_to(victim, invoke, request) => {
+                let reply = json!({"x": "fail", "error": "unavailable: refused by the saboteur"});
+                Some((reply, LATENCY, format!("refused `{f}`")))
+            }
+            Order::Drop if self.profile.is_write(request) => {
+                let reply = json!({"x": "ok", "value": self.examples.acknowledge(request)?});
+                Some((reply, LATENCY, format!("dropped `{f}`")))
+            }
+            Order::Stall => {
+                let timeout = Duration::from_millis(invoke["timeout_ms"].as_u64()?);
+                let reply = json!({"x": "info", "error": "timeout"});
+                Some((reply, timeout, format!("let `{f}` time out")))
+            }
+            _ => None,
+        }
+    }
+
+    fn belongs_to(&self, victim: &Victim, invoke: &Value, request: &Request) -> bool {
+        match victim {
+            Victim::Kind(kind) => self.profile.kind(request) == *kind,
+            Victim::Key(key) => self.profile.key(request) == Some(key),
+            Victim::Group(group) => self.profile.group(request) == Some(group),
+            Victim::Server(server) => self.is_addressed_to(invoke, server),
+        }
+    }
+
+    /// Reads the state of a frozen server, once, on the thread of the next operation.
+    fn take_snapshot(&mut self, next: &Value) -> Vec<Output> {
+        let (Some(Order::Freeze { server, reads }), None) = (self.order.clone(), &self.snapshot)
+        else {
+            return Vec::new();
+        };
+        self.snapshot = Some(Vec::new());
+        let send = |read: Request| {
+            let mut invoke = next.clone();
+            invoke["node"] = server.as_str().into();
+            invoke["f"] = read.f.into();
+            invoke["key"] = read.key;
+            invoke["value"] = read.value;
+            self.send_own(Purpose::Snapshot, invoke, NOW)
+        };
+        reads.into_iter().map(send).collect()
+    }
+
+    fn send_own(&mut self, purpose: Purpose, mut invoke: Value, delay: Duration) -> Output {
+        invoke["id"] = self.next_own_id.into();
+        self.pending
+            .insert(self.next_own_id, (purpose, invoke.clone()));
+        self.next_own_id += 1;
+        Output::ToClient(invoke, delay)
+    }
+
+    /// Passes on the reply to an operation, changed by the defect.
+    fn complete(&mut self, invoke: &Value, request: &Request, mut reply: Value) -> Vec<Output> {
+        let frozen = match &self.order {
+            Some(Order::Freeze { server, reads }) if self.is_addressed_to(invoke, server) => {
+                Some(reads.contains(request))
+            }
+            _ => None,
+        };
+        let is_ok = reply["x"] == "ok";
+        let mut outputs = Vec::new();
+        if let Some(mut silent) = self.profile.silent_reply(&request.f)
+            && (frozen.is_some() || self.silenced.contains(&thread_of(invoke)))
+        {
+            if is_ok && !reply["value"].is_null() {
+                outputs.push(Output::Effect("withheld a notification".to_owned()));
+            }
+            silent["id"] = reply["id"].take();
+            outputs.push(Output::ToHarness(silent, SILENT_POLL));
+            return outputs;
+        }
+        if is_ok && self.profile.is_write(request) {
+            self.examples.learn(request, &reply["value"]);
+            if self.order == Some(Order::Duplicate) {
+                outputs.push(self.send_own(Purpose::Repetition, invoke.clone(), REPEAT_AFTER));
+            }
+        } else if let Some(is_in_snapshot) = frozen
+            && is_ok
+            && self.profile.reads_state(request)
+        {
+            let stale = match is_in_snapshot {
+                true => self.recall(request, &reply["value"]),
+                false => forge::nothing_found(&request.value, &reply["value"]),
+            };
+            if stale != reply["value"] {
+                let effect = format!("served `{}` from a frozen state", request.f);
+                outputs.push(Output::Effect(effect));
+                reply["value"] = stale;
+            }
+        }
+        outputs.push(Output::ToHarness(reply, NOW));
+        outputs
+    }
+
+    /// The result of a read in the snapshot. If the snapshot lacks it, it is the `current` one.
+    fn recall(&mut self, read: &Request, current: &Value) -> Value {
+        let snapshot = self.snapshot.get_or_insert_default();
+        if let Some((_, result)) = snapshot.iter().find(|(other, _)| other == read) {
+            return result.clone();
+        }
+        snapshot.push((read.clone(), current.clone()));
+        current.clone()
+    }
+
+    fn name_group(&self, request: &Request, reply: &mut Value) {
+        if let Some(group) = self.profile.group(request).filter(|_| self.is_sharded) {
+            reply["group"] = group.into();
+        }
+    }
+}
+
+/// The status of a system in which every group has the leader and the term of `status`.
+fn sharded_status(mut status: Value) -> Value {
+    let ready = status.as_object_mut().and_then(|all| all.remove("ready"));
+    let groups = GROUPS.map(|group| (group.to_owned(), status.clone()));
+    let mut sharded = json!({"groups": Map::from_iter(groups)});
+    if let Some(ready) = ready {
+        sharded["ready"] = ready;
+    }
+    sharded
+}

@@ -1,0 +1,223 @@
+//! Judges each run and the matrix as a whole.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::pairs::{Exclusion, write_exclusions};
+
+/// The share of defect runs that must violate a matching property.
+const DETECTED_PERCENT_MIN: usize = 90;
+
+/// What became of one run.
+#[derive(Debug, Default)]
+pub struct Report {
+    pub id: String,
+    pub system: &'static str,
+    pub dir: PathBuf,
+    /// The properties that match the defect; `None` for a twin.
+    pub expected: Option<Vec<&'static str>>,
+    /// `None` if the run could not be completed.
+    pub exit: Option<i32>,
+    /// The first effect of the defect.
+    pub effect: Option<String>,
+    pub violated: Vec<String>,
+    pub sentence: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Grade {
+    TwinPassed,
+    Detected,
+    OtherProperty,
+    Inconclusive,
+    NeverFired,
+    NoVerdict,
+    FalsePass,
+    TwinFailed,
+}
+
+impl Grade {
+    /// Whether one such run fails the matrix.
+    fn is_failure(self) -> bool {
+        use Grade::{FalsePass, NeverFired, NoVerdict, TwinFailed};
+        matches!(self, NeverFired | NoVerdict | FalsePass | TwinFailed)
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Grade::TwinPassed => "twin passed",
+            Grade::Detected => "detected",
+            Grade::OtherProperty => "other property",
+            Grade::Inconclusive => "inconclusive",
+            Grade::NeverFired => "never fired",
+            Grade::NoVerdict => "no verdict",
+            Grade::FalsePass => "false pass",
+            Grade::TwinFailed => "twin failed",
+        }
+    }
+}
+
+impl Report {
+    fn grade(&self) -> Grade {
+        let is_violated = |name: &&str| self.violated.iter().any(|violated| violated == name);
+        match (&self.expected, self.exit) {
+            (None, Some(0)) => Grade::TwinPassed,
+            (None, _) => Grade::TwinFailed,
+            (_, Some(0 | 1 | 3)) if self.effect.is_none() => Grade::NeverFired,
+            (_, Some(0)) => Grade::FalsePass,
+            (Some(expected), Some(1)) if expected.iter().any(is_violated) => Grade::Detected,
+            (_, Some(1)) => Grade::OtherProperty,
+            (_, Some(3)) => Grade::Inconclusive,
+            _ => Grade::NoVerdict,
+        }
+    }
+
+    pub fn is_right(&self) -> bool {
+        matches!(self.grade(), Grade::TwinPassed | Grade::Detected)
+    }
+
+    fn write_details(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "  {self}\n      {}", self.sentence)?;
+        if let (Some(effect), Some(expected)) = (&self.effect, &self.expected) {
+            let expected = expected.join(" or ");
+            writeln!(f, "      the saboteur {effect}; expected {expected}")?;
+        }
+        writeln!(f, "      {}", self.dir.display())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Report { id, system, .. } = self;
+        write!(f, "{}: {id} on {system}", self.grade().label())?;
+        if let Some(exit) = self.exit {
+            write!(f, ", exit {exit}")?;
+        }
+        match self.violated.is_empty() {
+            true => Ok(()),
+            false => write!(f, " ({})", self.violated.join(", ")),
+        }
+    }
+}
+
+pub struct Summary {
+    pub reports: Vec<Report>,
+    pub exclusions: Vec<Exclusion>,
+}
+
+impl Summary {
+    fn count(&self, grade: Grade) -> usize {
+        let reports = self.reports.iter();
+        reports.filter(|report| report.grade() == grade).count()
+    }
+
+    /// The defect runs, without those whose defect never fired.
+    fn counted(&self) -> usize {
+        let defects = self.reports.iter().filter(|one| one.expected.is_some());
+        defects.count() - self.count(Grade::NeverFired)
+    }
+
+    /// Why the matrix fails; empty if it passes.
+    pub fn failures(&self) -> Vec<String> {
+        let failed = self.reports.iter().filter(|one| one.grade().is_failure());
+        let mut failures: Vec<String> = failed.map(Report::to_string).collect();
+        let (detected, counted) = (self.count(Grade::Detected), self.counted());
+        if 100 * detected < DETECTED_PERCENT_MIN * counted {
+            failures.push(format!(
+                "{detected} of {counted} defects were detected, less than {DETECTED_PERCENT_MIN}%"
+            ));
+        }
+        failures
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_exclusions(f, &self.exclusions)?;
+        let mut wrong: Vec<&Report> = self.reports.iter().filter(|one| !one.is_right()).collect();
+        wrong.sort_by_key(|report| report.grade().is_failure());
+        if !wrong.is_empty() {
+            writeln!(f, "\nwrong results:")?;
+        }
+        for report in wrong {
+            report.write_details(f)?;
+        }
+        let (detected, counted) = (self.count(Grade::Detected), self.counted());
+        let percent = 100 * detected / counted.max(1);
+        writeln!(f, "\ndefect runs: {counted}")?;
+        writeln!(f, "  exit 1, matching property: {detected} ({percent}%)")?;
+        for (label, grade) in [
+            ("  exit 1, other property", Grade::OtherProperty),
+            ("  exit 3", Grade::Inconclusive),
+            ("  exit 0", Grade::FalsePass),
+            ("  exit 4 or no verdict", Grade::NoVerdict),
+            ("not counted, the defect never fired", Grade::NeverFired),
+        ] {
+            writeln!(f, "{label}: {}", self.count(grade))?;
+        }
+        let passed = self.count(Grade::TwinPassed);
+        let twins = passed + self.count(Grade::TwinFailed);
+        writeln!(f, "twins that passed: {passed} of {twins}")?;
+        for failure in self.failures() {
+            writeln!(f, "FAILED: {failure}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn defect_run(exit: i32, violated: &[&str]) -> Report {
+        Report {
+            expected: Some(vec!["crash"]),
+            exit: Some(exit),
+            effect: Some("sent SIGABRT".to_owned()),
+            violated: violated.iter().map(|&name| name.to_owned()).collect(),
+            ..Report::default()
+        }
+    }
+
+    /// Whether a matrix passes with this many detected defects and one more run.
+    fn passes(detected: usize, other: Report) -> bool {
+        let detected = (0..detected).map(|_| defect_run(1, &["log-pattern", "crash"]));
+        let summary = Summary {
+            reports: detected.chain([other]).collect(),
+            exclusions: Vec::new(),
+        };
+        summary.failures().is_empty()
+    }
+
+    #[test]
+    fn one_run_in_ten_may_be_inconclusive_or_violate_another_property() {
+        for (exit, violated) in [(3, &[][..]), (1, &["availability"])] {
+            assert!(passes(9, defect_run(exit, violated)));
+            assert!(!passes(8, defect_run(exit, violated)));
+        }
+    }
+
+    #[test]
+    fn a_false_pass_a_harness_failure_or_a_failed_twin_fails_the_matrix() {
+        for exit in [0, 2, 4] {
+            assert!(!passes(99, defect_run(exit, &[])), "exit {exit}");
+        }
+        for exit in [0, 1, 3, 4] {
+            let twin = Report {
+                exit: Some(exit),
+                ..Report::default()
+            };
+            assert_eq!(passes(99, twin), exit == 0);
+        }
+    }
+
+    #[test]
+    fn a_violation_without_an_effect_of_the_defect_is_not_a_detection() {
+        let run = Report {
+            effect: None,
+            ..defect_run(1, &["crash"])
+        };
+        assert_eq!(run.grade(), Grade::NeverFired);
+        assert!(!passes(99, run));
+    }
+}
