@@ -34,7 +34,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Options {
-    /// Run only the pairs whose ids contain one of these, such as `register/` or `/crash`
+    /// Run only the pairs whose id or defect starts with one of these: `set/`, `crash`
     #[arg(value_name = "PAIR")]
     patterns: Vec<String>,
     /// Run only the fixed sample of `./test all`
@@ -108,7 +108,8 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
         .buffer_unordered(options.jobs.get());
     let mut reports = Vec::new();
     while let Some(report) = running.next().await {
-        println!("[{}/{}] {report}", reports.len() + 1, cases.len());
+        let (number, seconds) = (reports.len() + 1, report.took.as_secs());
+        println!("[{number}/{}] {report}, {seconds} s", cases.len());
         if !options.keep && report.is_right() {
             fs::remove_dir_all(&report.dir)?;
         }

@@ -13,8 +13,9 @@ use params::Params;
 use crate::Result;
 use crate::profile::{Profile, Traffic};
 
-/// The fault in the rows of workloads. Every system survives it, even on one node.
-const USUAL_FAULT: &str = "freeze";
+/// The fault in the rows of workloads. Every testbed survives it, whereas a paused etcd leader
+/// revokes live leases when it resumes.
+const USUAL_FAULT: &str = "kill";
 /// The workload in the rows of faults.
 const USUAL_WORKLOAD: &str = "register";
 /// The sample has one in this many pairs of faults.
@@ -276,16 +277,17 @@ impl Matrix {
         }
     }
 
-    /// Keeps the pairs whose ids contain one of the patterns; all if there are none.
+    /// Keeps the pairs whose id or defect starts with one of the patterns; all if there are none.
     pub fn select(&mut self, patterns: &[String]) -> Result<()> {
+        let matches = |id: &str, pattern: &str| format!("/{id}").contains(&format!("/{pattern}"));
         for pattern in patterns {
-            if !self.pairs.iter().any(|pair| pair.id.contains(pattern)) {
+            if !self.pairs.iter().any(|pair| matches(&pair.id, pattern)) {
                 let hint = "`--list` shows the pairs and the exclusions";
                 return Err(format!("no pair matches `{pattern}`; {hint}").into());
             }
         }
         let is_selected =
-            |id: &str| patterns.is_empty() || patterns.iter().any(|pattern| id.contains(pattern));
+            |id: &str| patterns.is_empty() || patterns.iter().any(|pattern| matches(id, pattern));
         self.pairs.retain(|pair| is_selected(&pair.id));
         self.exclusions.retain(|excluded| is_selected(&excluded.id));
         Ok(())
@@ -357,7 +359,7 @@ mod tests {
     fn a_pattern_that_matches_no_pair_is_an_error() {
         let mut matrix = Matrix::generate();
         assert!(matrix.select(&["set/silent-watches".to_owned()]).is_err());
-        matrix.select(&["/silent-watches".to_owned()]).unwrap();
+        matrix.select(&["silent-watches".to_owned()]).unwrap();
         let ids: Vec<&str> = matrix.pairs.iter().map(|pair| &*pair.id).collect();
         assert_eq!(ids, ["herd/silent-watches", "watch/silent-watches"]);
     }

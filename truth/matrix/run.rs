@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use history::Header;
+use history::clock::Clock;
 use nemeses::{Entry, Step};
 use serde_json::json;
 
@@ -79,10 +80,12 @@ impl Runner {
             expected: (!case.is_twin).then(|| case.pair.matching_properties()),
             ..Report::default()
         };
+        let clock = Clock::start();
         if let Err(error) = self.fill(case, &mut report).await {
             report.exit = None;
             report.sentence = error.to_string();
         }
+        report.took = Duration::from_nanos(clock.now());
         report
     }
 
@@ -136,11 +139,11 @@ impl Runner {
         let mut definition: toml::Table = fs::read_to_string(&path)?.parse()?;
         let client = format!("exec {} saboteur {}", quoted(&self.saboteur), quoted(dir));
         definition.insert("client".to_owned(), client.into());
-        if let Some(timeout) = case.testbed.election_timeout {
+        for &(param, value) in case.testbed.params {
             let params = definition.entry("params");
             let params = params.or_insert(toml::Table::new().into()).as_table_mut();
             let params = params.ok_or("`params` is not a table")?;
-            params.insert("election-timeout".to_owned(), timeout.into());
+            params.insert(param.to_owned(), value.into());
         }
         fs::write(path, toml::to_string(&definition)?)?;
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::pairs::{Exclusion, write_exclusions};
 
@@ -22,6 +23,7 @@ pub struct Report {
     pub effect: Option<String>,
     pub violated: Vec<String>,
     pub sentence: String,
+    pub took: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,16 +12,15 @@ use systems::look::{self, SystemInfo};
 use crate::Result;
 use crate::pairs::Pair;
 
-/// A built-in system that passes with default settings.
+/// A built-in system that survives the faults of the matrix.
 #[derive(Debug)]
 pub struct Testbed {
     pub name: &'static str,
     pub nodes: usize,
     /// Whether several servers serve clients at once, so that losing one is not a total outage.
     pub has_active_replicas: bool,
-    /// The `election-timeout` to declare if the system has none, because the default bound of
-    /// `availability` is derived from it.
-    pub election_timeout: Option<&'static str>,
+    /// The parameters that its generated definition sets.
+    pub params: &'static [(&'static str, &'static str)],
 }
 
 /// In order of preference.
@@ -30,25 +29,26 @@ const TESTBEDS: &[Testbed] = &[
         name: "conclave",
         nodes: 3,
         has_active_replicas: false,
-        election_timeout: None,
+        params: &[],
     },
     Testbed {
         name: "etcd",
         nodes: 3,
         has_active_replicas: true,
-        election_timeout: None,
+        params: &[],
     },
     Testbed {
         name: "redis",
         nodes: 1,
         has_active_replicas: false,
-        election_timeout: Some("500ms"),
+        // The default bound of `availability` is derived from the election timeout.
+        params: &[("appendonly", "yes"), ("election-timeout", "500ms")],
     },
     Testbed {
         name: "nats",
         nodes: 3,
         has_active_replicas: true,
-        election_timeout: None,
+        params: &[],
     },
 ];
 
