@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix};
 use crate::node::Node;
+use crate::traffic::Traffic;
 
 /// The nodes of one cluster, whatever they are made of.
 #[async_trait]
@@ -42,4 +43,9 @@ pub(crate) trait Fabric: Debug + Send + Sync {
 
     /// Reads all counters.
     async fn counters(&self) -> Result<LinkCounters, Error>;
+
+    /// Reads the counts of the system's own frames; `None` if it does not count them.
+    async fn traffic(&self) -> Result<Option<Traffic>, Error> {
+        Ok(None)
+    }
 }

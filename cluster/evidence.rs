@@ -1,6 +1,8 @@
 //! Fault evidence: the state of a node's processes after an injection, which the agent reads from
 //! `/proc`. A fault without evidence is not verified. Times are `CLOCK_MONOTONIC` nanoseconds.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Timed;
@@ -120,6 +122,18 @@ pub struct ClockEvidence {
     /// How many of them began with their own clocks after the others were moved, because a program
     /// was executed, and were moved as soon as they were found.
     pub late: usize,
+}
+
+/// How a service has used its clocks since they were skewed. Counts are approximate.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClockUsage {
+    /// Reads of the wall clock through the vDSO.
+    pub wall_reads: u64,
+    /// Reads of any clock through the vDSO.
+    pub all_reads: u64,
+    /// The programs with children that exited before they could be patched.
+    pub parents_of_missed: BTreeSet<String>,
 }
 
 /// What the clock of a node's machine shows, against the true time.

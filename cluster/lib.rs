@@ -36,6 +36,7 @@ mod remedy;
 mod rhythm;
 mod spec;
 mod static_link;
+mod traffic;
 mod vitals;
 
 use std::process::ExitCode;
@@ -53,8 +54,8 @@ pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
 pub use error::{Error, Refusal, RefusalKind};
 pub use evidence::{
-    ClockEvidence, FreezeEvidence, FreezeMethod, KillEvidence, MachineClock, ProcessClock,
-    ProcessState, ThawEvidence,
+    ClockEvidence, ClockUsage, FreezeEvidence, FreezeMethod, KillEvidence, MachineClock,
+    ProcessClock, ProcessState, ThawEvidence,
 };
 pub use links::{Applied, LinkCount, LinkCounters, LinkMatrix, LinkPolicy};
 pub use network::Network;
@@ -67,6 +68,7 @@ pub use protocol::{
 pub use remedy::Remedy;
 pub use rhythm::{BEAT, Rhythm};
 pub use spec::{Backend, ClusterSpec, Engine, Machine, Role};
+pub use traffic::{LinkTraffic, Traffic};
 pub use vitals::{Gap, Vitals};
 
 use backends::containers::init;

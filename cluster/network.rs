@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::backend::Fabric;
 use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix};
+use crate::traffic::Traffic;
 
 /// The network of a cluster. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -43,5 +44,14 @@ impl Network {
     /// [`Error::Closed`] when the cluster is gone.
     pub async fn counters(&self) -> Result<LinkCounters, Error> {
         self.fabric.counters().await
+    }
+
+    /// Reads the counts of the frames that are not probes; `None` on SSH hosts, which do not count
+    /// them.
+    ///
+    /// # Errors
+    /// [`Error::Closed`] when the cluster is gone.
+    pub async fn traffic(&self) -> Result<Option<Traffic>, Error> {
+        self.fabric.traffic().await
     }
 }

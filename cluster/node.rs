@@ -18,7 +18,8 @@ use crate::channel::{Peer, PeerEvent, PipeReader, PipeWriter};
 use crate::clock::{RemoteClock, Timed, monotonic_ns, wall_ahead_ns};
 use crate::error::Error;
 use crate::evidence::{
-    ClockEvidence, FreezeEvidence, KillEvidence, MachineClock, ProcessState, ThawEvidence,
+    ClockEvidence, ClockUsage, FreezeEvidence, KillEvidence, MachineClock, ProcessState,
+    ThawEvidence,
 };
 use crate::protocol::{
     ClockSkew, CommandOutput, Measurement, MeasurementResult, NodeEventKind, ProbeArrival,
@@ -295,6 +296,15 @@ impl Node {
     pub async fn clocks(&self, service: &str) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
         self.ask_timed(Request::Clocks { service }).await
+    }
+
+    /// How a service has used its clocks since they were skewed or began to drift.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] when its clocks are not changed.
+    pub async fn clock_usage(&self, service: &str) -> Result<ClockUsage, Error> {
+        let service = service.to_owned();
+        self.ask(Request::ClockUsage { service }).await
     }
 
     /// Makes the clocks of the node's machine wrong: the time of day by so many nanoseconds, and

@@ -137,6 +137,10 @@ pub(crate) enum Request {
     Clocks {
         service: String,
     },
+    /// [`ClockUsage`](crate::ClockUsage).
+    ClockUsage {
+        service: String,
+    },
     /// Makes the clock of a machine wrong that is the node's own.
     /// [`MachineClock`](crate::MachineClock), as for the next two.
     SetMachineClock(ClockSkew),

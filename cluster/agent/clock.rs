@@ -22,6 +22,7 @@ mod remote_call;
 mod stub;
 #[cfg(target_arch = "x86_64")]
 mod tracee;
+pub(super) mod usage;
 #[cfg(target_arch = "x86_64")]
 mod vdso;
 
@@ -29,6 +30,7 @@ use nix::time::ClockId;
 
 use self::error::ClockError;
 use self::rate::Reading;
+use self::usage::Sample;
 use super::freeze::pause;
 use super::tree;
 use crate::clock::{monotonic_ns, read_ns};
@@ -142,12 +144,23 @@ pub(super) fn read(name: &str, look: ListProcesses<'_>) -> Result<ClockEvidence,
     Ok(evidence(asked_ns, read))
 }
 
-/// Whether there are processes in the tree whose clocks are not moved.
-pub(super) fn any_is_not_moved(look: ListProcesses<'_>) -> Result<bool, Refusal> {
-    let processes = look()?;
-    Ok(processes
-        .iter()
-        .any(|process| is_moved(process) == Ok(false)))
+/// Samples every process of a tree without stopping it. Those that are exiting, or are in the
+/// middle of an `exec`, are left out.
+pub(super) fn survey(look: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
+    let samples = look()?.into_iter().filter_map(|process| {
+        let reads = patch::reads(process.pid).ok()?;
+        let stat = tree::read_stat(process.pid)?;
+        Some(Sample {
+            id: (process.pid, process.start_time),
+            parent: stat.parent,
+            command: process.command,
+            own_faults: stat.faults[0],
+            child_faults: stat.faults[1],
+            is_fork: stat.is_fork,
+            reads,
+        })
+    });
+    Ok(samples.collect())
 }
 
 /// Moves the clocks of this process's children by a minute and back, and says how they are read

@@ -275,6 +275,7 @@ impl Agent {
             Request::Skew { service, offset_ns } => raw(&skews.skew(&service, offset_ns).await?),
             Request::Unskew { service } => raw(&skews.unskew(&service).await?),
             Request::Clocks { service } => raw(&skews.read(&service).await?),
+            Request::ClockUsage { service } => raw(&skews.usage(&service).await?),
             Request::SetMachineClock(wrong) => raw(&self.own_clock.set(wrong)?),
             Request::HealMachineClock => raw(&self.own_clock.heal()?),
             Request::MachineClock => raw(&self.own_clock.look()?),

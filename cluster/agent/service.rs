@@ -41,6 +41,8 @@ pub(super) struct Service {
     shim: i32,
     gone: watch::Receiver<bool>,
     program: Option<String>,
+    /// Whether the controller talks to it: a client or an observer.
+    is_relayed: bool,
     /// Set for a service that schism did not start, which has no shim.
     attached: Option<Arc<AttachedService>>,
 }
@@ -102,6 +104,7 @@ impl Services {
             shim,
             gone,
             program: None,
+            is_relayed: stream.is_some(),
             attached: None,
         };
         lock(&self.table).insert(name.clone(), Entry::Started(service));
@@ -165,6 +168,15 @@ impl Services {
         }
     }
 
+    /// The names of the client and observer programs.
+    pub(super) fn relayed(&self) -> Vec<String> {
+        let table = lock(&self.table);
+        let relayed = table
+            .iter()
+            .filter(|(_, entry)| matches!(entry, Entry::Started(service) if service.is_relayed));
+        relayed.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Registers a service that is already running.
     pub(super) fn adopt(&self, attached: Arc<AttachedService>) -> Result<(), Refusal> {
         let name = attached.name().to_owned();
@@ -173,6 +185,7 @@ impl Services {
             shim: 0,
             gone: watch::channel(false).1,
             program: None,
+            is_relayed: false,
             attached: Some(attached),
         };
         lock(&self.table).insert(name, Entry::Started(service));

@@ -8,10 +8,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::blocking::blocking;
+use super::clock::usage::UsageTracker;
 use super::clock::{self, Deviation, Readings};
 use super::service::Services;
-use crate::error::Refusal;
-use crate::evidence::ClockEvidence;
+use crate::error::{Refusal, RefusalKind};
+use crate::evidence::{ClockEvidence, ClockUsage};
 use crate::lock::lock;
 
 /// How often it is looked whether a service with a moved clock has executed something.
@@ -34,6 +35,7 @@ struct Skew {
     late: usize,
     /// Why the last that were found could not be moved.
     trouble: Option<Refusal>,
+    usage: UsageTracker,
 }
 
 impl Skews {
@@ -94,6 +96,11 @@ impl Skews {
                 deviation,
                 late: 0,
                 trouble: None,
+                // A strobing clock is set many times during one fault.
+                usage: skews
+                    .remove(name)
+                    .map(|skew| skew.usage)
+                    .unwrap_or_default(),
             };
             skews.insert(name.to_owned(), skew);
             self.changed.notify_one();
@@ -126,6 +133,15 @@ impl Skews {
         }
     }
 
+    pub(super) async fn usage(&self, name: &str) -> Result<ClockUsage, Refusal> {
+        self.keep_one(name).await;
+        let usage = self.lock().get(name).map(|skew| skew.usage.usage());
+        usage.ok_or_else(|| {
+            let message = format!("the clock of `{name}` is not changed");
+            Refusal::new(RefusalKind::NotVerified, message)
+        })
+    }
+
     /// Moves the clocks of what services execute while theirs are moved. Never returns.
     pub(super) async fn keep(&self) {
         loop {
@@ -149,8 +165,14 @@ impl Skews {
             return;
         };
         let target = service.clone();
-        if blocking(move || clock::any_is_not_moved(&|| target.look())).await == Ok(false) {
-            return;
+        if let Ok(samples) = blocking(move || clock::survey(&|| target.look())).await {
+            let all_are_patched = samples.iter().all(|sample| sample.reads.is_some());
+            if let Some(skew) = self.lock().get_mut(name) {
+                skew.usage.observe(samples);
+            }
+            if all_are_patched {
+                return;
+            }
         }
         let (name, skews) = (name.to_owned(), Arc::clone(&self.by_service));
         let kept = self

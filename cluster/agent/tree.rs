@@ -5,9 +5,16 @@ use std::io;
 
 use crate::evidence::ProcessState;
 
+/// A process flag from `linux/sched.h`.
+const PF_FORKNOEXEC: u32 = 0x40;
+
 /// One line of `/proc/PID/stat`, as far as it matters here.
-struct Stat {
-    parent: i32,
+pub(super) struct Stat {
+    pub parent: i32,
+    /// Whether it has executed nothing since it was forked.
+    pub is_fork: bool,
+    /// Its minor page faults, and those of the children that it has waited for.
+    pub faults: [i64; 2],
     process: ProcessState,
 }
 
@@ -91,7 +98,7 @@ pub(super) fn threads_waited_ns(pid: i32) -> Vec<(i32, u64)> {
     waited.collect()
 }
 
-fn read_stat(pid: i32) -> Option<Stat> {
+pub(super) fn read_stat(pid: i32) -> Option<Stat> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
@@ -102,6 +109,8 @@ fn parse_stat(line: &str) -> Option<Stat> {
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
     Some(Stat {
         parent: fields.get(1)?.parse().ok()?,
+        is_fork: fields.get(6)?.parse::<u32>().ok()? & PF_FORKNOEXEC != 0,
+        faults: [fields.get(7)?.parse().ok()?, fields.get(8)?.parse().ok()?],
         process: ProcessState {
             pid: pid.parse().ok()?,
             state: fields.first()?.chars().next()?,

@@ -150,6 +150,7 @@ pub(crate) fn serve(
                         FromPeer::answer(id, Ok(switch.apply(&links)))
                     }
                     SwitchRequest::Counters => FromPeer::answer(id, Ok(switch.counters())),
+                    SwitchRequest::Traffic => FromPeer::answer(id, Ok(switch.traffic())),
                 })?;
             }
         }

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use random::Random;
 
 use crate::links::LinkPolicy;
+use crate::ports::PROBE_PORT;
+use crate::traffic::{LinkTraffic, PolicyCounts};
 
 pub(super) const ETHERNET_HEAD_BYTES: usize = 14;
 /// A bandwidth limit drops frames that would queue for longer than this.
@@ -48,6 +50,7 @@ pub(super) struct Link {
     /// The lanes that hold frames, by the indices of their rules.
     lanes: BTreeMap<Vec<usize>, Lane>,
     generator: Option<Box<Random>>,
+    pub traffic: LinkTraffic,
 }
 
 impl Link {
@@ -97,12 +100,25 @@ impl Link {
         let (lane, policy) = self.classify(frame);
         let generator = self.generator.get_or_insert_with(|| Box::new(stream()));
         let mut happens = |probability: f64| probability > 0.0 && generator.chance(probability);
-        if policy.drop || happens(policy.loss) {
+        if policy.drop {
+            self.count(frame, &lane, |counts| counts.cut += 1);
+            return None;
+        }
+        if happens(policy.loss) {
+            self.count(frame, &lane, |counts| {
+                counts.exposed += 1;
+                counts.lost += 1;
+            });
             return None;
         }
         let copies = 1 + usize::from(happens(policy.duplicate));
         let reordered = happens(policy.reorder);
         let delay_ns = delay_ns(&policy, generator);
+        self.count(frame, &lane, |counts| {
+            counts.exposed += 1;
+            counts.duplicated += u64::from(copies > 1);
+            counts.reordered += u64::from(reordered);
+        });
         let mut due_ns = self.transmit(&lane, frame.len() * copies, now_ns)? + delay_ns;
         let ahead = self.lanes.get(&lane);
         if due_ns == now_ns && ahead.is_none() && !reordered {
@@ -135,6 +151,19 @@ impl Link {
             }
         }
         !policy.drop
+    }
+
+    /// Counts a frame of the system once for each set of ports in its lane.
+    fn count(&mut self, frame: &[u8], lane: &[usize], add: impl Fn(&mut PolicyCounts)) {
+        if is_probe(frame) {
+            return;
+        }
+        let ports = |&rule: &usize| self.rules[rule].policy.ports;
+        for (at, selected) in lane.iter().map(ports).enumerate() {
+            if !lane[..at].iter().map(ports).any(|other| other == selected) {
+                add(self.traffic.on_mut(selected));
+            }
+        }
     }
 
     fn enqueue(&mut self, lane: Vec<usize>, schedule: Schedule) {
@@ -175,6 +204,12 @@ impl Link {
         let policy = policies.reduce(|a, b| a.combined(&b)).unwrap_or_default();
         (lane, policy)
     }
+}
+
+/// Whether a frame is a datagram to an agent's probe port.
+pub(super) fn is_probe(frame: &[u8]) -> bool {
+    matches!(transport_ports(frame), Some([_, PROBE_PORT]))
+        && i32::from(frame[ETHERNET_HEAD_BYTES + 9]) == libc::IPPROTO_UDP
 }
 
 /// The source and destination ports of TCP or UDP over IPv4. Only a first fragment has them.
@@ -270,6 +305,23 @@ mod tests {
         link.reschedule(&frame(81), &mut queued, MS);
         assert_eq!(queued.due_ns, MS);
         assert!(link.release(&frame(81), queued) && link.is_clear());
+    }
+
+    #[test]
+    fn only_frames_of_the_system_count_and_a_cut_masks_a_delay() {
+        let mut link = Link::default();
+        let cut = |ports| LinkPolicy {
+            drop: true,
+            ..slow(0, ports)
+        };
+        link.set(vec![slow(1, ""), cut("80"), cut("80"), cut("90")]);
+        let mut probe = frame(PROBE_PORT);
+        (probe[23], probe[35]) = (17, 90);
+        assert!(link.admit(&probe, 0, || Seed::new(1).stream()).is_none());
+        let due = [80, 80, 81].map(|port| due_ms(&mut link, port));
+        assert_eq!(due, [None, None, Some(1)]);
+        let affected = [slow(1, ""), cut("80"), cut("90")].map(|of| link.traffic.affected(&of));
+        assert_eq!(affected, [1, 2, 0]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! switch.rs     frame forwarding
+//! stations.rs   which nodes receive a frame
 //! link.rs       the policies and queues of one link
 //! control.rs    control channel and event loop
 //! protocol.rs   requests from the controller
@@ -18,10 +19,12 @@ pub(crate) mod control;
 mod link;
 pub(crate) mod netlink;
 pub(crate) mod protocol;
+mod stations;
 pub(crate) mod step;
 pub(crate) mod switch;
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -36,6 +39,7 @@ use crate::backend::Fabric;
 use crate::channel::Peer;
 use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix};
+use crate::traffic::Traffic;
 
 /// The switch as the controller sees it.
 #[derive(Debug)]
@@ -55,6 +59,11 @@ impl Fabric for Emulated {
         let request = SwitchRequest::Counters;
         Ok(self.peer.call(request, Bytes::new()).await?.0)
     }
+
+    async fn traffic(&self) -> Result<Option<Traffic>, Error> {
+        let request = SwitchRequest::Traffic;
+        Ok(Some(self.peer.call(request, Bytes::new()).await?.0))
+    }
 }
 
 /// Makes `eth0` of this network namespace the device of a node, by its place among so many.
@@ -69,6 +78,9 @@ pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
     }
     batch.up(device);
     batch.address(device, node_addr(index), 24);
+    // There is no default route for multicast and broadcast to follow.
+    batch.route(device, Ipv4Addr::new(224, 0, 0, 0), 4);
+    batch.route(device, Ipv4Addr::BROADCAST, 32);
     step("set up the device", batch.run())
 }
 

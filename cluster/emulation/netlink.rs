@@ -1,5 +1,5 @@
 //! Route netlink, as much of it as a cluster needs: pairs of virtual Ethernet devices, addresses,
-//! permanent neighbours, devices up. It is not a general netlink library; messages are built in a
+//! routes and neighbours, devices up. It is not a general netlink library; messages are built in a
 //! batch and go to the kernel in one system call.
 
 use std::io;
@@ -119,6 +119,24 @@ impl Batch {
         self.bytes.extend_from_slice(&index.to_ne_bytes());
         self.attribute(libc::IFA_LOCAL, &addr.octets());
         self.attribute(libc::IFA_ADDRESS, &addr.octets());
+        self.end();
+    }
+
+    /// Routes a network through a device, without a gateway.
+    pub(crate) fn route(&mut self, index: u32, network: Ipv4Addr, prefix_bits: u8) {
+        self.begin(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
+        // `struct rtmsg`.
+        self.bytes
+            .extend_from_slice(&[libc::AF_INET as u8, prefix_bits, 0, 0]);
+        self.bytes.extend_from_slice(&[
+            libc::RT_TABLE_MAIN,
+            libc::RTPROT_BOOT,
+            libc::RT_SCOPE_LINK,
+            libc::RTN_UNICAST,
+        ]);
+        self.bytes.extend_from_slice(&0_u32.to_ne_bytes());
+        self.attribute(libc::RTA_DST, &network.octets());
+        self.attribute(libc::RTA_OIF, &index.to_ne_bytes());
         self.end();
     }
 

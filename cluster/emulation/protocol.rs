@@ -14,6 +14,8 @@ pub(crate) enum SwitchRequest {
     Apply { links: Vec<(u16, u16, LinkPolicy)> },
     /// Answered with [`LinkCounters`](crate::LinkCounters).
     Counters,
+    /// Answered with [`Traffic`](crate::Traffic).
+    Traffic,
 }
 
 /// The first message to a switch between nodes that exist already. Answered when they are

@@ -6,8 +6,9 @@
 //! is preceded by a `virtio_net_hdr`, which keeps segmentation and checksums offloaded: a TCP
 //! stream passes in pieces of up to 64 KiB, and no checksum is ever computed or broken.
 //!
-//! The matrix in effect when a frame is read applies to it. Nodes have permanent neighbour entries,
-//! so only unicast is forwarded. Loss is decided on arrival by a per-link random generator: the
+//! The matrix in effect when a frame is read applies to it. A broadcast or multicast frame is copied
+//! to every other node, and each copy is subject to the policy of its own link (see `stations.rs`).
+//! Loss is decided on arrival by a per-link random generator: the
 //! same seed drops the same frames of a link, regardless of traffic on others. Delayed frames keep
 //! their order within a link, with the exceptions in `link.rs`.
 //!
@@ -27,11 +28,12 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use nix::unistd::{read, write};
 use random::Seed;
 
-use super::addresses::node_mac;
-use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule};
+use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe};
+use super::stations::Stations;
 use crate::clock::monotonic_ns;
 use crate::journal::{self, Change};
 use crate::links::{Applied, LinkCounters, LinkPolicy};
+use crate::traffic::Traffic;
 
 /// `struct virtio_net_hdr` without the fields of mergeable buffers.
 const VNET_HEAD_BYTES: usize = 10;
@@ -57,6 +59,7 @@ pub(crate) struct Switch {
     seed: u64,
     ports: Vec<OwnedFd>,
     links: Vec<Link>,
+    stations: Stations,
     counters: LinkCounters,
     held: BinaryHeap<Reverse<DelayedFrame>>,
     sequence: u64,
@@ -80,6 +83,7 @@ impl Switch {
             seed,
             ports,
             links: (0..n * n).map(|_| Link::default()).collect(),
+            stations: Stations::default(),
             held: BinaryHeap::new(),
             sequence: 0,
             generation: 0,
@@ -151,6 +155,13 @@ impl Switch {
         &self.counters
     }
 
+    pub(crate) fn traffic(&self) -> Traffic {
+        Traffic {
+            nodes: self.ports.len(),
+            links: self.links.iter().map(|link| link.traffic.clone()).collect(),
+        }
+    }
+
     /// Forwards what a node has sent, up to a limit.
     pub(crate) fn receive(&mut self, from: usize) {
         let mut buffer = std::mem::take(&mut self.buffer);
@@ -168,13 +179,18 @@ impl Switch {
     }
 
     fn forward(&mut self, from: usize, frame: &[u8]) {
-        let destination = &frame[VNET_HEAD_BYTES..VNET_HEAD_BYTES + 6];
         let n = self.ports.len();
-        let to = usize::from(destination[5]).wrapping_sub(1);
-        if to >= n || to == from || destination != node_mac(to) {
-            return;
+        let receiver = self.stations.receiver(from, &frame[VNET_HEAD_BYTES..], n);
+        let receivers = receiver.map_or(0..n, |to| to..to + 1);
+        for to in receivers.filter(|&to| to != from) {
+            self.send(from, to, frame);
         }
-        let link = &mut self.links[from * n + to];
+    }
+
+    /// Sends a frame over one link.
+    fn send(&mut self, from: usize, to: usize, frame: &[u8]) {
+        let link = &mut self.links[from * self.ports.len() + to];
+        link.traffic.sent += u64::from(!is_probe(&frame[VNET_HEAD_BYTES..]));
         if link.is_clear() {
             self.deliver(from, to, frame);
             return;
@@ -214,6 +230,7 @@ impl Switch {
     }
 
     fn deliver(&mut self, from: usize, to: usize, frame: &[u8]) {
+        self.stations.learn(from, to, &frame[VNET_HEAD_BYTES..]);
         let sent = write(&self.ports[to], frame);
         let count = self.counters.at_mut(from, to);
         match sent {

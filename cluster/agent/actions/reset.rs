@@ -5,7 +5,7 @@
 //! the owner. Listening sockets and the sockets of other processes are not changed.
 
 use std::collections::BTreeMap;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -166,44 +166,34 @@ impl Reset {
         for name in names {
             processes.extend(services.processes(name).await?);
         }
+        let mut observers = Vec::new();
+        for name in services
+            .relayed()
+            .iter()
+            .filter(|name| !names.contains(name))
+        {
+            observers.extend(services.processes(name).await.unwrap_or_default());
+        }
         blocking(move || {
+            // Resetting the connection of a status poll would be no evidence about the system.
+            let mut spared = Vec::new();
+            each_socket(&observers, |socket| {
+                spared.extend(socket.local_addr().map(endpoint));
+                Ok(())
+            })?;
             let mut reset = Vec::new();
-            for process in &processes {
-                let result = self.reset_process(process, &mut reset);
-                // An exiting process fails in several ways, and no longer has an executable.
-                let executable = fs::read_link(format!("/proc/{}/exe", process.pid));
-                if !executable.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
-                    result.map_err(Refusal::io(format!(
-                        "reset the connections of {}",
-                        process.command
-                    )))?;
+            each_socket(&processes, |socket| {
+                if !socket
+                    .peer_addr()
+                    .is_ok_and(|peer| spared.contains(&endpoint(peer)))
+                {
+                    reset.extend(self.reset_socket(socket, disconnect)?);
                 }
-            }
+                Ok(())
+            })?;
             Ok(reset)
         })
         .await
-    }
-
-    fn reset_process(self, process: &ProcessState, reset: &mut Vec<String>) -> io::Result<()> {
-        let pidfd = open_process(process.pid)?;
-        // The pid may have been reused before it was opened.
-        if !tree::exists(process) {
-            return Ok(());
-        }
-        for entry in fs::read_dir(format!("/proc/{}/fd", process.pid))? {
-            let entry = entry?;
-            let target = fs::read_link(entry.path()).unwrap_or_default();
-            if target.to_string_lossy().starts_with("socket:")
-                && let Ok(fd) = entry.file_name().to_string_lossy().parse()
-            {
-                match borrow_descriptor(&pidfd, fd) {
-                    // It was closed in the meantime.
-                    Err(Errno::EBADF) => {}
-                    socket => reset.extend(self.reset_socket(&socket?.into(), disconnect)?),
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Aborts the socket if it is a selected TCP connection, and checks that it has lost its peer.
@@ -229,6 +219,52 @@ impl Reset {
             Err(_) => Ok(Some(format!("{local}-{peer}"))),
         }
     }
+}
+
+/// An address in the form that both ends of a connection report.
+fn endpoint(addr: SocketAddr) -> SocketAddr {
+    SocketAddr::new(addr.ip().to_canonical(), addr.port())
+}
+
+fn each_socket(
+    processes: &[ProcessState],
+    mut visit: impl FnMut(&TcpStream) -> io::Result<()>,
+) -> Result<(), Refusal> {
+    for process in processes {
+        let result = visit_sockets(process, &mut visit);
+        // An exiting process fails in several ways, and no longer has an executable.
+        let executable = fs::read_link(format!("/proc/{}/exe", process.pid));
+        if !executable.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            let what = format!("reset the connections of {}", process.command);
+            result.map_err(Refusal::io(what))?;
+        }
+    }
+    Ok(())
+}
+
+fn visit_sockets(
+    process: &ProcessState,
+    visit: &mut impl FnMut(&TcpStream) -> io::Result<()>,
+) -> io::Result<()> {
+    let pidfd = open_process(process.pid)?;
+    // The pid may have been reused before it was opened.
+    if !tree::exists(process) {
+        return Ok(());
+    }
+    for entry in fs::read_dir(format!("/proc/{}/fd", process.pid))? {
+        let entry = entry?;
+        let target = fs::read_link(entry.path()).unwrap_or_default();
+        if target.to_string_lossy().starts_with("socket:")
+            && let Ok(fd) = entry.file_name().to_string_lossy().parse()
+        {
+            match borrow_descriptor(&pidfd, fd) {
+                // It was closed in the meantime.
+                Err(Errno::EBADF) => {}
+                socket => visit(&socket?.into())?,
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_support() -> Result<(), Refusal> {

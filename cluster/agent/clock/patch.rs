@@ -12,6 +12,7 @@ use super::place::{ProcessMemory, VdsoState, foreign};
 use super::rate::Reading;
 use super::stub;
 use super::tracee::Tracee;
+use super::usage::Reads;
 use super::vdso::Vdso;
 use crate::clock::monotonic_ns;
 use crate::evidence::{ProcessClock, ProcessState};
@@ -48,6 +49,7 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
         Some(params @ 1..) => params,
         _ => place.make_page(&borrowed)?,
     };
+    place.reset_reads(params)?;
     // All functions are diverted before any of them says something else.
     place.set(params, 0)?;
     let moved = place
@@ -121,6 +123,17 @@ pub(super) fn is_moved(pid: i32) -> Result<bool, ClockError> {
     match ProcessMemory::of(pid)? {
         Some(place) => Ok(matches!(place.sight()?, VdsoState::Moved(_))),
         None => Ok(false),
+    }
+}
+
+/// The clock reads of a process; `None` if it is not patched. Nothing is stopped.
+pub(super) fn reads(pid: i32) -> Result<Option<Reads>, ClockError> {
+    let Some(place) = ProcessMemory::of(pid)? else {
+        return Ok(None);
+    };
+    match place.sight()? {
+        VdsoState::Moved(params) => place.reads(params).map(Some),
+        _ => Ok(None),
     }
 }
 

@@ -12,8 +12,9 @@ use super::adjustment::{Adjustment, RATE};
 use super::error::ClockError;
 use super::rate::Reading;
 use super::remote_call::RemoteCall;
-use super::stub::{self, ANSWER, JUMP, PAGE, Prologue, SEQUENCE, SLOT, SLOTS, Stub};
+use super::stub::{self, ANSWER, JUMP, PAGE, Prologue, READS, SEQUENCE, SLOT, SLOTS, Stub};
 use super::tracee::{PatchSite, RemoteThread};
+use super::usage::Reads;
 use super::vdso::{self, Vdso};
 use crate::clock::read_ns;
 
@@ -209,6 +210,22 @@ impl ProcessMemory {
     /// Changes the offset: the process sees the old one or the new one, also while it runs.
     pub(super) fn set(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
         self.adjust(params, Adjustment::Offset(offset_ns))
+    }
+
+    /// The clock reads that the stub has counted.
+    pub(super) fn reads(&self, params: u64) -> Result<Reads, ClockError> {
+        let mut counts = [[0; 8]; 2];
+        self.read(params + READS, counts.as_flattened_mut())?;
+        let [all, wall] = counts.map(u64::from_le_bytes);
+        Ok(Reads {
+            page: params,
+            wall,
+            all,
+        })
+    }
+
+    pub(super) fn reset_reads(&self, params: u64) -> Result<(), ClockError> {
+        self.write(params + READS, &[0; 16])
     }
 
     /// Whether the current adjustment is a drift.

@@ -7,6 +7,7 @@
 //!   8     address of the parameter page           64   slot 0: see `Adjustment`
 //!   16    address of the true clock function      128  slot 1
 //!   24    clock_gettime, gettimeofday, time       192  result of a remote clock read
+//!                                                 256  counts of all reads, and of wall clock reads
 //!   ...   remote call code and arguments          4096 top of the remote call's stack
 //!   ...   relocated prologues of the kernel's functions, each followed by a jump back
 //! ```
@@ -36,6 +37,7 @@ pub(super) const SEQUENCE: u64 = 0;
 pub(super) const SLOTS: u64 = 64;
 pub(super) const SLOT: u64 = 64;
 pub(super) const ANSWER: u64 = 192;
+pub(super) const READS: u64 = 256;
 
 // The functions keep to the C ABI of x86-64. On entry the stack is 8 beyond a multiple of 16, and a
 // call needs it at such a multiple.
@@ -62,13 +64,22 @@ global_asm!(
     "call 7f",
     "test eax, eax",
     "jnz 6f",
+    // r11 is 1 unless this is a remote call, whose stack is in the parameter page. The counters are
+    // not atomic: a lost increment does no harm.
+    "mov rdx, [rip + 2b]",
+    "mov rcx, rsp",
+    "sub rcx, rdx",
+    "xor r11d, r11d",
+    "cmp rcx, 4096",
+    "setae r11b",
+    "add [rdx + 256], r11",
     "cmp ebx, 11",
     "ja 6f",
     // REALTIME (0), REALTIME_COARSE (5), REALTIME_ALARM (8) and TAI (11)
     "mov ecx, 0x921",
     "bt ecx, ebx",
     "jnc 6f",
-    "mov rdx, [rip + 2b]",
+    "add [rdx + 264], r11",
     "4: movzx ecx, byte ptr [rdx]",
     "mov r8d, ecx",
     "and r8d, 1",
@@ -475,6 +486,18 @@ mod tests {
                 assert!(before <= told && told <= after, "clock {clock}: {told}");
             }
         }
+    }
+
+    #[test]
+    fn reads_are_counted() {
+        let here = LocalStub::new();
+        for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
+            here.clock(clock).unwrap();
+        }
+        here.call::<Time>(2)(ptr::null_mut());
+        // SAFETY: the parameter page is ours and aligned.
+        let counts = unsafe { here.params.add(READS as usize).cast::<[u64; 2]>().read() };
+        assert_eq!(counts, [3, 2]);
     }
 
     #[test]

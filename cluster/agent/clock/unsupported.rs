@@ -2,6 +2,7 @@
 
 use super::error::ClockError;
 use super::rate::Reading;
+use super::usage::Reads;
 use crate::evidence::{ProcessClock, ProcessState};
 
 fn refused<T>() -> Result<T, ClockError> {
@@ -25,6 +26,11 @@ pub(super) fn drift(
 
 /// No process is patched.
 pub(super) fn sample(_process: &ProcessState) -> Result<Option<Reading>, ClockError> {
+    Ok(None)
+}
+
+/// No process is patched.
+pub(super) fn reads(_pid: i32) -> Result<Option<Reads>, ClockError> {
     Ok(None)
 }
 

@@ -46,6 +46,7 @@ impl Services {
             shim: process.shim,
             gone,
             program: None,
+            is_relayed: false,
             attached: None,
         };
         lock(&self.commands).retain(|earlier| !*earlier.gone.borrow());

@@ -42,6 +42,7 @@ const TESTS: &[Test] = tests![
     clocks::nobody_is_left_in_the_middle_of_what_is_overwritten,
     clocks::clocks_that_cannot_be_moved_are_refused,
     network::cuts_are_cuts_in_their_direction_only,
+    network::multicast_and_broadcast_are_subject_to_each_link,
     network::matrices_are_swapped_atomically,
     network::delay_and_jitter,
     network::loss_is_as_asked_and_repeatable,

@@ -139,6 +139,34 @@ async fn total(mut pipe: Pipe) -> u64 {
         .expect("a number")
 }
 
+pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
+    let lab = Lab::new(3).await;
+    lab.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
+    let reached = ready(&lab, "n2", &["count"]).await;
+    let cut_off = ready(&lab, "n3", &["count"]).await;
+    // Every host is a member of this group.
+    let sender = ready(&lab, "n1", &["blast", "224.0.0.1"]).await;
+    let network = lab.cluster.network();
+    until("multicast on both links", || async {
+        let traffic = network.traffic().await.expect("counts").expect("a switch");
+        traffic.at(0, 1).sent() > 1000 && traffic.at(0, 2).affected(&LinkPolicy::CUT) > 1000
+    })
+    .await;
+    total(sender).await;
+    assert!(total(reached).await > 0);
+    assert_eq!(total(cut_off).await, 0);
+
+    // Nobody has this address, so n2 broadcasts an ARP request.
+    let unused = "10.9.0.200".parse().expect("an address");
+    lab.node("n2").send_probe(unused, 1, 1).await.expect("sent");
+    until("the ARP request", || async {
+        let counters = network.counters().await.expect("counters");
+        counters.at(1, 0).delivered > 0 && counters.at(1, 2).delivered > 0
+    })
+    .await;
+    lab.end().await;
+}
+
 pub(crate) async fn matrices_are_swapped_atomically() {
     let lab = Lab::new(3).await;
     let (n2, n3) = (

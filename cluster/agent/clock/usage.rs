@@ -1,0 +1,160 @@
+//! Tracks how a service uses its clocks during a clock fault. Does no I/O.
+//!
+//! A program that is executed and exits between two samples is never patched, and reads the true
+//! time. It is detected by its page faults, which the kernel adds to its parent's `cminflt`: those
+//! that no sampled child accounts for belong to children that were never seen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::evidence::ClockUsage;
+
+/// The page faults allowed for a sampled child after its last sample.
+const EXIT_FAULTS: i64 = 30;
+
+/// A process id and its start time.
+pub(in crate::agent) type ProcessId = (i32, u64);
+
+/// The clock reads counted in one parameter page, which forked processes share.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::agent) struct Reads {
+    pub page: u64,
+    pub wall: u64,
+    pub all: u64,
+}
+
+/// The state of one process at one moment.
+#[derive(Debug, Clone)]
+pub(in crate::agent) struct Sample {
+    pub id: ProcessId,
+    pub parent: i32,
+    pub command: String,
+    pub own_faults: i64,
+    /// The page faults of the children that it has waited for.
+    pub child_faults: i64,
+    /// Whether it was forked and has executed nothing, so that it inherited the patch.
+    pub is_fork: bool,
+    /// `None` if it is not patched.
+    pub reads: Option<Reads>,
+}
+
+#[derive(Debug, Clone)]
+struct Process {
+    last: Sample,
+    /// The part of `child_faults` from before the fault, or from sampled children.
+    explained_faults: i64,
+    has_forked_workers: bool,
+}
+
+/// The samples of one service so far.
+#[derive(Debug, Clone, Default)]
+pub(in crate::agent) struct UsageTracker {
+    processes: BTreeMap<ProcessId, Process>,
+    living: BTreeSet<ProcessId>,
+    pages: BTreeMap<u64, Reads>,
+    saw_exec: bool,
+}
+
+impl UsageTracker {
+    /// Adds a sample of every living process.
+    pub(in crate::agent) fn observe(&mut self, samples: Vec<Sample>) {
+        let is_first = self.processes.is_empty();
+        let earlier = std::mem::replace(&mut self.living, samples.iter().map(|s| s.id).collect());
+        for sample in samples {
+            self.saw_exec |= sample.reads.is_none() && !sample.is_fork;
+            self.pages
+                .extend(sample.reads.map(|reads| (reads.page, reads)));
+            let process = self.processes.entry(sample.id).or_insert_with(|| Process {
+                explained_faults: if is_first { sample.child_faults } else { 0 },
+                has_forked_workers: false,
+                last: sample.clone(),
+            });
+            process.last = sample;
+        }
+        for id in earlier {
+            let child = self.processes[&id].last.clone();
+            let mut parents = self
+                .processes
+                .range_mut((child.parent, 0)..=(child.parent, id.1));
+            let Some((_, parent)) = parents.next_back() else {
+                continue;
+            };
+            if self.living.contains(&id) {
+                // Two samples, because every child is a fork just before it calls `exec`.
+                parent.has_forked_workers |= child.is_fork;
+            } else {
+                parent.explained_faults += child.own_faults + child.child_faults + EXIT_FAULTS;
+            }
+        }
+    }
+
+    pub(in crate::agent) fn usage(&self) -> ClockUsage {
+        // The unseen children of a server with forked workers are taken for more of them.
+        let missed = self.processes.values().filter(|process| {
+            process.last.child_faults > process.explained_faults
+                && (self.saw_exec || !process.has_forked_workers)
+        });
+        ClockUsage {
+            wall_reads: self.pages.values().map(|reads| reads.wall).sum(),
+            all_reads: self.pages.values().map(|reads| reads.all).sum(),
+            parents_of_missed: missed.map(|process| process.last.command.clone()).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(child_faults: i64) -> Sample {
+        Sample {
+            id: (10, 1),
+            parent: 1,
+            command: "server".to_owned(),
+            own_faults: 900,
+            child_faults,
+            is_fork: false,
+            reads: Some(Reads {
+                page: 4096,
+                wall: 7,
+                all: 9,
+            }),
+        }
+    }
+
+    fn child(is_fork: bool) -> Sample {
+        Sample {
+            id: (11, 2),
+            parent: 10,
+            own_faults: 100,
+            is_fork,
+            ..server(0)
+        }
+    }
+
+    fn usage(rounds: Vec<Vec<Sample>>) -> ClockUsage {
+        let mut tracker = UsageTracker::default();
+        rounds
+            .into_iter()
+            .for_each(|samples| tracker.observe(samples));
+        tracker.usage()
+    }
+
+    #[test]
+    fn only_children_that_were_never_sampled_are_missed() {
+        let missed = |rounds| usage(rounds).parents_of_missed.len();
+        assert_eq!(missed(vec![vec![server(500)], vec![server(500)]]), 0);
+        assert_eq!(missed(vec![vec![server(500)], vec![server(590)]]), 1);
+        let sampled = |after| {
+            let during = vec![server(0), child(false)];
+            vec![vec![server(0)], during, vec![server(after)]]
+        };
+        assert_eq!((missed(sampled(105)), missed(sampled(195))), (0, 1));
+    }
+
+    #[test]
+    fn forked_workers_share_their_counters_and_are_not_missed() {
+        let seen = usage([0, 400].map(|n| vec![server(n), child(true)]).to_vec());
+        assert_eq!((seen.wall_reads, seen.all_reads), (7, 9));
+        assert!(seen.parents_of_missed.is_empty());
+    }
+}

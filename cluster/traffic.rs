@@ -1,0 +1,89 @@
+//! Counts of the frames that the system under test sent, and of what link policies did to them.
+//! Probes between agents are not included.
+
+use serde::{Deserialize, Serialize};
+
+use crate::links::LinkPolicy;
+use crate::ports::Ports;
+
+/// What the policies of one link did to the frames on the same ports.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PolicyCounts {
+    pub cut: u64,
+    /// Frames that were not cut, and so were subject to all other impairments.
+    pub exposed: u64,
+    pub lost: u64,
+    pub duplicated: u64,
+    pub reordered: u64,
+}
+
+/// The system's frames on one directed link since the cluster was created.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkTraffic {
+    pub(crate) sent: u64,
+    by_ports: Vec<(Ports, PolicyCounts)>,
+}
+
+impl LinkTraffic {
+    /// All frames, whatever happened to them.
+    #[must_use]
+    pub fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    /// The frames that a policy of this kind, on these ports, could have affected.
+    #[must_use]
+    pub fn exposed(&self, policy: &LinkPolicy) -> u64 {
+        let counts = self.on(policy.ports);
+        if policy.drop {
+            counts.cut
+        } else {
+            counts.exposed
+        }
+    }
+
+    /// The frames that a policy of this kind, on these ports, dropped, delayed or duplicated.
+    #[must_use]
+    pub fn affected(&self, policy: &LinkPolicy) -> u64 {
+        let counts = self.on(policy.ports);
+        let by_chance = [
+            (policy.loss, counts.lost),
+            (policy.duplicate, counts.duplicated),
+            (policy.reorder, counts.reordered),
+        ];
+        let used = by_chance.into_iter().find(|&(chance, _)| chance > 0.0);
+        used.map_or(self.exposed(policy), |(_, frames)| frames)
+    }
+
+    fn on(&self, ports: Ports) -> PolicyCounts {
+        let found = self.by_ports.iter().find(|(other, _)| *other == ports);
+        found.map(|&(_, counts)| counts).unwrap_or_default()
+    }
+
+    pub(crate) fn on_mut(&mut self, ports: Ports) -> &mut PolicyCounts {
+        let found = self.by_ports.iter().position(|(other, _)| *other == ports);
+        let at = found.unwrap_or_else(|| {
+            self.by_ports.push((ports, PolicyCounts::default()));
+            self.by_ports.len() - 1
+        });
+        &mut self.by_ports[at].1
+    }
+}
+
+/// The system's frames on every directed link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    pub(crate) nodes: usize,
+    pub(crate) links: Vec<LinkTraffic>,
+}
+
+impl Traffic {
+    /// The frames from one node to another, by index.
+    ///
+    /// # Panics
+    /// When an index is out of range.
+    #[must_use]
+    pub fn at(&self, from: usize, to: usize) -> &LinkTraffic {
+        &self.links[from * self.nodes + to]
+    }
+}
