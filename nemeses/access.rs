@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use cluster::actions::{ActionCall, ActionReport};
 use cluster::{
-    Applied, ClockEvidence, Error, FreezeEvidence, KillEvidence, LinkMatrix, MachineClock,
-    ProbeArrival, ProbeBurst, ProcessState, ThawEvidence,
+    Applied, ClockEvidence, ClockUsage, Error, FreezeEvidence, KillEvidence, LinkMatrix,
+    MachineClock, ProbeArrival, ProbeBurst, ProcessState, ThawEvidence, Traffic,
 };
 
 use crate::effect::Effect;
@@ -49,6 +49,11 @@ pub trait ClusterAccess: Send + Sync {
     /// How many frames were dropped on purpose so far, per link.
     async fn drops(&self) -> Result<DropCounts, Error>;
 
+    /// The system's own frames so far; `None` if the network does not count them.
+    async fn traffic(&self) -> Result<Option<Traffic>, Error> {
+        Ok(None)
+    }
+
     /// Sends numbered datagrams from one node to the agent of another.
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error>;
 
@@ -81,6 +86,11 @@ pub trait ClusterAccess: Send + Sync {
 
     /// What the clocks of a service or client program say.
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error>;
+
+    /// How a service or client program has used its clocks since they were changed.
+    async fn clock_usage(&self, node: &str, _process: &str) -> Result<ClockUsage, Error> {
+        Err(Error::Spec(format!("{node} does not count clock reads")))
+    }
 
     /// Sets the clock of a node's machine to so many nanoseconds ahead of the true time, and lets
     /// all clocks there go so many parts in a million too fast.

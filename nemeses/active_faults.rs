@@ -148,6 +148,18 @@ impl ActiveFaults {
             .any(|(&id, active)| id != except && active.hit.includes(process))
     }
 
+    /// The links that faults other than `except` affect with a policy that `counts`.
+    pub(crate) fn links_of_others(
+        &self,
+        except: u64,
+        counts: impl Fn(LinkPolicy) -> bool,
+    ) -> BTreeSet<(String, String)> {
+        let others = self.faults.iter().filter(|(id, _)| **id != except);
+        let hits = others.map(|(_, active)| &active.hit);
+        let hits = hits.filter(|hit| counts(hit.effect.on_links()));
+        hits.flat_map(|hit| hit.links.iter().cloned()).collect()
+    }
+
     /// Whether a fault that ends processes decides when this one runs again.
     pub(crate) fn keeps_down(&self, process: &(String, String)) -> bool {
         self.hits().chain(&self.permanent).any(|hit| {

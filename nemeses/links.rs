@@ -1,6 +1,8 @@
 //! Shared by network faults: link selection parameters and the state of an active fault. Link
 //! probing is in `probe.rs`.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use cluster::{Applied, LinkPolicy, Ports};
 use params::{Param, ParamKind, Params};
@@ -234,12 +236,45 @@ impl LinkHold {
 /// The injection of a link fault that stays the same until it is healed.
 pub(crate) fn steady(strike: Strike, claimed: ExpectedState) -> Box<dyn Injection> {
     let hold = LinkHold::new(strike);
-    Box::new(SteadyLinks { hold, claimed })
+    Box::new(SteadyLinks {
+        hold,
+        claimed,
+        was_verified: false,
+    })
 }
 
 struct SteadyLinks {
     hold: LinkHold,
     claimed: ExpectedState,
+    /// Whether probes have shown the fault. They cannot while other faults cut all its links.
+    was_verified: bool,
+}
+
+impl SteadyLinks {
+    /// Its links on which no other fault has a policy that `counts`.
+    fn links_without(&self, counts: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
+        let strike = &self.hold.strike;
+        strike.links() - &strike.run.active().links_of_others(strike.id(), counts)
+    }
+
+    /// Probes all links. Where other faults cut them all, the count of affected packets decides
+    /// instead whether the fault took effect, if the network has one.
+    async fn probe_all(&mut self) -> Proof {
+        let is_masked = |links: &Self| links.links_without(|other| other.drop).is_empty();
+        let was_masked = is_masked(self);
+        let proof = self.hold.prove(self.claimed).await;
+        self.was_verified = proof.is_ok();
+        let access = &self.hold.strike.installed().access;
+        match proof {
+            Err(masked)
+                if (was_masked || is_masked(self))
+                    && matches!(access.traffic().await, Ok(Some(_))) =>
+            {
+                Ok(masked)
+            }
+            proof => proof,
+        }
+    }
 }
 
 #[async_trait]
@@ -253,7 +288,29 @@ impl Injection for SteadyLinks {
     }
 
     async fn verify(&mut self) -> Proof {
-        self.hold.prove(self.claimed).await
+        self.probe_all().await
+    }
+
+    /// A fault that was verified has taken effect, even if another one masks it later. So only
+    /// the links that it has to itself are probed again.
+    async fn recheck(&mut self) -> Proof {
+        if !self.was_verified {
+            return self.probe_all().await;
+        }
+        let hold = &self.hold;
+        let mut own = self.links_without(|_| true);
+        while !own.is_empty() {
+            let installed = hold.strike.installed();
+            let proof = probe::prove(installed, &own, &hold.policy, self.claimed).await;
+            let still_own = &own & &self.links_without(|_| true);
+            if proof.is_ok() || still_own == own {
+                return proof;
+            }
+            own = still_own;
+        }
+        Ok(Evidence::says(
+            "other faults now affect all its links".to_owned(),
+        ))
     }
 
     async fn heal(&mut self) -> Proof {

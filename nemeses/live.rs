@@ -6,8 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster::actions::{Action, ActionCall, ActionReport};
 use cluster::{
-    Applied, ClockEvidence, Cluster, Error, FreezeEvidence, Guest, KillEvidence, LinkMatrix,
-    MachineClock, Network, Node, ProbeArrival, ProbeBurst, ProcessState, ThawEvidence,
+    Applied, ClockEvidence, ClockUsage, Cluster, Error, FreezeEvidence, Guest, KillEvidence,
+    LinkMatrix, MachineClock, Network, Node, ProbeArrival, ProbeBurst, ProcessState, ThawEvidence,
+    Traffic,
 };
 
 use crate::access::{ClusterAccess, DropCounts};
@@ -94,6 +95,10 @@ impl ClusterAccess for OnCluster {
         }))
     }
 
+    async fn traffic(&self) -> Result<Option<Traffic>, Error> {
+        self.network.traffic().await
+    }
+
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error> {
         self.node(from)?
             .send_probe(self.node(to)?.addr(), nonce, count)
@@ -146,6 +151,10 @@ impl ClusterAccess for OnCluster {
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
         let read = self.node(node)?.clocks(process).await?;
         Ok(self.clocks_in_run(read))
+    }
+
+    async fn clock_usage(&self, node: &str, process: &str) -> Result<ClockUsage, Error> {
+        self.node(node)?.clock_usage(process).await
     }
 
     async fn set_machine_clock(

@@ -98,3 +98,30 @@ fn a_cut_of_one_port_isolates_nobody() {
         assert_eq!(cut("holder").silences_holder(), is_partition);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
+    for (fault, _) in FAULTS {
+        for mask in ["cut", "lossy", "freeze", "kill"] {
+            let params = match mask {
+                "lossy" => json!({ "loss": 0.999 }),
+                _ => json!({}),
+            };
+            let faults = vec![
+                plain("1s", fault, "n2", "6s"),
+                raw("5s", mask, "n2", "9s", params),
+            ];
+            assert_done(&Bench::new(&Fake::new(3, 0), faults, None).run().await);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fault_that_is_masked_throughout_is_not_verified() {
+    let faults = vec![
+        plain("1s", "cut", "n2", "9s"),
+        plain("2s", "slow", "n2", "2s"),
+    ];
+    let finished = Bench::new(&Fake::new(3, 0), faults, None).run().await;
+    assert_unverified(outcome(&finished, 2), "other faults cut all its links");
+}
