@@ -39,6 +39,18 @@ fn a_fault_that_cannot_happen_is_refused() {
             "{ fault = 'upgrade', system-params = { heartbeat = '9s' } }",
             "at most half",
         ),
+        (
+            "{ fault = 'clock-drift', params = { process = 'conclve' } }",
+            "the target `leader` has no process `conclve`",
+        ),
+        (
+            "{ fault = 'kill', target = 'n1,c1', params = { process = 'conclave' } }",
+            "c1 has no process `conclave`",
+        ),
+        (
+            "{ fault = 'pause', target = 'clients', params = { process = 'conclave' } }",
+            "has no process",
+        ),
         ("{ fault = 'add-member' }", "membership hooks"),
         ("{ fault = 'wipe', target = 'clients' }", "cannot target"),
     ] {

@@ -1,11 +1,12 @@
 //! Resolves the `faults` and `random-faults` of a cell.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use nemeses::{
     FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement, Roster,
 };
-use params::{Params, SpecError};
+use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
 use super::context::{Context, json};
@@ -14,6 +15,8 @@ use super::raw::{RawCell, RawFault, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::Usage;
 use super::{Cell, VAULT, fields};
+use crate::run::clients::CLIENT_SERVICE;
+use crate::run::deploy::service_names;
 
 impl Context<'_> {
     /// Checks the faults one by one, each error pointing to its place, and then together.
@@ -34,6 +37,7 @@ impl Context<'_> {
             planned.trigger = self.trigger(raw, index, cell)?;
             planned.system_params = self.changed_params(entry, &planned, cell)?;
             self.check_system(entry, &planned, cell)?;
+            self.check_process(entry, &planned, cell)?;
             for _ in 0..self.count(raw.repeat.as_ref(), &fields::REPEAT)? {
                 cell.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
@@ -176,6 +180,64 @@ impl Context<'_> {
             self.at(entry.span(), error.message)
                 .help(format!("see {}", error.path))
         })
+    }
+
+    /// Refuses a `process` that does not run where the fault may be injected.
+    fn check_process(
+        &self,
+        entry: &Spanned<RawFault>,
+        planned: &PlannedFault,
+        cell: &Cell,
+    ) -> Result<(), SpecError> {
+        let given = entry.get_ref().params.get("process");
+        let Some((span, wanted)) = given
+            .and_then(|value| Some((value.span(), value.get_ref().as_str()?)))
+            .filter(|(_, wanted)| !wanted.is_empty())
+        else {
+            return Ok(());
+        };
+        let roster = cell.roster();
+        let all = roster
+            .servers
+            .iter()
+            .chain(&roster.clients)
+            .chain(&roster.others);
+        let named = all.clone().filter(|node| planned.may_target(node, &roster));
+        // The process must run on some node of each group.
+        let mut groups: Vec<Vec<&String>> = named.map(|node| vec![node]).collect();
+        let on_clients = planned.is_aimed_at_clients(&roster);
+        if groups.is_empty() {
+            groups.push(if on_clients && !roster.clients.is_empty() {
+                roster.clients.iter().collect()
+            } else if on_clients || planned.needs_trigger(&roster) || cell.is_observed() {
+                all.collect()
+            } else {
+                roster.servers.iter().collect()
+            });
+        }
+        for nodes in groups {
+            let names = nodes
+                .iter()
+                .flat_map(|node| match roster.clients.contains(node) {
+                    true => vec![CLIENT_SERVICE.to_owned()],
+                    false => service_names(cell, node),
+                });
+            let names: BTreeSet<String> = names.collect();
+            if names.contains(wanted) {
+                continue;
+            }
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            let place = match nodes[..] {
+                [node] => node.clone(),
+                _ => format!("the target `{}`", planned.target()),
+            };
+            let help = did_you_mean(wanted, names.iter().copied())
+                .unwrap_or_else(|| format!("set `process` to one of: {}", names.join(", ")));
+            return Err(self
+                .at(span, format!("{place} has no process `{wanted}`"))
+                .help(help));
+        }
+        Ok(())
     }
 
     fn fault(

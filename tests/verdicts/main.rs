@@ -18,7 +18,7 @@ const REASONS: &[(&str, &str)] = &[
     ("inconclusive/second-fault-never-strikes", "fault 2"),
     (
         "inconclusive/required-adds-to-the-faults",
-        "has no process `server`",
+        "`server` is not running",
     ),
     (
         "inconclusive/fault-that-did-not-hold",
