@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Kind, Meaning, Outcome, Process, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use crate::faults::{Fault, Spans, faults, join};
 use crate::ident::Ident;
-use crate::leaders::Leaders;
+use crate::leaders::{Leaders, views};
 use crate::params::{self, Param, Takes};
 use crate::{
     Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
@@ -107,6 +107,10 @@ impl Checker for Coverage {
                 ),
                 Metric::number("faults_unverified", "faults that could not be verified"),
                 Metric::number("leader_changes", "observed leader changes"),
+                Metric::number(
+                    "leader_reports",
+                    "status responses that named a leader, in a run without operations",
+                ),
                 Metric::number("handovers", "times a lock passed to another client thread"),
                 Metric::number("final_reads", "successful final reads"),
                 Metric::number("ok_before_faults", "`ok_before_faults` of one function")
@@ -120,7 +124,7 @@ impl Checker for Coverage {
     }
 
     fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["ok"], 1)] }
+        const { &[Evidence::of(&["ok", "leader_reports"], 1)] }
     }
 
     fn example(&self) -> Example {
@@ -144,7 +148,16 @@ impl Checker for Coverage {
         } else {
             Checked::unknown(Reason::Coverage(missing.join("; ")))
         };
-        seen.count(result, handovers(history))
+        let result = seen.count(result, handovers(history));
+        let sends_nothing =
+            Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
+        if !sends_nothing || history.ops().next().is_some() {
+            return result;
+        }
+        let reports = views(history).filter(|view| view.leader.is_some());
+        result
+            .count("leader_reports", reports.count() as u64)
+            .blind_spot("there were no operations: only leaders, crashes and logs were checked")
     }
 }
 

@@ -1,5 +1,7 @@
 //! Obligation: servers and clients work again after the faults are healed.
 
+mod leaders;
+
 use std::collections::BTreeMap;
 
 use history::{History, Meaning, Op};
@@ -22,6 +24,9 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
         Some(Recovery::Failed(why)) => Some(format!(
             "the cluster did not recover ({why}): see its logs, or raise `settle`"
         )),
+        Some(Recovery::Ready) if leaders::applies(evidence.history) => {
+            leaders::unmet(evidence, recent_since_ns(evidence))
+        }
         Some(Recovery::Ready) if !served_at_the_end(evidence) => Some(
             "the system served no request at the end of the run: see its logs, or raise `settle`"
                 .to_owned(),
@@ -52,8 +57,13 @@ fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
     changes.max().unwrap_or(0)
 }
 
+/// From when the system must be seen working.
+fn recent_since_ns(evidence: &Evidence<'_>) -> u64 {
+    last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS))
+}
+
 fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
-    let since_ns = last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS));
+    let since_ns = recent_since_ns(evidence);
     if crate::observed::applies(evidence.history) {
         return crate::observed::worked_since(evidence.history, since_ns);
     }

@@ -27,6 +27,7 @@ mod queue;
 mod readers;
 mod register;
 mod set;
+mod status;
 mod tablets;
 mod transactions;
 mod watch;
@@ -60,10 +61,14 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &queue::Queue,
     &message_log::MessageLog,
     &observed::Observed,
+    &status::Status,
 ];
 
 /// The workload that has no clients, for systems that report their own operations.
 pub const OBSERVED: &str = "observed";
+
+/// The workload of a cell that names none: it only watches the leaders that servers report.
+pub const STATUS: &str = "status";
 
 /// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
 pub const HOLDER_KEY: &str = "holder_key";
@@ -73,7 +78,7 @@ pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {
     WORKLOADS
         .iter()
         .copied()
-        .filter(|workload| workload.name() != OBSERVED)
+        .filter(|workload| ![OBSERVED, STATUS].contains(&workload.name()))
 }
 
 /// The workload with this name.

@@ -59,17 +59,14 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
         )?;
     }
     draft.toml += "]\n";
-    draft.resolve().map_err(|mut error| {
-        if lacks_workload(&error) {
-            let names: Vec<_> = workloads::WORKLOADS
-                .iter()
-                .map(|workload| workload.name())
-                .collect();
-            error.message = "this system needs `--workload`".to_owned();
-            error.help = Some(format!("workloads: {}", names.join(", ")));
-        }
-        error
-    })
+    let suite = draft.resolve()?;
+    if args.workload.is_none() && lacks_workload(&suite) {
+        let names = workloads::WORKLOADS.iter().map(|workload| workload.name());
+        let span = 0..draft.flags.len() - 1;
+        let error = SpecError::at(ORIGIN, &draft.flags, span, "this system needs `--workload`");
+        return Err(error.help(format!("workloads: {}", Vec::from_iter(names).join(", "))));
+    }
+    Ok(suite)
 }
 
 /// The suite of `schism up`. Its workload never runs, and only provides one client node.
@@ -81,7 +78,7 @@ pub(super) fn for_up(
     let mut draft = Draft::new("up");
     draft.cluster("up", system, nodes, params)?;
     match draft.resolve() {
-        Err(error) if lacks_workload(&error) => {
+        Ok(suite) if lacks_workload(&suite) => {
             draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
             draft.resolve()
         }
@@ -89,8 +86,8 @@ pub(super) fn for_up(
     }
 }
 
-fn lacks_workload(error: &SpecError) -> bool {
-    error.message.contains("has no `workload`")
+fn lacks_workload(suite: &Suite) -> bool {
+    suite.cells[0].workload.name() == workloads::STATUS
 }
 
 impl Draft {

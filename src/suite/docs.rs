@@ -91,8 +91,8 @@ const CELL: &[Key] = &[
     Plain(
         "workload",
         "\"lock\"",
-        REQUIRED,
-        "what clients do: `schism list workloads`",
+        "`status`, or `observed` with `[events]`",
+        "what clients do: `schism list workloads`. `status` sends no operations",
     ),
     Plain(
         "workload-params",

@@ -19,17 +19,15 @@ use super::{Cell, Suite, VAULT, fields, names};
 use crate::backend;
 
 impl Context<'_> {
-    fn workload(
-        &self,
-        raw: &RawCell,
-        system: &System,
-        span: &Range<usize>,
-    ) -> Result<&'static dyn Workload, SpecError> {
-        let implied = system
-            .events()
-            .map(|_| Spanned::new(0..0, workloads::OBSERVED.to_owned()));
-        let name = self.required("workload", raw.workload.as_ref().or(implied.as_ref()), span)?;
-        match (implied.is_some(), name.get_ref() == workloads::OBSERVED) {
+    fn workload(&self, raw: &RawCell, system: &System) -> Result<&'static dyn Workload, SpecError> {
+        let has_events = system.events().is_some();
+        let implied = match has_events {
+            true => workloads::OBSERVED,
+            false => workloads::STATUS,
+        };
+        let implied = Spanned::new(0..0, implied.to_owned());
+        let name = raw.workload.as_ref().unwrap_or(&implied);
+        match (has_events, name.get_ref() == workloads::OBSERVED) {
             (true, false) => {
                 let message = format!(
                     "{} has `[events]`, which only the workload `observed` records",
@@ -135,7 +133,7 @@ impl Context<'_> {
         names::check_cell(id.get_ref(), others)
             .map_err(|why| self.at(id.span(), why.to_string()))?;
         let system = self.system(self.required("system", raw.system.as_ref(), &span)?)?;
-        let workload = self.workload(raw, &system, &span)?;
+        let workload = self.workload(raw, &system)?;
         let workload_params = self.params(workload.params(), &raw.workload_params)?;
         let nodes = self.count(raw.nodes.as_ref(), &fields::NODES)?;
         let system_params = self.system_params(&system, &raw.system_params)?;

@@ -1,0 +1,81 @@
+//! Obligation of a run without operations: every consensus group had a leader before the faults,
+//! and has one after them.
+
+use std::collections::BTreeMap;
+
+use history::{History, Operations, ValueRef};
+
+use crate::evidence::Evidence;
+
+/// Whether the reported leaders are all that shows the system working.
+pub(super) fn applies(history: &History) -> bool {
+    Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
+        && !crate::observed::applies(history)
+}
+
+/// `since_ns` is the start of the end of the run, after the last fault.
+pub(super) fn unmet(evidence: &Evidence<'_>, since_ns: u64) -> Option<String> {
+    let begins = evidence.faults.iter().map(|fault| fault.begin_time());
+    let first_fault_ns = begins.min().unwrap_or(u64::MAX);
+    let mut groups: BTreeMap<Option<u32>, [bool; 2]> = BTreeMap::new();
+    let events = evidence.history.events();
+    for event in events.filter(|event| event.is_observer() && event.f() == "leader") {
+        // Followers may keep naming a leader that is gone.
+        let leader = event.value().get("leader").and_then(ValueRef::as_str);
+        if leader.is_some() && leader == event.node() {
+            let asked_ns = event.value().get("asked_ns").and_then(ValueRef::as_u64);
+            let at_ns = asked_ns.unwrap_or(event.time());
+            let [before, after] = groups.entry(event.key_id()).or_default();
+            *before |= at_ns < first_fault_ns;
+            *after |= at_ns >= since_ns;
+        }
+    }
+    let reason = if groups.is_empty() {
+        "no server reported itself as the leader: return `leader` from `status`, or set `workload`"
+    } else if groups.values().any(|[before, _]| !before) {
+        "no leader was reported before the first fault: raise its `at`"
+    } else if groups.values().any(|[_, after]| !after) {
+        "no leader was reported at the end of the run: see the logs, or raise `time-limit`"
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use history::{Event, Header, HistoryBuilder, Kind, Process};
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Obligations, Observation};
+
+    /// With a fault at time 10, and the end of the run from time 20.
+    fn is_met(reports: [(&str, &str); 2]) -> bool {
+        let report = |time, (node, leader): (&str, &str)| {
+            let value = json!({ "leader": leader });
+            Event::new(time, Process::observer(), Kind::Info, "leader", value).with_node(node)
+        };
+        let fault = json!({"id": 1, "phase": "begin"});
+        let mut builder = HistoryBuilder::new(Header::new("status", &[]));
+        for event in [
+            Obligations::default().to_event(),
+            report(5, reports[0]),
+            Event::new(10, Process::nemesis(), Kind::Info, "kill", fault),
+            report(25, reports[1]),
+        ] {
+            builder.push(&event).unwrap();
+        }
+        let history = builder.finish();
+        unmet(&Evidence::read(&history).unwrap().unwrap(), 20).is_none()
+    }
+
+    #[test]
+    fn a_server_must_lead_before_and_after_the_faults() {
+        let (claim, hearsay) = (("n1", "n1"), ("n2", "n1"));
+        assert!(is_met([claim, claim]));
+        assert!(!is_met([claim, hearsay]));
+        assert!(!is_met([hearsay, claim]));
+        assert!(!is_met([hearsay, hearsay]));
+    }
+}
