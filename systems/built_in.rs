@@ -30,6 +30,7 @@ static FOLDERS: &[BuiltIn] = &[
     folder!("kubernetes-lease": "system.toml", "claims.toml", "api.py", "events.py"),
     folder!("locked-job": "system.toml", "job.sh", "report.sh"),
     folder!("patroni": "system.toml", "claims.toml", "client.py"),
+    folder!("keepalived": "system.toml", "client.py", "server.py"),
     folder!("consul": "system.toml", "claims.toml", "client.py"),
     folder!("hashicorp-vault": "system.toml", "client.py"),
     folder!("mongodb": "system.toml", "client.py", "initiate.py"),

@@ -34,6 +34,7 @@ pub static SUITES: &[(&str, &str)] = &[
         "hashicorp-vault",
         include_str!("../../suites/hashicorp-vault.toml"),
     ),
+    ("keepalived", include_str!("../../suites/keepalived.toml")),
     ("mongodb", include_str!("../../suites/mongodb.toml")),
     ("nats", include_str!("../../suites/nats.toml")),
     (
