@@ -133,7 +133,7 @@ fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecErro
         can.join(", "),
     );
     let supported = match supported_workloads(can).join(", ") {
-        none if none.is_empty() => "none; see `schism docs systems`".to_owned(),
+        none if none.is_empty() => "none with operations; see `schism docs systems`".to_owned(),
         list => list,
     };
     let supported = format!("workloads that {name} supports: {supported}");
@@ -151,7 +151,14 @@ fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecErro
 
 /// The functions of a workload that a client which supports `can` lacks.
 pub fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'static str> {
-    let needed = workload.functions(params).into_iter().map(|(f, _)| f);
+    let mut needed: Vec<_> = workload
+        .functions(params)
+        .into_iter()
+        .map(|(f, _)| f)
+        .collect();
+    if workload.name() == workloads::STATUS {
+        needed.push(STATUS);
+    }
     missing_functions(can, needed, workload.vault(params).is_some())
 }
 
