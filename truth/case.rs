@@ -2,10 +2,13 @@
 
 use std::fmt;
 
+use checkers::Scope;
 use conclave::faults::SWITCHES;
 use params::Params;
 use serde_json::Value;
 use workloads::Workload;
+
+use crate::testbed::{self, Testbed};
 
 /// The file that schism is given.
 pub const SUITE_FILE: &str = "suite.toml";
@@ -27,6 +30,19 @@ impl Case {
         (workload, params.expect("generated parameters are valid"))
     }
 
+    pub fn testbed(&self) -> &'static Testbed {
+        let mut real = testbed::REAL.iter();
+        real.find(|testbed| self.cell["system"] == testbed.name)
+            .unwrap_or(testbed::CONCLAVE)
+    }
+
+    /// The value of a workload parameter; null if the workload has none of that name.
+    pub fn workload_param(&self, name: &str) -> Value {
+        let (_, params) = self.workload();
+        let value = params.iter().find(|(other, _)| *other == name);
+        value.map_or(Value::Null, |(_, value)| value.clone())
+    }
+
     /// The seeded bugs that are switched on.
     pub fn bugs(&self) -> Vec<&'static str> {
         let flags = SWITCHES.iter().map(|switch| switch.flag);
@@ -40,11 +56,13 @@ impl Case {
         workload.vault(&params).is_some()
     }
 
-    /// Whether every exit 1 is a false positive: no seeded bug, and holders are fenced.
+    /// Whether every exit 1 is a false positive: no seeded bug, and holders whose writes are checked
+    /// are fenced.
     pub fn is_correct(&self) -> bool {
-        let fenced = self.cell["workload-params"]["holder"] == "fenced"
+        let (workload, params) = self.workload();
+        let fenced = workload.vault(&params).is_some_and(|vault| vault.fencing)
             && self.cell["resource-params"]["fencing"] != false;
-        self.bugs().is_empty() && (fenced || !self.has_resource())
+        self.bugs().is_empty() && (fenced || !workload.checkers(&params).contains(&"stale-writes"))
     }
 
     /// The canonical names of the checkers that the cell asserts, explicitly or by default.
@@ -54,22 +72,35 @@ impl Case {
             return names.iter().map(|name| find(name).name()).collect();
         }
         let (workload, params) = self.workload();
-        let mut names = workload.checkers(&params);
-        names.retain(|name| !matches!(*name, "coverage" | "election-churn"));
-        names.extend(["crash", "log-pattern"]);
-        let is_bound = |name| !self.cell["checker-params"][name].is_null();
-        if is_bound("max_terms") || is_bound("max_leader_changes") {
-            names.push("election-churn");
-        }
-        names
+        let listed = workload.checkers(&params);
+        let is_set = |param: &&str| !self.cell["checker-params"][param].is_null();
+        let is_asserted = |name: &&str| {
+            let declared = checkers::declaration(name).expect("from the registry");
+            let runs = listed.contains(name) || declared.scope == Scope::Always;
+            match declared.limits {
+                [] => runs && *name != "coverage",
+                limits => limits.iter().any(is_set),
+            }
+        };
+        let all = checkers::CHECKERS.iter().map(|checker| checker.name());
+        let others = all.filter(|name| !listed.contains(name));
+        listed
+            .iter()
+            .copied()
+            .chain(others)
+            .filter(is_asserted)
+            .collect()
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(text(&self.cell["workload"]))?;
-        if self.has_resource() {
-            write!(f, "/{}", self.workload().1.text("holder"))?;
+        if let Some(holder) = self.workload_param("holder").as_str() {
+            write!(f, "/{holder}")?;
+        }
+        if self.testbed().is_real() {
+            write!(f, " on {}", self.testbed().name)?;
         }
         for bug in self.bugs() {
             write!(f, " +{bug}")?;
@@ -84,6 +115,11 @@ impl fmt::Display for Case {
         }
         Ok(())
     }
+}
+
+/// Whether a checker is about a concept that a system may lack.
+pub fn is_optional(checker: &str) -> bool {
+    checkers::declaration(checker).is_some_and(|declared| declared.optional)
 }
 
 /// A string; empty if the key is absent.

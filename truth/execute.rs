@@ -14,6 +14,7 @@ use tokio::time::error::Elapsed;
 use crate::case::{Case, SUITE_FILE};
 use crate::oracle::{self, Claims, Kind, Truth};
 use crate::summary::Report;
+use crate::testbed::Testbed;
 use crate::{Result, timeline};
 
 /// Ten times what the longest generated suite takes.
@@ -33,6 +34,13 @@ pub struct Runner {
 }
 
 impl Runner {
+    /// Why a real system cannot be used here, if it cannot.
+    pub async fn lacks(&self, testbed: &Testbed) -> Option<String> {
+        let (system, schism) = (testbed.system(), self.schism.display().to_string());
+        let found = system.look(system.defaults(), &schism, TIMEOUT, &systems::look::here);
+        found.await.err().map(|error| error.to_string())
+    }
+
     /// Runs and judges a case. An error on the way is a finding too.
     pub async fn run(&self, case: Case) -> Report {
         let mut report = Report {
@@ -80,6 +88,7 @@ impl Runner {
                 notes: result.coverage.notes,
             };
             report.stale_write = truth.stale_write().is_some();
+            report.known_crash = oracle::known_crash(case, &claims);
             report.findings = oracle::judge(case, &claims, &truth);
         }
         Ok(())

@@ -8,12 +8,14 @@ mod tests;
 mod values;
 
 use conclave::faults::SWITCHES;
-use params::Params;
+use nemeses::Fault;
+use params::{Param, Params};
 use random::{Dice, Seed};
 use serde_json::{Value, json};
 use workloads::Workload;
 
-use crate::case::{Case, entries, list};
+use crate::case::{Case, entries, is_optional, list, millis};
+use crate::testbed::{CONCLAVE, REAL, Testbed};
 use values::{Draw, duration};
 
 /// What is documented but never generated, with the reason. A path covers everything below it.
@@ -31,10 +33,6 @@ const EXCLUDED: &[(&str, &str)] = &[
         "the oracle compares `at` with plan.toml",
     ),
     ("cell.known", "it turns a violation into exit 0 by design"),
-    ("cell.spares", NO_MEMBERSHIP),
-    ("faults.add-member", NO_MEMBERSHIP),
-    ("faults.remove-member", NO_MEMBERSHIP),
-    ("faults.replace-member", NO_MEMBERSHIP),
     (
         "cell.faults.repeat",
         "the oracle expects one injection per entry",
@@ -43,7 +41,29 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("faults.machine-clock", "it needs a machine per node"),
 ];
 
-const NO_MEMBERSHIP: &str = "conclave has a fixed membership";
+/// Parameters besides a workload's `tunable` ones for which a correct system passes with every
+/// value that is drawn here. All others keep their defaults.
+const VARIED: &[&str] = &[
+    "route",
+    "keys",
+    "processes",
+    "ttl",
+    "holder",
+    "check-to-write-pause",
+    "handovers",
+    "renew-every",
+    "backoff",
+    "drift",
+    "notice-bound",
+    "cas-ratio",
+    "values",
+    "read-kind",
+    "check-reads",
+    "delete-ratio",
+    "reconnect-every",
+    "rewind",
+    "writes-per-key",
+];
 
 fn is_excluded(path: &str) -> bool {
     let mut below = EXCLUDED
@@ -60,40 +80,60 @@ pub fn case(seed: u64) -> Case {
         cell: workload(&mut dice("workload")),
         files: Vec::new(),
     };
-    system(&mut dice("system"), &mut case);
+    let only_fault = testbed(&mut dice("testbed"), &mut case);
+    if !case.testbed().is_real() {
+        conclave_params(&mut dice("system"), &mut case);
+    }
+    resource(&mut dice("resource"), &mut case);
     settings(&mut dice("settings"), &mut case);
-    plan::add(&mut dice("plan"), &mut case);
+    plan::add(&mut dice("plan"), &mut case, only_fault);
     assertions(&mut dice("assertions"), &mut case);
     coverage(&mut dice("coverage"), &mut case);
     case.files = layout::files(&mut dice("layout"), &case.cell);
     case
 }
 
-/// The workloads that run on conclave and whose verdicts the oracle can predict.
-fn supported_workloads() -> impl Iterator<Item = &'static dyn Workload> {
-    const NAMES: &[&str] = &["lock", "leader", "register", "set", "ids", "counter"];
-    workloads::driven().filter(|workload| NAMES.contains(&workload.name()))
+/// The faults that the local backend can inject.
+fn faults() -> impl Iterator<Item = &'static dyn Fault> {
+    let all = nemeses::FAULTS.iter().copied();
+    all.filter(|fault| !is_excluded(&format!("faults.{}", fault.name())))
+}
+
+fn defaults(workload: &dyn Workload) -> Params {
+    Params::resolve(workload.params(), []).expect("defaults are valid")
+}
+
+/// The parameters of a workload that suites set.
+fn varied(workload: &dyn Workload) -> Vec<Param> {
+    let declaration = workload.declaration(&defaults(workload));
+    let tunable = declaration.unwrap_or_default().tunable;
+    let mut params = workload.params().to_vec();
+    params.retain(|param| tunable.contains(&param.name) || VARIED.contains(&param.name));
+    params
 }
 
 fn has_holders(workload: &dyn Workload) -> bool {
-    Params::resolve(workload.params(), []).is_ok_and(|params| workload.vault(&params).is_some())
+    workload.vault(&defaults(workload)).is_some()
 }
 
 fn workload(dice: &mut Dice) -> Value {
-    // Only lock workloads have a record of accepted writes, so they get half of the suites.
-    let locks = dice.percent(50);
-    let mut candidates = supported_workloads().collect::<Vec<_>>();
+    // Only lock workloads have a record of accepted writes, so they get a large share.
+    let locks = dice.percent(45);
+    let mut candidates = workloads::driven().collect::<Vec<_>>();
     candidates.retain(|workload| has_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
+    let varied = varied(workload);
+    let has = |name| varied.iter().any(|param| param.name == name);
+    let on_conclave = CONCLAVE.runs(workload, &defaults(workload));
     let given = dice.until_valid(|dice| {
-        let mut given = values::some_of(dice, workload.params(), 15);
-        if locks && dice.percent(80) {
+        let mut given = values::some_of(dice, &varied, 15);
+        if has("holder") && dice.percent(80) {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
         }
-        if locks && dice.percent(45) {
+        if has("ttl") && dice.percent(45) {
             given["ttl"] = duration(dice.one_of(&[1500, 2000]));
         }
-        if given["holder"] == "deadline" && dice.percent(60) {
+        if given["holder"] == "deadline" && has("check-to-write-pause") && dice.percent(60) {
             // Without this pause, only `freeze holder` reliably falls between the check and the write.
             given["check-to-write-pause"] = duration(100);
         }
@@ -101,7 +141,7 @@ fn workload(dice: &mut Dice) -> Value {
             given.as_object_mut()?.remove("notice-bound");
         }
         // With a fixed route only the leader's clients are served, and so few have no rival.
-        if locks && given["route"] == "fixed" && !given["clients"].is_null() {
+        if locks && given["route"] == "fixed" && !(has("keys") && given["clients"].is_null()) {
             return None;
         }
         // Serializable reads may be stale, and without the others no read is checked.
@@ -113,17 +153,47 @@ fn workload(dice: &mut Dice) -> Value {
         let params = Params::resolve(workload.params(), entries(&given)).ok()?;
         workload.validate(&params).ok()?;
         let clients = workload.placement(&params).client_nodes as u64;
-        (!locks || clients > params.int("keys")).then_some(given)
+        let has_rivals = clients > given["keys"].as_u64().unwrap_or(1);
+        // Real systems have known bugs in the optional functions that conclave lacks.
+        let needs_more = on_conclave && !CONCLAVE.runs(workload, &params);
+        ((has_rivals || !locks) && !needs_more).then_some(given)
     });
-    let mut cell = json!({"system": "conclave", "workload": workload.name()});
+    let mut cell = json!({"workload": workload.name()});
     for (name, value) in entries(&given) {
         cell["workload-params"][name] = value;
     }
     cell
 }
 
-fn system(dice: &mut Dice, case: &mut Case) {
-    let conclave = systems::find("conclave").expect("conclave is built in");
+/// Chooses the system: conclave, unless it lacks the workload or a fault that is drawn here. Such
+/// a fault is returned.
+fn testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
+    let (workload, params) = case.workload();
+    let has_leases = case.has_resource();
+    let real = || REAL.iter().filter(|real| real.runs(workload, &params));
+    let lacking: Vec<_> = faults()
+        .filter(|&fault| !CONCLAVE.takes(fault, has_leases))
+        .filter(|&fault| real().any(|real| real.takes(fault, has_leases)))
+        .collect();
+    let fault = dice.pick(&lacking).copied().filter(|_| dice.percent(6));
+    let testbed: &Testbed = if fault.is_none() && CONCLAVE.runs(workload, &params) {
+        CONCLAVE
+    } else {
+        let fitting = real().filter(|real| fault.is_none_or(|fault| real.takes(fault, has_leases)));
+        let fitting: Vec<_> = fitting.collect();
+        dice.pick(&fitting)
+            .copied()
+            .unwrap_or_else(|| panic!("no system in truth/testbed.rs runs `{}`", workload.name()))
+    };
+    case.cell["system"] = testbed.name.into();
+    for &(name, value) in testbed.params {
+        case.cell["system-params"][name] = value.into();
+    }
+    fault
+}
+
+fn conclave_params(dice: &mut Dice, case: &mut Case) {
+    let conclave = CONCLAVE.system();
     let mut bugs = Vec::new();
     for (name, default) in conclave.defaults().iter() {
         if SWITCHES.iter().any(|switch| switch.flag == name) {
@@ -138,7 +208,10 @@ fn system(dice: &mut Dice, case: &mut Case) {
             case.cell["system-params"][bug] = true.into();
         }
     }
-    if case.has_resource() {
+}
+
+fn resource(dice: &mut Dice, case: &mut Case) {
+    if !case.workload_param("holder").is_null() {
         if dice.percent(15) {
             case.cell["resource"] = "vault".into();
         }
@@ -165,22 +238,38 @@ fn settings(dice: &mut Dice, case: &mut Case) {
             case.cell[key] = dice.one_of(list(&choices));
         }
     }
+    if let Some(nodes) = case.testbed().nodes {
+        case.cell["nodes"] = nodes.into();
+    }
+    // A holder survives a request that times out, but a final read that must wait does not.
+    let (workload, params) = case.workload();
+    let declaration = workload.declaration(&params).unwrap_or_default();
+    let least_ms = declaration.op_timeout_min_ns / 1_000_000;
+    if !case.has_resource() && millis(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms) {
+        case.cell["op-timeout"] = duration(least_ms);
+    }
 }
 
 fn assertions(dice: &mut Dice, case: &mut Case) {
     let find = |name| checkers::find(name).expect("workloads name registered checkers");
     let mut names = case.asserted();
+    // Naming or configuring a checker that a system cannot decide is inconclusive by design.
+    let is_real = case.testbed().is_real();
+    names.retain(|name| !(is_real && is_optional(name)));
     if dice.percent(30) {
         let main = names[0];
         names.retain(|name| *name == main || dice.percent(40));
         // These apply to every run of conclave, whether or not the workload lists them.
         for extra in ["split-brain", "election-churn"] {
-            if !names.contains(&extra) && dice.percent(25) {
+            if !is_real && !names.contains(&extra) && dice.percent(25) {
                 names.push(extra);
             }
         }
         let spell = |&name| dice.one_of(&[&[name], find(name).aliases()].concat());
         case.cell["asserts"] = names.iter().map(spell).collect();
+    }
+    if is_real {
+        return;
     }
     let (workload, params) = case.workload();
     let counts_terms =

@@ -8,6 +8,7 @@ mod execute;
 mod generate;
 mod oracle;
 mod summary;
+mod testbed;
 mod timeline;
 
 use std::fs;
@@ -18,20 +19,25 @@ use std::process::ExitCode;
 use clap::Parser;
 use futures_util::{StreamExt, stream};
 
+use case::Case;
 use execute::Runner;
 use summary::Summary;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// Run generated suites on conclave and compare schism's verdicts with ground truth
+/// Run generated suites and compare schism's verdicts with ground truth
 #[derive(Parser)]
 struct Options {
     /// The first seed
     #[arg(long, default_value_t = 0, value_name = "SEED")]
     from: u32,
-    /// How many consecutive seeds to run
+    /// How many suites to run, with consecutive seeds; those that are left out do not count
     #[arg(long, default_value = "500")]
     count: NonZeroUsize,
+    /// Leave out the suites with seeded bugs or unfenced holders, so that every violation is a
+    /// false positive
+    #[arg(long)]
+    correct_only: bool,
     /// How many suites run at once
     #[arg(long, short, default_value = "8")]
     jobs: NonZeroUsize,
@@ -61,6 +67,29 @@ async fn main() -> ExitCode {
     })
 }
 
+/// The cases to run, and those that are left out because their system is not installed.
+async fn select(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
+    let mut missing = Vec::new();
+    for testbed in testbed::REAL.iter().filter(|_| !options.dry_run) {
+        if let Some(why) = runner.lacks(testbed).await {
+            println!("leaving out {}: {why}", testbed.name);
+            missing.push(testbed);
+        }
+    }
+    let (mut cases, mut left_out) = (Vec::new(), Vec::new());
+    let all = (u64::from(options.from)..).map(generate::case);
+    for case in all.filter(|case| case.is_correct() || !options.correct_only) {
+        match missing.contains(&case.testbed()) {
+            true => left_out.push(case),
+            false => cases.push(case),
+        }
+        if cases.len() == options.count.get() {
+            break;
+        }
+    }
+    (cases, left_out)
+}
+
 async fn campaign(options: &Options) -> Result<ExitCode> {
     let out = std::path::absolute(&options.out)?;
     fs::create_dir_all(&out).map_err(|error| format!("--out {}: {error}", out.display()))?;
@@ -77,9 +106,9 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
         out,
         dry_run: options.dry_run,
     };
-    let seeds = (u64::from(options.from)..).take(options.count.get());
-    let mut running = stream::iter(seeds)
-        .map(|seed| runner.run(generate::case(seed)))
+    let (cases, left_out) = select(options, &runner).await;
+    let mut running = stream::iter(cases)
+        .map(|case| runner.run(case))
         .buffer_unordered(options.jobs.get());
     let mut reports = Vec::new();
     while let Some(report) = running.next().await {
@@ -92,6 +121,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
     reports.sort_by_key(|report| report.case.seed);
     let summary = Summary {
         reports,
+        left_out,
         strict: options.strict,
     };
     print!("\n{summary}");

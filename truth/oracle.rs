@@ -13,7 +13,7 @@ use conclave::api::VaultEntry;
 use report::result::{FaultOutcome, Property};
 use serde_json::Value;
 
-use crate::case::{Case, entries, list, millis};
+use crate::case::{Case, entries, is_optional, list, millis};
 use crate::timeline::Timeline;
 
 /// What schism says about a run that exited 0, 1 or 3.
@@ -170,9 +170,21 @@ fn false_positive(case: &Case, claims: &Claims, truth: &Truth) -> Option<Finding
     if violated().next().is_none() {
         return Some((Kind::FalsePositive, "exit 1 without a violation".to_owned()));
     }
-    let wrong = violated().find(|property| case.is_correct() || !blames_holder(property))?;
+    let has_crashed = known_crash(case, claims).is_some();
+    let wrong = violated()
+        .filter(|property| !(has_crashed && ["crash", "log-pattern"].contains(&&*property.name)))
+        .find(|property| case.is_correct() || !blames_holder(property))?;
     let name = wrong.fingerprint.as_ref().unwrap_or(&wrong.name);
-    Some((Kind::FalsePositive, format!("{name} on correct conclave")))
+    let system = case.testbed().name;
+    Some((Kind::FalsePositive, format!("{name} on correct {system}")))
+}
+
+/// The upstream report of a real system's crash that a violation shows.
+pub fn known_crash(case: &Case, claims: &Claims) -> Option<&'static str> {
+    let violated = claims.properties.iter().filter(|one| one.is_violated());
+    let evidence = serde_json::to_string(&Vec::from_iter(violated)).ok()?;
+    let mut crashes = case.testbed().crashes.iter();
+    crashes.find_map(|&(line, report)| evidence.contains(line).then_some(report))
 }
 
 /// The other invariants take defaults from `plan.toml`, so it must agree with the suite.
@@ -204,11 +216,9 @@ fn contains(planned: &Value, written: &Value) -> bool {
     }
 }
 
-/// One server has no other to converge with. As a default assertion, that must be listed as not checked.
+/// A default assertion that a system may be unable to decide must be listed as not checked.
 fn is_waived(name: &str, case: &Case, claims: &Claims) -> bool {
-    let is_listed = claims
-        .notes
-        .iter()
-        .any(|note| note.starts_with("convergence was not checked"));
-    name == "convergence" && case.cell["nodes"] == 1 && case.cell["asserts"].is_null() && is_listed
+    let note = format!("{name} was not checked");
+    let is_listed = claims.notes.iter().any(|other| other.starts_with(&note));
+    is_optional(name) && case.cell["asserts"].is_null() && is_listed
 }

@@ -1,11 +1,11 @@
 //! What is printed about each case and about the campaign, and whether the campaign fails.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::case::Case;
-use crate::oracle::Finding;
+use crate::case::{Case, list, text};
+use crate::oracle::{Finding, Kind};
 
 /// The share of correct-system suites that may be inconclusive on an idle machine.
 const INCONCLUSIVE_PERCENT_MAX: f64 = 5.0;
@@ -21,6 +21,8 @@ pub struct Report {
     pub sentence: String,
     /// Whether the resource accepted a stale write.
     pub stale_write: bool,
+    /// The upstream report of a real system's crash that the run found.
+    pub known_crash: Option<&'static str>,
     pub findings: Vec<Finding>,
 }
 
@@ -40,6 +42,7 @@ impl fmt::Display for Report {
         let status = match self.exit {
             _ if self.is_wrong() => "WRONG",
             _ if !self.findings.is_empty() => "SUSPECT",
+            _ if self.known_crash.is_some() => "known crash",
             Some(3) => "inconclusive",
             _ => "ok",
         };
@@ -58,6 +61,8 @@ impl fmt::Display for Report {
 /// The outcome of a campaign.
 pub struct Summary {
     pub reports: Vec<Report>,
+    /// The cases whose system is not installed.
+    pub left_out: Vec<Case>,
     /// Whether what a slow machine can cause is a failure too.
     pub strict: bool,
 }
@@ -122,6 +127,21 @@ impl fmt::Display for Summary {
             f,
             "\n{stale} accepted a stale write, of which {found} exit 1"
         )?;
+        let false_positives = self.reports.iter().filter_map(|report| {
+            let mut findings = report.findings.iter();
+            let (_, why) = findings.find(|(kind, _)| *kind == Kind::FalsePositive)?;
+            Some((why.clone(), report.case.seed))
+        });
+        writeln!(f, "{} false positives", false_positives.clone().count())?;
+        write_groups(f, false_positives)?;
+        let crashes = self.reports.iter();
+        let crashes = crashes.filter_map(|one| Some((one.known_crash?.to_owned(), one.case.seed)));
+        writeln!(
+            f,
+            "{} known crashes of real systems",
+            crashes.clone().count()
+        )?;
+        write_groups(f, crashes)?;
         writeln!(
             f,
             "{} of {} correct-system suites are inconclusive ({:.1}%)",
@@ -129,18 +149,23 @@ impl fmt::Display for Summary {
             self.count(|report| report.case.is_correct()),
             self.inconclusive_percent()
         )?;
-        let mut groups: BTreeMap<String, Vec<u64>> = BTreeMap::new();
-        for report in self.inconclusive() {
-            groups
-                .entry(reason(&report.sentence))
-                .or_default()
-                .push(report.case.seed);
+        let reasons = self.inconclusive();
+        write_groups(f, reasons.map(|one| (reason(&one.sentence), one.case.seed)))?;
+        let run = subjects(self.reports.iter().map(|report| &report.case));
+        if !self.left_out.is_empty() {
+            let systems = BTreeSet::from_iter(self.left_out.iter().map(|case| case.testbed().name));
+            let untested = &subjects(self.left_out.iter()) - &run;
+            writeln!(
+                f,
+                "{} suites were left out, because {systems:?} are not installed; not tested: {untested:?}",
+                self.left_out.len()
+            )?;
         }
-        let mut groups = Vec::from_iter(groups);
-        groups.sort_by_key(|(_, seeds)| std::cmp::Reverse(seeds.len()));
-        for (reason, seeds) in groups {
-            writeln!(f, "{:>5}  {reason} Seeds: {seeds:?}", seeds.len())?;
-        }
+        writeln!(
+            f,
+            "workloads and written faults: {}",
+            Vec::from_iter(run).join(", ")
+        )?;
         for warning in self.findings(|(kind, _)| !self.strict && !kind.is_wrong()) {
             writeln!(f, "warning: {warning}")?;
         }
@@ -148,6 +173,34 @@ impl fmt::Display for Summary {
             .iter()
             .try_for_each(|failure| writeln!(f, "FAILED: {failure}"))
     }
+}
+
+/// The workloads and the written faults of some cases.
+fn subjects<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeSet<&'a str> {
+    let names = cases.flat_map(|case| {
+        let faults = list(&case.cell["faults"]).iter();
+        faults
+            .map(|fault| &fault["fault"])
+            .chain([&case.cell["workload"]])
+    });
+    names.map(text).collect()
+}
+
+/// One line for each reason with its seeds, the most frequent first.
+fn write_groups(
+    f: &mut fmt::Formatter<'_>,
+    seeds: impl Iterator<Item = (String, u64)>,
+) -> fmt::Result {
+    let mut groups: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    for (reason, seed) in seeds {
+        groups.entry(reason).or_default().push(seed);
+    }
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_by_key(|(_, seeds)| std::cmp::Reverse(seeds.len()));
+    for (reason, seeds) in groups {
+        writeln!(f, "{:>5}  {reason} Seeds: {seeds:?}", seeds.len())?;
+    }
+    Ok(())
 }
 
 /// A sentence without the numbers and node names in which runs with the same reason differ.
@@ -182,6 +235,7 @@ mod tests {
         });
         Summary {
             reports: reports.collect(),
+            left_out: Vec::new(),
             strict: false,
         }
     }
@@ -199,6 +253,26 @@ mod tests {
         for exits in [[0, 2], [0, 101], [3, 4]] {
             assert_eq!(summary(&exits).failures().len(), 1, "{exits:?}");
         }
+    }
+
+    #[test]
+    fn false_positives_and_what_was_left_out_are_listed() {
+        let mut summary = summary(&[0, 1]);
+        let finding = (Kind::FalsePositive, "crash".to_owned());
+        summary.reports[1].findings.push(finding);
+        summary.left_out.push(Case {
+            cell: serde_json::json!({"workload": "queue", "system": "redis"}),
+            ..Case::default()
+        });
+        let text = summary.to_string();
+        assert!(
+            text.contains("1 false positives\n    1  crash Seeds: [1]"),
+            "{text}"
+        );
+        assert!(
+            text.contains(r#"{"redis"} are not installed; not tested: {"queue"}"#),
+            "{text}"
+        );
     }
 
     #[test]

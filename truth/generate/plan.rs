@@ -1,15 +1,15 @@
 //! Draws the faults of a cell, and a time limit that leaves room for them and for recovery.
 
 use nemeses::{
-    Effect, FAULTS, FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind,
-    Timing,
+    Effect, FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind, Timing,
 };
+use params::ParamKind;
 use random::Dice;
 use serde_json::{Value, json};
 
-use super::is_excluded;
 use super::values::{self, Draw, duration};
 use crate::case::{Case, entries, list, millis, text};
+use crate::testbed::CONCLAVE;
 
 /// Targets besides those that a fault offers to random plans.
 const NODE_TARGETS: &[&str] = &[
@@ -38,6 +38,10 @@ struct Cluster {
     faults: Vec<&'static dyn Fault>,
     /// How often a fault pauses the holder: the scenario that produces stale writes.
     pause_holder_percent: u64,
+    /// Whether text parameters may name conclave's processes, ports and settings.
+    is_conclave: bool,
+    /// Whether the plan is a single fault with one of its usual targets.
+    is_single: bool,
 }
 
 /// Faults, and what the rest of the cell must know about them.
@@ -50,12 +54,24 @@ struct Schedule {
     deposes_holder: bool,
 }
 
-/// Adds `faults` or `random-faults`, and usually `time-limit`.
-pub fn add(dice: &mut Dice, case: &mut Case) {
-    let cluster = Cluster::of(case);
+/// Adds `faults` or `random-faults`, and usually `time-limit`. With `only`, that is the only fault.
+pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
+    let mut cluster = Cluster::of(case);
+    // Raft survives the loss of one follower's data as long as nothing else happens.
+    let damaging: Vec<_> = super::faults()
+        .filter(|fault| fault.damages_data())
+        .collect();
+    let may_damage = cluster.is_conclave && cluster.roster.servers.len() >= 3;
+    let damage = dice.pick(&damaging).copied();
+    if let Some(fault) = only.or(damage.filter(|_| may_damage && dice.percent(8))) {
+        (cluster.faults, cluster.is_single) = (vec![fault], true);
+        if fault.requirements().contains(&Requirement::Spare) && dice.percent(30) {
+            case.cell["spares"] = 2.into();
+        }
+    }
     let default_limit = dice.percent(12);
     let mut schedule = Schedule::default();
-    let limit_ms = if cluster.roster.servers.len() >= 3 && dice.percent(15) {
+    let limit_ms = if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.percent(18) {
         case.cell["random-faults"] = random_faults(dice, &cluster);
         // The first random fault lasts up to three times the system's longest timeout.
         let drawn = list(&case.cell["random-faults"]["faults"])
@@ -64,7 +80,7 @@ pub fn add(dice: &mut Dice, case: &mut Case) {
         let slow_ms = drawn.filter(|fault| fault.is_gradual()).count() as u64 * SHORT_RUN_MS;
         let needed_ms = slow_ms + 2000 + 3 * cluster.longest_ms() + cluster.recovery_ms();
         Some(needed_ms.max(dice.between(9, 12) * 1000)).filter(|&ms| ms <= SHORT_RUN_MS)
-    } else if dice.percent(6) {
+    } else if !cluster.is_single && dice.percent(6) {
         Some(dice.between(6, 8) * 1000)
     } else {
         let room_ms = if default_limit {
@@ -96,9 +112,8 @@ pub fn add(dice: &mut Dice, case: &mut Case) {
     let sets_holds = !case.cell["workload-params"]["writes-per-hold"].is_null();
     if sets_holds && !schedule.deposes_holder {
         // Whoever sets both the time limit and the length of a hold must allow for a handover.
-        let (_, params) = case.workload();
-        let write_ms =
-            params.duration_ms("write-every") + params.duration_ms("check-to-write-pause");
+        let ms = |name| millis(&case.workload_param(name));
+        let write_ms = ms("write-every").unwrap_or(50) + ms("check-to-write-pause").unwrap_or(0);
         let writes = dice.between(500, 1200).div_ceil(write_ms);
         case.cell["workload-params"]["writes-per-hold"] = writes.into();
     }
@@ -126,12 +141,14 @@ impl Cluster {
     fn of(case: &Case) -> Cluster {
         let (workload, params) = case.workload();
         let names = |prefix, count| (1..=count).map(|n| format!("{prefix}{n}")).collect();
-        let conclave = systems::find("conclave").expect("conclave is built in");
-        let system_params = conclave.params(entries(&case.cell["system-params"]));
-        let timing = conclave.timing(&system_params.expect("generated parameters are valid"));
-        let mut faults = FAULTS.to_vec();
-        faults.retain(|fault| !is_excluded(&format!("faults.{}", fault.name())));
-        // Raft assumes that synced data survives, so correct conclave may fail without it.
+        let (testbed, has_leases) = (case.testbed(), case.has_resource());
+        let system = testbed.system();
+        let system_params = system.params(entries(&case.cell["system-params"]));
+        let timing = system.timing(&system_params.expect("generated parameters are valid"));
+        let mut faults: Vec<_> = super::faults().collect();
+        faults
+            .retain(|&fault| CONCLAVE.takes(fault, has_leases) && testbed.takes(fault, has_leases));
+        // A correct system assumes that synced data survives.
         faults.retain(|fault| !fault.damages_data() || !case.bugs().is_empty());
         Cluster {
             roster: Roster {
@@ -140,13 +157,19 @@ impl Cluster {
                 others: Vec::from_iter(case.has_resource().then(|| "vault".to_owned())),
             },
             timing: Timing {
-                ttl_ns: case.has_resource().then(|| params.duration_ns("ttl")),
+                ttl_ns: workload
+                    .header_params(&params)
+                    .get("ttl_ms")
+                    .and_then(Value::as_u64)
+                    .map(|ms| ms * NS_PER_MS),
                 election_timeout_ns: timing.election_timeout,
                 ..Timing::default()
             },
             max_harmed: case.cell["max-harmed"].as_u64().map(|max| max as usize),
             faults,
             pause_holder_percent: if case.is_correct() { 25 } else { 55 },
+            is_conclave: !testbed.is_real(),
+            is_single: false,
         }
     }
 
@@ -170,6 +193,14 @@ impl Cluster {
             let (mut written, planned) = dice.until_valid(|dice| self.fault(dice, room_ms));
             let for_ms = planned.for_ns.map(|ns| ns / NS_PER_MS);
             let at_ms = match previous {
+                // etcd refuses to change its members during its first five seconds.
+                None if planned
+                    .fault
+                    .requirements()
+                    .contains(&Requirement::Membership) =>
+                {
+                    5000
+                }
                 None if for_ms.is_none() => dice.between(6, 8) * 500,
                 None => dice.between(2, 5) * 500,
                 Some((at_ms, effect))
@@ -186,7 +217,7 @@ impl Cluster {
                 continue;
             }
             written["at"] = duration(at_ms);
-            if written["fault"] == "rolling-restart" && dice.percent(50) {
+            if written["fault"] == "rolling-restart" && self.is_conclave && dice.percent(50) {
                 written["system-params"] = json!({"snapshot-every": 50});
             }
             if let Some(last) = schedule
@@ -207,7 +238,7 @@ impl Cluster {
             schedule.written.push(written);
             schedule.end_ms = schedule.end_ms.max(end_ms);
             previous = Some((at_ms, planned.effect()));
-            if for_ms.is_none() {
+            if for_ms.is_none() || self.is_single {
                 break;
             }
         }
@@ -227,6 +258,18 @@ impl Cluster {
 
     /// A fault and its target; `None` for its default target.
     fn aim(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
+        if self.is_single {
+            let fault = self.faults[0];
+            let target = dice.one_of(fault.random_targets());
+            return (
+                fault,
+                Some(if fault.damages_data() {
+                    "follower"
+                } else {
+                    target
+                }),
+            );
+        }
         if self.has_holders() && dice.percent(self.pause_holder_percent) {
             return (nemeses::find("freeze").expect("built in"), Some("holder"));
         }
@@ -258,7 +301,8 @@ impl Cluster {
                 written["hit"] = "n1".into();
             }
         }
-        let declared = nemeses::declared(fault);
+        let mut declared = nemeses::declared(fault);
+        declared.retain(|param| self.is_conclave || !matches!(param.kind, ParamKind::Text(_)));
         let mut params = values::some_of(dice, &declared, 15);
         if declared.iter().any(|param| param.name == "restart") && dice.percent(20) {
             params["restart"] = false.into();
@@ -275,6 +319,7 @@ impl Cluster {
         }
         match dice.below(20) {
             _ if params["restart"] == false => {}
+            _ if self.is_single => written["for"] = duration(dice.between(2, 4) * 500),
             0..7 => {}
             7..9 => written["for"] = "end".into(),
             9..11 => written["for"] = duration(dice.one_of(&[1, 200, 500])),

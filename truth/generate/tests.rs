@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::*;
 use crate::case::{millis, text};
 
-static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..5000).map(case).collect());
+static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(case).collect());
 
 /// Every key of `docs/suites.md` and every parameter of the registries, as a dotted path.
 fn documented() -> BTreeSet<String> {
@@ -33,8 +33,8 @@ fn documented() -> BTreeSet<String> {
         paths.extend(params.iter().map(|param| format!("{owner}.{}", param.name)));
         paths.insert(owner);
     };
-    for workload in supported_workloads() {
-        add(format!("workloads.{}", workload.name()), workload.params());
+    for workload in workloads::driven() {
+        add(format!("workloads.{}", workload.name()), &varied(workload));
     }
     for &fault in nemeses::FAULTS {
         add(
@@ -84,6 +84,10 @@ fn every_documented_key_is_generated_or_excluded() {
     let (documented, generated) = (documented(), generated());
     let missing = documented.difference(&generated);
     let missing: Vec<_> = missing.filter(|path| !is_excluded(path)).collect();
+    for name in VARIED {
+        let is_param = |path: &String| path.starts_with("workloads.") && path.ends_with(name);
+        assert!(documented.iter().any(is_param), "no workload has `{name}`");
+    }
     assert!(
         missing.is_empty(),
         "generate these, or add them to EXCLUDED with a reason: {missing:?}"
@@ -119,9 +123,28 @@ fn a_campaign_contains_the_hard_cases() {
 #[test]
 fn most_suites_are_short_and_test_a_correct_system() {
     let percent = |is: fn(&&Case) -> bool| CASES.iter().filter(is).count() * 100 / CASES.len();
-    assert!((50..75).contains(&percent(|case| case.is_correct())));
+    assert!((60..85).contains(&percent(|case| case.is_correct())));
     assert!((10..20).contains(&percent(|case| case.cell["time-limit"].is_null())));
-    assert!(percent(|case| millis(&case.cell["time-limit"]).is_some_and(|ms| ms <= 14_000)) > 75);
+    assert!(percent(|case| millis(&case.cell["time-limit"]).is_some_and(|ms| ms <= 14_000)) > 70);
+}
+
+#[test]
+fn a_campaign_of_correct_systems_has_every_workload_and_fault_and_is_short() {
+    let correct = CASES.iter().filter(|case| case.is_correct());
+    let campaign: Vec<&Case> = correct.take(300).collect();
+    let cells: String = campaign.iter().map(|case| case.cell.to_string()).collect();
+    let workloads = workloads::driven().map(|workload| ("workload", workload.name()));
+    let systems = REAL.iter().map(|real| ("system", real.name));
+    for (key, name) in workloads.chain(systems) {
+        assert!(cells.contains(&format!(r#""{key}":"{name}""#)), "{name}");
+    }
+    let all = CASES.iter().filter(|case| case.is_correct());
+    let injected = all.flat_map(|case| list(&case.cell["faults"]));
+    let injected: BTreeSet<&str> = injected.map(|fault| text(&fault["fault"])).collect();
+    assert_eq!(injected, faults().map(|fault| fault.name()).collect());
+    let limit_ms = |case: &&Case| millis(&case.cell["time-limit"]).unwrap_or(25_000);
+    let mean_ms = campaign.iter().map(limit_ms).sum::<u64>() / 300;
+    assert!(mean_ms <= 15_000, "{mean_ms}");
 }
 
 #[test]

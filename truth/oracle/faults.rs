@@ -5,7 +5,7 @@
 //! time. An agent writes before it replies, so a slow machine can only lengthen these periods.
 
 use cluster::journal::ServiceState;
-use nemeses::Effect;
+use nemeses::{Effect, Requirement};
 use params::Params;
 use report::result::FaultOutcome;
 use serde_json::Value;
@@ -52,6 +52,14 @@ pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> 
                     format!("{name} did not restart {server}"),
                 )
             }));
+            continue;
+        }
+        let fault = nemeses::find(text(&planned["fault"]));
+        if fault.is_some_and(|fault| fault.requirements().contains(&Requirement::Membership)) {
+            // The journal does not record members, so only the result can be checked.
+            if outcome.and_then(|outcome| outcome.begin_ms).is_none() {
+                findings.push((Kind::FaultNotAsPlanned, format!("{name} never began")));
+            }
             continue;
         }
         match Expected::of(planned, outcome, &claims.plan) {
