@@ -426,6 +426,7 @@ fn others(history: &History) -> Option<Vec<String>> {
         history::FUNCTIONS,
     ];
     let mut names = own.map(str::to_owned).to_vec();
+    names.push(history::Operations::default().to_param().0);
     if !name.is_empty() {
         let workload = workloads::find(name)?;
         let defaults = params::Params::resolve(workload.params(), []).ok()?;
