@@ -32,7 +32,7 @@ const PARAMS: &[Param] = &[
             least: 2,
             most: 64,
         },
-        about: "threads in each client process: one candidate for master, and tablet servers",
+        about: "threads in each client process: one candidate for master, and tablet servers; a single client gets a second candidate",
     },
     ROUTE_ANY,
     Param {
@@ -149,7 +149,10 @@ A run is inconclusive unless every tablet was leased. Raise `time-limit` for tho
     }
 
     fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
+        let mut placement = clients::placement(params);
+        // Without a second candidate, the master could never be replaced.
+        placement.processes_per_node += usize::from(placement.client_nodes == 1);
+        placement
     }
 
     fn vault(&self, params: &Params) -> Option<Vault> {
