@@ -43,6 +43,13 @@ pub enum Action {
 }
 
 impl Action {
+    /// The action to prepare on a node when its server first becomes ready, if this one needs any.
+    pub fn at_readiness(&self) -> Option<Action> {
+        // A real server is installed long before it loses power.
+        matches!(self, Action::Disk(disk::Disk::PowerLoss { .. }))
+            .then_some(Action::Disk(disk::Disk::Sync))
+    }
+
     fn primitive(&self) -> &dyn Primitive {
         match self {
             Action::Script(script) => script,

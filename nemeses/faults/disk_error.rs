@@ -1,7 +1,7 @@
 //! `disk-error`: fails calls on the data directory with `EIO`.
 
 use cluster::actions::Action;
-use cluster::actions::disk::{Disk, Impairment};
+use cluster::actions::disk::{Disk, Impairment, Operations};
 use params::{Param, ParamKind};
 
 use crate::action_fault::{ActionFault, Services};
@@ -13,7 +13,7 @@ pub(super) static FAULT: ActionFault = ActionFault {
     evidence: "I/O on a probe file in the data directory fails with EIO. The services have written to \
         that directory. The number of their calls that were affected is reported, and may be \
         zero. A failed call has no effect: after a failed sync, the writes stay readable and \
-        unsynced. Services may exit, and are restarted after healing. Needs /dev/fuse (local, \
+        unsynced, unless `discard` is set. Services may exit, and are restarted after healing. Needs /dev/fuse (local, \
         docker or ssh backend): the data directory becomes a mount point, without extended \
         attributes.",
     params: &[
@@ -22,6 +22,11 @@ pub(super) static FAULT: ActionFault = ActionFault {
             name: "probability",
             kind: ParamKind::Ratio(1.0),
             about: "the probability that a call fails; greater than 0",
+        },
+        Param {
+            name: "discard",
+            kind: ParamKind::Bool(false),
+            about: "a failed sync marks its pages as clean, as Linux does: a retry succeeds without writing them, and a later `power-loss` drops them",
         },
     ],
     targets: &["leader", "one", "minority"],
@@ -37,9 +42,20 @@ pub(super) static FAULT: ActionFault = ActionFault {
         if probability == 0.0 {
             return Err("`probability` must be greater than 0".to_owned());
         }
-        Ok(Action::Disk(Disk::Impair(Impairment::Error {
-            operations: disk::operations(params),
-            probability,
-        })))
+        let operations = disk::operations(params);
+        let impairment = match (params.bool("discard"), operations) {
+            (false, _) => Impairment::Error {
+                operations,
+                probability,
+            },
+            (true, Operations::Sync | Operations::All) => Impairment::Discard {
+                operations,
+                probability,
+            },
+            (true, _) => {
+                return Err("`discard` needs `operations` to be `sync` or `all`".to_owned());
+            }
+        };
+        Ok(Action::Disk(Disk::Impair(impairment)))
     },
 };

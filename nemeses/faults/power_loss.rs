@@ -11,11 +11,15 @@ pub(super) static FAULT: ActionFault = ActionFault {
     name: "power-loss",
     about: "kills the services, drops the writes that they had not synced, and restarts them later",
     evidence: "The processes are gone, they had written to the data directory, and a probe file there \
-        keeps its synced write and loses its unsynced one. Unsynced writes are dropped however \
-        old they are. fsync, fdatasync, msync, O_SYNC and O_DSYNC sync a whole file; sync and \
-        syncfs are not seen. Creating, renaming, removing and shortening files are durable at \
-        once. Needs /dev/fuse (local, docker or ssh backend): the data directory becomes a mount \
-        point, without extended attributes.",
+        keeps its synced write and loses its unsynced one. The report names the files that lost \
+        writes. A write is durable if it was made before the server first became ready, or at \
+        least 30 s ago; mapped pages are written back every 30 s. fsync, fdatasync and msync sync \
+        a file, sync and syncfs all files, and an O_SYNC or O_DSYNC write its own pages (with \
+        O_DIRECT, the file). Creating, renaming, removing and shortening files are durable at \
+        once, with one exception, as on ext4: if a file that was never synced replaces another, \
+        the old content returns unless the file or a directory is synced. Needs /dev/fuse (local, \
+        docker or ssh backend): the data directory becomes a mount point, without extended \
+        attributes or O_TMPFILE.",
     params: &[Param {
         name: "torn",
         kind: ParamKind::Bool(false),

@@ -44,6 +44,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster::actions::Action;
 use cluster::{Backend, Cluster, ClusterSpec, ServiceSpec};
 use history::clock::Clock;
 use random::Seed;
@@ -331,7 +332,11 @@ impl Run {
         self.events.emit(CellEvent::Stage("system"));
         let free = ports::ensure_free(&self.cell, &self.layout, cluster).await;
         free.map_err(|error| ("system", error))?;
-        self.prepare_nodes(cluster).await.map_err(stage("system"))?;
+        // Random faults may be drawn again for the granted lease.
+        let actions = self.written.actions().into_iter();
+        let actions: Vec<Action> = actions.map(|(_, action)| action).collect();
+        let prepared = self.prepare_nodes(cluster, &actions).await;
+        prepared.map_err(stage("system"))?;
         let (system, params) = (&self.cell.system, &self.cell.system_params);
         let dir = self.dir.join(self.cell.system_dir());
         let client = deploy::client(system, params, &dir, cluster).map_err(stage("system"))?;
@@ -360,6 +365,9 @@ impl Run {
                 return Ok(());
             }
         };
+        let actions: Vec<Action> = actions.iter().filter_map(Action::at_readiness).collect();
+        let prepared = self.prepare_nodes(cluster, &actions).await;
+        prepared.map_err(stage("system"))?;
         match self.cell.attach.clone() {
             Some(attach) => self.identify_attached(&attach, cluster).await,
             None => self.identify(cluster).await,
@@ -385,7 +393,7 @@ impl Run {
     }
 
     /// Sets the servers and the resource up for the actions of the plan.
-    async fn prepare_nodes(&self, cluster: &Cluster) -> Result<(), StageError> {
+    async fn prepare_nodes(&self, cluster: &Cluster, actions: &[Action]) -> Result<(), StageError> {
         let targets_resource = self
             .cell
             .faults
@@ -397,9 +405,8 @@ impl Run {
             .filter_map(|name| cluster.node(name))
         {
             let data_dir = self.cell.definition(node.name()).data_dir();
-            // Random faults may be drawn again for the granted lease.
-            for (_, action) in self.written.actions() {
-                prepare(node, &action, data_dir)
+            for action in actions {
+                prepare(node, action, data_dir)
                     .await
                     .map_err(StageError::node(node))?;
             }

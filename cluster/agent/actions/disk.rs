@@ -2,13 +2,14 @@
 //!
 //! The layer is mounted on the directory that it stores its files in, and writes through to it, so
 //! the data stays in place when the node's mount namespace disappears. It never syncs the underlying
-//! disk: it only remembers how to undo what the services have not synced.
+//! disk: it only remembers how to undo what is not durable yet.
 
 mod filesystem;
 mod inodes;
 mod layer;
 mod probe;
 mod rules;
+mod sync_calls;
 mod unsynced;
 
 use std::path::PathBuf;
@@ -27,6 +28,8 @@ use crate::error::Refusal;
 
 /// The device that the layer needs.
 pub(crate) const DEVICE: &str = "/dev/fuse";
+/// How many dropped files a summary names. Its facts list all.
+const NAMED_FILES_MAX: usize = 5;
 
 /// A fault of the disk under the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -40,6 +43,8 @@ pub enum Disk {
     },
     /// Changes the outcome of calls until it is healed.
     Impair(Impairment),
+    /// Makes every write so far durable, when it is prepared. It is no fault.
+    Sync,
 }
 
 /// What happens to calls.
@@ -66,6 +71,13 @@ pub enum Impairment {
         /// Whether overwriting allocates space, as on a copy-on-write file system.
         overwrites: bool,
     },
+    /// Like [`Impairment::Error`], and a failed sync marks its writes as clean, as Linux does.
+    Discard {
+        /// The affected calls.
+        operations: Operations,
+        /// The probability that one fails.
+        probability: f64,
+    },
 }
 
 /// A class of file system calls.
@@ -91,12 +103,8 @@ impl Primitive for Disk {
         }
         let dir = data_dir::path(agent, call)?;
         if call.stage == Stage::Prepare {
-            agent
-                .actions
-                .disk
-                .get_or_try_init(|| Layer::mount(dir))
-                .await?;
-            return Ok("mounted the disk layer".to_owned().into());
+            let layer = agent.actions.disk.get_or_try_init(|| Layer::mount(dir));
+            return self.prepare(layer.await?.clone()).await;
         }
         let Some(layer) = agent.actions.disk.get() else {
             let absent = "this node has no disk layer".to_owned();
@@ -113,7 +121,31 @@ impl Primitive for Disk {
         match *self {
             Disk::PowerLoss { torn } => lose_power(agent, call, layer, dir, torn).await,
             Disk::Impair(impairment) => impair(agent, call, layer, dir, impairment).await,
+            Disk::Sync => Ok(ActionReport::default()),
         }
+    }
+}
+
+impl Disk {
+    async fn prepare(self, layer: Layer) -> Result<ActionReport, Refusal> {
+        match self {
+            Disk::PowerLoss { .. } => layer.require_sync_calls()?,
+            Disk::Impair(_) => {}
+            Disk::Sync => blocking(move || layer.sync()).await?,
+        }
+        Ok("the disk layer is mounted".to_owned().into())
+    }
+}
+
+fn describe_loss(files: &[String]) -> String {
+    let named = files[..files.len().min(NAMED_FILES_MAX)].join(", ");
+    match files.len() {
+        0 => "no unsynced writes to drop".to_owned(),
+        1..=NAMED_FILES_MAX => format!("dropped unsynced writes to {named}"),
+        count => format!(
+            "dropped unsynced writes to {named} and {} more (see faults.jsonl)",
+            count - NAMED_FILES_MAX
+        ),
     }
 }
 
@@ -130,18 +162,21 @@ async fn lose_power(
             data_dir::require_stopped(agent, call).await?;
             blocking(move || probe.write_unsynced()).await?;
             let tear = torn.then(|| data_dir::random(agent, call));
-            let lost = layer.with(|state| state.inodes.lose_unsynced(tear)).await?;
-            let lost = lost.map_err(Refusal::io("drop unsynced writes"))?;
-            // The probe is one of the files.
-            let files = lost.saturating_sub(1);
+            let lost = layer.with(|state| {
+                state.dropped = state.inodes.lose_unsynced(tear)?;
+                Ok(state.dropped.clone())
+            });
+            let files = lost.await?.map_err(Refusal::io("drop unsynced writes"))?;
             return Ok(ActionReport {
-                summary: format!("dropped the unsynced writes of {files} files"),
-                facts: json!({ "files": files }),
+                summary: describe_loss(&files),
+                facts: json!({ "files": files.len(), "paths": files }),
             });
         }
         Stage::Verify => {
             blocking(move || probe.expect_loss()).await?;
-            "a probe file kept its synced write and lost its unsynced one"
+            // Reports show the summary of this stage.
+            let loss = layer.with(|state| describe_loss(&state.dropped)).await?;
+            return Ok(loss.into());
         }
         Stage::Heal => {
             blocking(move || probe.remove()).await?;

@@ -19,16 +19,16 @@ use fuser::{
     ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
     WriteFlags,
 };
-use nix::fcntl::{self, AT_FDCWD, AtFlags, readlinkat, renameat2};
+use nix::fcntl::{self, AT_FDCWD, AtFlags, readlinkat};
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::statvfs::fstatvfs;
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 
-use super::inodes::{Inode, Inodes};
-use super::layer::{Command, State};
+use super::inodes::Inodes;
+use super::layer::{Command, State, Submitted};
 use super::probe;
-use super::rules::{Call, Caller, Delayed};
+use super::rules::{Call, Caller};
 use crate::lock::lock;
 
 /// The file system.
@@ -43,32 +43,29 @@ impl Passthrough {
         call(&mut lock(&self.state).inodes)
     }
 
-    /// Fails, delays or performs a call. It is delayed only if a known thread waits for it.
+    /// See [`State::submit`].
     fn submit(
         &self,
         thread: Option<u32>,
         caller: Caller,
         call: Call,
         complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
-    ) {
-        let mut state = lock(&self.state);
-        if let Err(error) = state.rules.admit(caller, call) {
-            return complete(Err(error));
+    ) -> Submitted {
+        let submitted = lock(&self.state).submit(thread, caller, call, complete);
+        if submitted == Submitted::Delayed {
+            // The receiver lasts as long as the agent.
+            let _ = self.wake.send(Box::new(|_| {}));
         }
-        if let Some(thread) = thread {
-            let until_ns = state.rules.delays(caller, call);
-            if !until_ns.is_empty() {
-                state.rules.hold(Delayed {
-                    thread,
-                    until_ns,
-                    complete: Box::new(complete),
-                });
-                // The receiver lasts as long as the agent.
-                let _ = self.wake.send(Box::new(|_| {}));
-                return;
-            }
+        submitted
+    }
+
+    /// Counts a handle that was opened or closed.
+    fn count_handle(&self, ino: INodeNo, flags: i32, change: i64) {
+        if flags & libc::O_ACCMODE == libc::O_RDWR
+            && let Ok(inode) = lock(&self.state).inodes.get(ino)
+        {
+            inode.mappable_handles = inode.mappable_handles.saturating_add_signed(change);
         }
-        complete(Ok(&mut state.inodes));
     }
 
     /// Creates a directory entry that belongs to the caller.
@@ -177,7 +174,7 @@ impl Filesystem for Passthrough {
             if let Some(size) = size {
                 inode.set_len(size)?;
                 if Caller::of_thread(request.pid()) == Caller::Agent {
-                    inode.sync();
+                    inode.sync(None)?;
                 }
             }
             if atime.is_some() || mtime.is_some() {
@@ -246,7 +243,7 @@ impl Filesystem for Passthrough {
         name: &OsStr,
         mode: u32,
         _: u32,
-        _: i32,
+        open_flags: i32,
         reply: ReplyCreate,
     ) {
         let caller = match (Caller::of_thread(request.pid()), probe::fault_of(name)) {
@@ -257,7 +254,10 @@ impl Filesystem for Passthrough {
         options.write(true).create_new(true).mode(mode);
         let (handle, flags) = (caller.handle(), FopenFlags::empty());
         match self.make(request, parent, name, |path| options.open(path).map(drop)) {
-            Ok(file) => reply.created(&ttl(&file), &file, Generation(0), handle, flags),
+            Ok(file) => {
+                self.count_handle(file.ino, open_flags, 1);
+                reply.created(&ttl(&file), &file, Generation(0), handle, flags);
+            }
             Err(error) => reply.error(error.into()),
         }
     }
@@ -284,9 +284,8 @@ impl Filesystem for Passthrough {
     ) {
         let renamed = self.with(|inodes| {
             let from = inodes.child(parent, name)?;
-            let to = inodes.child(new_parent, new_name)?;
             let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
-            Ok(renameat2(AT_FDCWD, &from, AT_FDCWD, &to, flags)?)
+            inodes.rename(&from, (new_parent, new_name), flags)
         });
         reply_empty(reply, renamed);
     }
@@ -300,9 +299,24 @@ impl Filesystem for Passthrough {
         reply_entry(reply, linked);
     }
 
-    fn open(&self, request: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+        self.count_handle(ino, flags.0, 1);
         let caller = Caller::of_thread(request.pid());
         reply.opened(caller.handle(), FopenFlags::empty());
+    }
+
+    fn release(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        flags: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.count_handle(ino, flags.0, -1);
+        reply.ok();
     }
 
     fn read(
@@ -346,15 +360,20 @@ impl Filesystem for Passthrough {
         };
         // A killed process waits for the writeback of its mapped pages, which names no thread.
         let thread = (!origin.contains(WriteFlags::FUSE_WRITE_CACHE)).then_some(request.pid());
-        // No `fsync` follows a direct write that was submitted asynchronously.
-        let direct_sync = libc::O_DIRECT | libc::O_DSYNC;
-        let durable = caller == Caller::Agent || flags.0 & direct_sync == direct_sync;
+        let is_writeback = thread.is_none() && lock(&self.state).is_writing_back;
+        let synchronous = thread.filter(|_| flags.0 & libc::O_DSYNC != 0);
+        // A direct synchronous write flushes the disk's cache, and with it earlier direct writes.
+        let is_direct = flags.0 & libc::O_DIRECT != 0;
         self.submit(thread, caller, call, move |inodes| {
             let written = inodes.and_then(|inodes| {
                 let inode = inodes.get(ino)?;
                 inode.write(offset, &data)?;
-                if durable {
-                    inode.sync();
+                if caller == Caller::Agent || (synchronous.is_some() && is_direct) {
+                    inode.sync(None)?;
+                } else if is_writeback {
+                    inode.sync(Some(&(offset..end)))?;
+                } else if let Some(thread) = synchronous {
+                    inode.expect_sync(thread, offset..end);
                 }
                 Ok(())
             });
@@ -395,17 +414,29 @@ impl Filesystem for Passthrough {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        let (thread, caller) = (Some(request.pid()), Caller::of_handle(handle));
-        self.submit(thread, caller, Call::Sync, move |inodes| {
-            let synced = inodes.and_then(|inodes| inodes.get(ino).map(Inode::sync));
+        let (thread, caller) = (request.pid(), Caller::of_handle(handle));
+        let range = match self.with(|inodes| Ok(inodes.get(ino)?.take_sync_range(thread))) {
+            Ok(range) => range,
+            Err(error) => return reply.error(error.into()),
+        };
+        let to_sync = range.clone();
+        let submitted = self.submit(Some(thread), caller, Call::Sync, move |inodes| {
+            let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
             reply_empty(reply, synced);
         });
+        if submitted == Submitted::Discarded
+            && let Ok(inode) = lock(&self.state).inodes.get(ino)
+        {
+            inode.discard(range.as_ref());
+        }
     }
 
     // Never delayed: the kernel locks the directory meanwhile, which would block the agent too.
     fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let caller = Caller::of_thread(request.pid());
-        reply_empty(reply, lock(&self.state).rules.admit(caller, Call::Sync));
+        self.submit(None, caller, Call::Sync, move |inodes| {
+            reply_empty(reply, inodes.map(Inodes::commit_replacements));
+        });
     }
 
     fn lseek(

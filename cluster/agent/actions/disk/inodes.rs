@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -12,12 +13,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{FileAttr, FileType, INodeNo};
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
 use random::Random;
 
 use super::probe;
 use super::rules::Call;
 use super::unsynced::Unsynced;
+use crate::clock::monotonic_ns;
+
+/// The numbers of inodes whose underlying number is taken start here.
+const SPARE_NUMBERS: u64 = 1 << 62;
 
 /// A file, directory or link.
 pub(super) struct Inode {
@@ -25,21 +30,38 @@ pub(super) struct Inode {
     pub file: File,
     /// The kernel's references.
     lookups: u64,
-    unsynced: Option<Unsynced>,
+    /// The layer must not resolve `..` itself: that may lead onto the mount, and deadlock.
+    parent: INodeNo,
+    /// How many handles are open for reading and writing, as a writable mapping requires.
+    pub mappable_handles: u64,
+    /// Only its own calls sync a probe file.
+    is_probe: bool,
+    unsynced: Unsynced,
+    /// The range of each thread's synchronous write. The kernel follows such a write with a sync
+    /// request that names no range.
+    synchronous: HashMap<u32, Range<u64>>,
 }
 
 impl Inode {
+    fn new(file: File, lookups: u64, is_probe: bool) -> Inode {
+        Inode {
+            file,
+            lookups,
+            parent: INodeNo::ROOT,
+            mappable_handles: 0,
+            is_probe,
+            unsynced: Unsynced::default(),
+            synchronous: HashMap::new(),
+        }
+    }
+
     /// A path that bypasses the mount.
     pub(super) fn path(&self) -> PathBuf {
         format!("/proc/thread-self/fd/{}", self.file.as_raw_fd()).into()
     }
 
-    fn log(&mut self) -> io::Result<(&mut Unsynced, &File)> {
-        let log = match self.unsynced.take() {
-            Some(log) => log,
-            None => Unsynced::new(self.file.metadata()?.len()),
-        };
-        Ok((self.unsynced.insert(log), &self.file))
+    fn save(&mut self, range: Range<u64>) -> io::Result<()> {
+        self.unsynced.save(&self.file, range, monotonic_ns())
     }
 
     /// Whether a write that ends at this offset needs new space. Holes count as allocated.
@@ -58,29 +80,53 @@ impl Inode {
     }
 
     pub(super) fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let (log, file) = self.log()?;
-        log.save(file, offset..offset + data.len() as u64)?;
-        file.write_all_at(data, offset)
+        self.save(offset..offset + data.len() as u64)?;
+        self.file.write_all_at(data, offset)
     }
 
     pub(super) fn set_len(&mut self, len: u64) -> io::Result<()> {
-        let (log, file) = self.log()?;
-        file.set_len(len)?;
-        log.truncate(len);
+        self.save(0..0)?;
+        self.file.set_len(len)?;
+        self.unsynced.resize(len);
         Ok(())
     }
 
     pub(super) fn allocate(&mut self, offset: u64, len: u64, mode: i32) -> io::Result<()> {
-        let (log, file) = self.log()?;
-        if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 {
-            log.save(file, offset..offset + len)?;
-        }
+        let erases = mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0;
+        let before = self.file.metadata()?.len();
+        self.save(offset..if erases { before.min(offset + len) } else { 0 })?;
         let mode = FallocateFlags::from_bits_retain(mode);
-        Ok(fallocate(file, mode, offset as i64, len as i64)?)
+        fallocate(&self.file, mode, offset as i64, len as i64)?;
+        let after = self.file.metadata()?.len();
+        if after > before {
+            self.unsynced.resize(after);
+        }
+        Ok(())
     }
 
-    pub(super) fn sync(&mut self) {
-        self.unsynced = None;
+    /// Notes a part of a thread's synchronous write.
+    pub(super) fn expect_sync(&mut self, thread: u32, part: Range<u64>) {
+        let range = self.synchronous.entry(thread).or_insert(part.clone());
+        *range = range.start.min(part.start)..range.end.max(part.end);
+    }
+
+    /// The range that a thread's sync request is for; `None` for the whole file.
+    pub(super) fn take_sync_range(&mut self, thread: u32) -> Option<Range<u64>> {
+        self.synchronous.remove(&thread)
+    }
+
+    pub(super) fn sync(&mut self, range: Option<&Range<u64>>) -> io::Result<()> {
+        match range {
+            Some(range) => self.unsynced.sync_range(range, self.file.metadata()?.len()),
+            None => self.unsynced.sync(),
+        }
+        Ok(())
+    }
+
+    /// Marks writes as clean without making them durable.
+    pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
+        self.unsynced.expire(monotonic_ns());
+        self.unsynced.discard(range);
     }
 }
 
@@ -98,16 +144,12 @@ pub(super) struct Inodes {
 
 impl Inodes {
     pub(super) fn new(root: &Path) -> io::Result<Inodes> {
-        let root = Inode {
-            file: File::open(root)?,
-            lookups: 1,
-            unsynced: None,
-        };
+        let root = Inode::new(File::open(root)?, 1, false);
         Ok(Inodes {
             inodes: BTreeMap::from([(INodeNo::ROOT.0, root)]),
             numbers: HashMap::new(),
             listings: HashMap::new(),
-            last_number: INodeNo::ROOT.0,
+            last_number: SPARE_NUMBERS,
         })
     }
 
@@ -137,19 +179,19 @@ impl Inodes {
                 .write(found.is_file())
                 .custom_flags(flags)
                 .open(path)?;
-            let number = self.next_number();
+            // Listings report the underlying number.
+            let number = match self.inodes.contains_key(&found.ino()) {
+                true => self.next_number(),
+                false => found.ino(),
+            };
             self.numbers.insert(key, number);
-            self.inodes.insert(
-                number,
-                Inode {
-                    file,
-                    lookups: 0,
-                    unsynced: None,
-                },
-            );
+            let is_probe = probe::fault_of(name).is_some();
+            self.inodes.insert(number, Inode::new(file, 0, is_probe));
         }
         let ino = INodeNo(self.numbers[&key]);
-        self.get(ino)?.lookups += 1;
+        let inode = self.get(ino)?;
+        inode.lookups += 1;
+        inode.parent = parent;
         self.attributes(ino)
     }
 
@@ -158,7 +200,7 @@ impl Inodes {
         inode.lookups = inode.lookups.saturating_sub(lookups);
         if inode.lookups == 0
             && let Ok(file) = inode.file.metadata()
-            && (inode.unsynced.is_none() || file.nlink() == 0)
+            && (inode.unsynced.is_empty() || file.nlink() == 0)
         {
             self.numbers.remove(&(file.dev(), file.ino()));
             self.inodes.remove(&ino.0);
@@ -189,9 +231,11 @@ impl Inodes {
     /// All entries of an open directory. They are read again at offset 0.
     pub(super) fn list(&mut self, ino: INodeNo, handle: u64, offset: u64) -> io::Result<&Listing> {
         if offset == 0 || !self.listings.contains_key(&handle) {
+            let path = self.get(ino)?.path();
+            let dots = [(ino, "."), (self.get(ino)?.parent, "..")];
             let mut listing =
-                Vec::from([".", ".."].map(|name| (ino, FileType::Directory, name.into())));
-            for entry in fs::read_dir(self.get(ino)?.path())? {
+                Vec::from(dots.map(|(ino, name)| (ino, FileType::Directory, name.into())));
+            for entry in fs::read_dir(path)? {
                 let entry = entry?;
                 let kind = FileType::from_std(entry.file_type()?).ok_or(Errno::EIO)?;
                 if probe::fault_of(&entry.file_name()).is_none() {
@@ -207,19 +251,83 @@ impl Inodes {
         self.listings.remove(&handle);
     }
 
-    /// Undoes unsynced writes, with `tear` only those after a random sector, and counts the files.
-    pub(super) fn lose_unsynced(&mut self, mut tear: Option<Random>) -> io::Result<u64> {
-        let mut files = 0;
+    fn number_of(&self, path: &Path) -> Option<INodeNo> {
+        let found = fs::symlink_metadata(path).ok()?;
+        let number = self.numbers.get(&(found.dev(), found.ino()))?;
+        Some(INodeNo(*number))
+    }
+
+    /// Renames a file. If it replaces another and has no durable content, a power loss brings the
+    /// other's content back, as on ext4 with its default `auto_da_alloc`.
+    pub(super) fn rename(
+        &mut self,
+        from: &Path,
+        (parent, name): (INodeNo, &OsStr),
+        flags: RenameFlags,
+    ) -> io::Result<()> {
+        let to = self.child(parent, name)?;
+        let (moved, replaced) = (self.number_of(from), self.number_of(&to));
+        renameat2(AT_FDCWD, from, AT_FDCWD, &to, flags)?;
+        if let Some(moved) = moved {
+            self.get(moved)?.parent = parent;
+        }
+        let Some((new, old)) = moved.zip(replaced).filter(|_| flags.is_empty()) else {
+            return Ok(());
+        };
+        let (now_ns, source) = (monotonic_ns(), self.get(new)?);
+        source.unsynced.expire(now_ns);
+        let (len, is_unwritten) = (source.file.metadata()?.len(), source.unsynced.covers_all());
+        let target = self.get(old)?;
+        if is_unwritten && target.file.metadata()?.is_file() {
+            self.get(new)?.unsynced = target.unsynced.replaced(&target.file, len, now_ns)?;
+        }
+        Ok(())
+    }
+
+    fn of_services(&mut self) -> impl Iterator<Item = &mut Inode> {
+        self.inodes.values_mut().filter(|inode| !inode.is_probe)
+    }
+
+    pub(super) fn commit_replacements(&mut self) {
+        self.of_services()
+            .for_each(|inode| inode.unsynced.commit_replacement());
+    }
+
+    pub(super) fn sync_all(&mut self) {
+        self.of_services().for_each(|inode| inode.unsynced.sync());
+    }
+
+    pub(super) fn discard_all(&mut self) {
+        self.of_services().for_each(|inode| inode.discard(None));
+    }
+
+    /// The paths of the files whose changes may be in mapped pages that only the kernel knows.
+    pub(super) fn mappable(&mut self) -> Vec<PathBuf> {
+        let open = self.of_services().filter(|file| file.mappable_handles > 0);
+        open.filter_map(|file| fs::read_link(file.path()).ok())
+            .collect()
+    }
+
+    /// Undoes unsynced writes, with `tear` only those after a random sector. Returns the services'
+    /// files that changed, relative to the root and sorted.
+    pub(super) fn lose_unsynced(&mut self, mut tear: Option<Random>) -> io::Result<Vec<String>> {
+        let root = fs::read_link(self.get(INodeNo::ROOT)?.path())?;
+        let (now_ns, mut files) = (monotonic_ns(), Vec::new());
         for inode in self.inodes.values_mut() {
-            if inode.unsynced.is_some()
-                && inode.file.metadata()?.nlink() > 0
-                && let Some(log) = inode.unsynced.take()
-            {
-                let from = tear.as_mut().map_or(0, |random| log.tear(random));
-                log.undo(&inode.file, from)?;
-                files += 1;
+            inode.synchronous.clear();
+            inode.unsynced.expire(now_ns);
+            if inode.unsynced.is_empty() || inode.file.metadata()?.nlink() == 0 {
+                continue;
+            }
+            let log = std::mem::take(&mut inode.unsynced);
+            let from = tear.as_mut().map_or(0, |random| log.tear(random));
+            if log.undo(&inode.file, from)? && !inode.is_probe {
+                let path = fs::read_link(inode.path())?;
+                let relative = path.strip_prefix(&root).unwrap_or(&path);
+                files.push(relative.display().to_string());
             }
         }
+        files.sort();
         Ok(files)
     }
 }

@@ -25,8 +25,9 @@ use nix::unistd::{getegid, geteuid};
 
 use super::filesystem::Passthrough;
 use super::inodes::Inodes;
-use super::rules::Rules;
-use super::{DEVICE, not_verified};
+use super::rules::{Call, Caller, Delayed, Rules};
+use super::unsynced::WRITEBACK_AGE;
+use super::{DEVICE, not_verified, sync_calls};
 use crate::agent::blocking::blocking;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
@@ -40,14 +41,62 @@ pub(super) struct State {
     pub rules: Rules,
     /// Whether a service has written through the layer.
     pub used: bool,
+    /// Whether the periodic writeback of mapped pages is in progress.
+    pub is_writing_back: bool,
+    /// The files that the latest power loss changed.
+    pub dropped: Vec<String>,
+}
+
+/// What became of a call.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Submitted {
+    Completed,
+    Delayed,
+    /// It was a sync that failed, and its writes are to be marked as clean.
+    Discarded,
+}
+
+impl State {
+    /// Fails, delays or performs a call. It is delayed only if a known thread waits for it.
+    pub(super) fn submit(
+        &mut self,
+        thread: Option<u32>,
+        caller: Caller,
+        call: Call,
+        complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
+    ) -> Submitted {
+        if let Err(error) = self.rules.admit(caller, call) {
+            complete(Err(error));
+            return match call == Call::Sync && self.rules.discards(caller) {
+                true => Submitted::Discarded,
+                false => Submitted::Completed,
+            };
+        }
+        if let Some(thread) = thread {
+            let until_ns = self.rules.delays(caller, call);
+            if !until_ns.is_empty() {
+                self.rules.hold(Delayed {
+                    thread,
+                    until_ns,
+                    complete: Box::new(complete),
+                });
+                return Submitted::Delayed;
+            }
+        }
+        complete(Ok(&mut self.inodes));
+        Submitted::Completed
+    }
 }
 
 pub(super) type Command = Box<dyn FnOnce(&mut State) + Send>;
 
 /// A mounted layer. It lasts as long as the agent.
+#[derive(Clone)]
 pub(in crate::agent) struct Layer {
     commands: mpsc::Sender<Command>,
     device: u64,
+    /// Why `sync` and `syncfs` are not intercepted.
+    sync_error: Option<String>,
 }
 
 impl Layer {
@@ -67,9 +116,26 @@ impl Layer {
             .spawn(run)
             .map_err(Refusal::io("start the disk layer"))?;
         blocking(move || mounted.recv().map_err(stopped)?).await?;
-        Ok(Layer {
+        // Without the layer, the directory would be on its parent's file system.
+        let underlying = device(dir.join("..")).await?;
+        let mut layer = Layer {
             commands,
             device: device(dir).await?,
+            sync_error: None,
+        };
+        let intercepted = sync_calls::intercept(layer.clone(), [layer.device, underlying]);
+        layer.sync_error = intercepted.err().map(|error| error.to_string());
+        tokio::spawn(layer.clone().write_back_periodically());
+        Ok(layer)
+    }
+
+    /// Refuses if a power loss would drop writes that `sync` or `syncfs` made durable.
+    pub(super) fn require_sync_calls(&self) -> Result<(), Refusal> {
+        self.sync_error.as_ref().map_or(Ok(()), |error| {
+            let message = format!(
+                "cannot intercept sync and syncfs with seccomp: {error}; run outside any sandbox that intercepts system calls itself"
+            );
+            Err(Refusal::new(RefusalKind::Unsupported, message))
         })
     }
 
@@ -78,10 +144,64 @@ impl Layer {
         &self,
         command: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
+        let layer = self.clone();
+        blocking(move || layer.call(command)).await
+    }
+
+    /// Like [`Layer::with`], but blocks.
+    fn call<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut State) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
         let (answer, answered) = mpsc::channel();
         let command: Command = Box::new(move |state| drop(answer.send(command(state))));
         self.commands.send(command).map_err(stopped)?;
-        blocking(move || answered.recv().map_err(stopped)).await
+        answered.recv().map_err(stopped)
+    }
+
+    /// Makes every write durable. Blocks.
+    pub(super) fn sync(&self) -> Result<(), Refusal> {
+        let flushed = self.open_mappable()?.map(|file| file.sync_all());
+        let errors: Vec<io::Error> = flushed.filter_map(Result::err).collect();
+        self.call(|state| state.inodes.sync_all())?;
+        let first = errors.into_iter().next();
+        first.map_or(Ok(()), |error| Err(Refusal::io("sync a file")(error)))
+    }
+
+    /// Like [`Layer::sync`] for a thread of a service, whose call faults may fail or delay.
+    pub(super) fn sync_for(&self, thread: u32) -> Result<(), Refusal> {
+        let (admit, admitted) = mpsc::channel();
+        self.call(move |state| {
+            let complete = move |call: io::Result<&mut Inodes>| drop(admit.send(call.map(drop)));
+            let submitted = state.submit(Some(thread), Caller::Service, Call::Sync, complete);
+            if submitted == Submitted::Discarded {
+                state.inodes.discard_all();
+            }
+        })?;
+        let admitted = admitted.recv().map_err(stopped)?;
+        admitted.map_err(Refusal::io("sync the data directory"))?;
+        self.sync()
+    }
+
+    /// Opens the files that may be mapped, which makes the kernel send their dirty pages.
+    fn open_mappable(&self) -> Result<impl Iterator<Item = File>, Refusal> {
+        let paths = self.call(|state| state.inodes.mappable())?;
+        // A removed file needs no writeback.
+        Ok(paths.into_iter().filter_map(|path| File::open(path).ok()))
+    }
+
+    /// The age of a change to a mapped page is unknown, so all of them become durable at intervals.
+    async fn write_back_periodically(self) -> Result<(), Refusal> {
+        loop {
+            tokio::time::sleep(WRITEBACK_AGE).await;
+            let layer = self.clone();
+            blocking(move || {
+                layer.call(|state| state.is_writing_back = true)?;
+                layer.open_mappable()?.for_each(drop);
+                layer.call(|state| state.is_writing_back = false)
+            })
+            .await?;
+        }
     }
 
     pub(super) async fn require_mounted(&self, dir: PathBuf) -> Result<(), Refusal> {
@@ -113,6 +233,8 @@ fn start(
         inodes: Inodes::new(dir).map_err(Refusal::io("open the data directory"))?,
         rules: Rules::default(),
         used: false,
+        is_writing_back: false,
+        dropped: Vec::new(),
     }));
     let unsupported = |message| Refusal::new(RefusalKind::Unsupported, message);
     let device = File::options().read(true).write(true).open(DEVICE).map_err(|error| {

@@ -57,7 +57,7 @@ impl Probe {
         let errno = result.as_ref().err().and_then(io::Error::raw_os_error);
         let affected = match impairment {
             Impairment::Slow { delay: wanted, .. } => result.is_ok() && took >= delay(wanted),
-            Impairment::Error { .. } => errno == Some(libc::EIO),
+            Impairment::Error { .. } | Impairment::Discard { .. } => errno == Some(libc::EIO),
             Impairment::Full { .. } => errno == Some(libc::ENOSPC),
         };
         let observed = match result {

@@ -151,6 +151,12 @@ impl Rules {
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Full { .. }))
     }
 
+    /// Whether a sync that fails marks the writes as clean.
+    pub(super) fn discards(&mut self, caller: Caller) -> bool {
+        self.of(caller)
+            .any(|(_, rule)| matches!(rule.impairment, Impairment::Discard { .. }))
+    }
+
     fn of(&mut self, caller: Caller) -> impl Iterator<Item = (&u64, &mut Rule)> {
         let rules = self.rules.iter_mut();
         rules.filter(move |(fault, _)| [Caller::Service, Caller::Probe(**fault)].contains(&caller))
@@ -161,6 +167,10 @@ impl Rules {
         for (_, rule) in self.of(caller) {
             let errno = match rule.impairment {
                 Impairment::Error {
+                    operations,
+                    probability,
+                }
+                | Impairment::Discard {
                     operations,
                     probability,
                 } if call.is_in(operations)

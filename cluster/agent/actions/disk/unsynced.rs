@@ -1,113 +1,212 @@
-//! The undo log that returns a file to its content at the last sync.
+//! The undo log that returns a file to its durable content.
+//!
+//! The log has one generation for each second with changes, so that old changes can become durable
+//! while recent ones are still at risk.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::time::Duration;
 
 use random::Random;
 
+/// The age at which Linux writes dirty pages back by default (`vm.dirty_expire_centisecs`).
+pub(super) const WRITEBACK_AGE: Duration = Duration::from_secs(30);
+const GENERATION_NS: u64 = 1_000_000_000;
+/// The unit that Linux writes back.
 const BLOCK: u64 = 4096;
 /// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
 
-/// The changes to one file since it was synced.
-pub(super) struct Unsynced {
-    /// The durable length.
+/// The earlier content of blocks, by offset. Missing bytes at the end of a block are zeros.
+type Blocks = BTreeMap<u64, Vec<u8>>;
+
+/// The state of a file before a series of changes.
+#[derive(Clone)]
+struct Generation {
+    since_ns: u64,
     len: u64,
-    /// The durable content of overwritten blocks, by offset. Appends need no entry.
-    blocks: BTreeMap<u64, Vec<u8>>,
+    blocks: Blocks,
     /// The smallest range that covers all writes.
     span: Option<Range<u64>>,
+    /// Whether a rename replaced the whole file.
+    is_replacement: bool,
+}
+
+/// The changes to one file that are not durable.
+#[derive(Clone, Default)]
+pub(super) struct Unsynced {
+    /// Oldest first.
+    generations: VecDeque<Generation>,
+    /// Blocks that a failed sync marked clean. Only another write can make them durable.
+    discarded: Blocks,
+    /// The length that was last set explicitly. Syncing any range makes it durable.
+    reserved: u64,
 }
 
 impl Unsynced {
-    pub(super) fn new(len: u64) -> Unsynced {
-        Unsynced {
-            len,
-            blocks: BTreeMap::new(),
-            span: None,
-        }
+    pub(super) fn is_empty(&self) -> bool {
+        self.generations.is_empty() && self.discarded.is_empty()
     }
 
-    /// Call this before the range is written.
-    pub(super) fn save(&mut self, file: &File, range: Range<u64>) -> io::Result<()> {
-        let first = range.start - range.start % BLOCK;
-        if range.start < self.len {
-            for offset in (first..range.end.min(self.len)).step_by(BLOCK as usize) {
-                if let Entry::Vacant(entry) = self.blocks.entry(offset) {
-                    let mut old = vec![0; BLOCK.min(self.len - offset) as usize];
-                    file.read_exact_at(&mut old, offset)?;
-                    entry.insert(old);
-                }
+    /// Whether none of the file's content is durable.
+    pub(super) fn covers_all(&self) -> bool {
+        self.generations.front().is_some_and(|old| old.len == 0)
+    }
+
+    /// Whether the file replaced another, whose content a power loss would bring back.
+    pub(super) fn is_replacement(&self) -> bool {
+        self.generations.iter().any(|old| old.is_replacement)
+    }
+
+    /// Makes the changes durable that Linux would have written back by now.
+    pub(super) fn expire(&mut self, now_ns: u64) {
+        let age_ns = WRITEBACK_AGE.as_nanos() as u64;
+        self.generations
+            .retain(|old| now_ns.saturating_sub(old.since_ns) < age_ns);
+    }
+
+    /// Call this before the range is written, or with an empty range before the file is resized.
+    pub(super) fn save(&mut self, file: &File, range: Range<u64>, now_ns: u64) -> io::Result<()> {
+        self.expire(now_ns);
+        let is_current = |last: &Generation| now_ns.saturating_sub(last.since_ns) < GENERATION_NS;
+        if !self.generations.back().is_some_and(is_current) {
+            self.generations.push_back(Generation {
+                since_ns: now_ns,
+                len: file.metadata()?.len(),
+                blocks: Blocks::new(),
+                span: None,
+                is_replacement: false,
+            });
+        }
+        let Some(current) = self.generations.back_mut().filter(|_| !range.is_empty()) else {
+            return Ok(());
+        };
+        for offset in aligned(&range).step_by(BLOCK as usize) {
+            if let Entry::Vacant(entry) = current.blocks.entry(offset) {
+                let mut old = vec![0; BLOCK.min(current.len.saturating_sub(offset)) as usize];
+                file.read_exact_at(&mut old, offset)?;
+                entry.insert(self.discarded.remove(&offset).unwrap_or(old));
             }
         }
-        let span = self.span.get_or_insert(range.clone());
-        *span = span.start.min(range.start)..span.end.max(range.end);
+        current.span = current.span.take().into_iter().chain([range]).reduce(cover);
         Ok(())
     }
 
-    /// Notes a new length. Shrinking is durable at once, as a journal commit may make it.
-    pub(super) fn truncate(&mut self, len: u64) {
-        self.len = self.len.min(len);
+    /// The log of a file of length `len` that a rename puts in the place of this one.
+    pub(super) fn replaced(&self, file: &File, len: u64, now_ns: u64) -> io::Result<Unsynced> {
+        let mut log = self.clone();
+        log.save(file, 0..len.max(file.metadata()?.len()), now_ns)?;
+        log.reserved = 0;
+        if let Some(current) = log.generations.back_mut() {
+            current.is_replacement = true;
+        }
+        Ok(log)
     }
 
-    /// A random sector boundary before the end of the writes.
+    /// Notes a new length. Shrinking is durable at once, as a journal commit may make it.
+    pub(super) fn resize(&mut self, len: u64) {
+        self.commit_replacement();
+        self.reserved = len;
+        let truncate = |blocks: &mut Blocks| {
+            blocks.split_off(&len);
+            if let Some((offset, old)) = blocks.iter_mut().next_back() {
+                old.truncate((len - offset) as usize);
+            }
+        };
+        truncate(&mut self.discarded);
+        for old in &mut self.generations {
+            old.len = old.len.min(len);
+            truncate(&mut old.blocks);
+        }
+    }
+
+    pub(super) fn sync(&mut self) {
+        self.generations.clear();
+    }
+
+    /// Makes the blocks of a range durable, in a file of length `len`.
+    pub(super) fn sync_range(&mut self, range: &Range<u64>, len: u64) {
+        self.commit_replacement();
+        let range = aligned(range);
+        for old in &mut self.generations {
+            old.len = old.len.max(range.end.max(self.reserved).min(len));
+            take(&mut old.blocks, &range);
+        }
+    }
+
+    /// ext4 writes a replacement's data before it commits the rename.
+    pub(super) fn commit_replacement(&mut self) {
+        if self.is_replacement() {
+            self.sync();
+        }
+    }
+
+    /// Marks the blocks of a range, or all, as clean without making them durable.
+    pub(super) fn discard(&mut self, range: Option<&Range<u64>>) {
+        if self.is_replacement() {
+            return;
+        }
+        let range = range.map_or(0..u64::MAX, aligned);
+        for old in &mut self.generations {
+            for (offset, content) in take(&mut old.blocks, &range) {
+                self.discarded.entry(offset).or_insert(content);
+            }
+        }
+    }
+
+    /// A random sector boundary before the end of the writes. A replacement is never torn.
     pub(super) fn tear(&self, random: &mut Random) -> u64 {
-        let span = self.span.as_ref().filter(|span| !span.is_empty());
+        let spans = self.generations.iter().filter_map(|old| old.span.clone());
+        let span = spans.reduce(cover).filter(|_| !self.is_replacement());
         span.map_or(0, |span| {
             (span.start + random.below(span.end - span.start)) / SECTOR * SECTOR
         })
     }
 
-    /// Undoes the changes at and after an offset.
-    pub(super) fn undo(self, file: &File, from: u64) -> io::Result<()> {
-        let len = self.len.max(from.min(file.metadata()?.len()));
-        for (offset, old) in self.blocks {
-            let kept = from.saturating_sub(offset);
-            if let Some(rest) = old.get(kept as usize..) {
-                file.write_all_at(rest, offset + kept)?;
-            }
+    /// Undoes the changes at and after an offset, and returns whether there were any.
+    pub(super) fn undo(self, file: &File, from: u64) -> io::Result<bool> {
+        let mut changed = false;
+        for old in self.generations.into_iter().rev() {
+            let before = file.metadata()?.len();
+            let len = old.len.max(from.min(before));
+            file.set_len(len)?;
+            changed |= restore(file, old.blocks, from..len)? || len != before;
         }
-        file.set_len(len)
+        Ok(restore(file, self.discarded, 0..file.metadata()?.len())? || changed)
     }
+}
+
+fn aligned(range: &Range<u64>) -> Range<u64> {
+    range.start / BLOCK * BLOCK..range.end.next_multiple_of(BLOCK)
+}
+
+fn cover(one: Range<u64>, other: Range<u64>) -> Range<u64> {
+    one.start.min(other.start)..one.end.max(other.end)
+}
+
+fn take(blocks: &mut Blocks, range: &Range<u64>) -> Blocks {
+    let offsets: Vec<u64> = blocks.range(range.clone()).map(|(at, _)| *at).collect();
+    let taken = offsets.iter().filter_map(|at| blocks.remove_entry(at));
+    taken.collect()
+}
+
+/// Writes the parts of the blocks that are within a range, and returns whether there were any.
+fn restore(file: &File, blocks: Blocks, within: Range<u64>) -> io::Result<bool> {
+    let mut changed = false;
+    for (offset, mut old) in blocks {
+        let (start, end) = (offset.max(within.start), (offset + BLOCK).min(within.end));
+        if start < end {
+            old.resize((end - offset) as usize, 0);
+            file.write_all_at(&old[(start - offset) as usize..], start)?;
+            changed = true;
+        }
+    }
+    Ok(changed)
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn undo_leaves_new_data_before_the_tear_and_synced_data_after_it(
-            len in 0..20_000_usize,
-            changes in prop::collection::vec((0..25_000_u64, prop::option::of(1..9000_u64)), 0..8),
-            from in prop_oneof![Just(0), 0..30_000_usize],
-        ) {
-            let temporary = tempfile::NamedTempFile::new()?;
-            let file = temporary.as_file();
-            let mut synced: Vec<u8> = (0..len).map(|at| (at % 199) as u8).collect();
-            file.write_all_at(&synced, 0)?;
-            let mut log = Unsynced::new(len as u64);
-            for (offset, written) in changes {
-                if let Some(count) = written {
-                    log.save(file, offset..offset + count)?;
-                    file.write_all_at(&vec![255; count as usize], offset)?;
-                } else {
-                    log.truncate(offset);
-                    file.set_len(offset)?;
-                    synced.truncate(offset as usize);
-                }
-            }
-            let mut expected = std::fs::read(&temporary)?;
-            expected.truncate(from);
-            expected.extend(synced.iter().skip(from));
-            log.undo(file, from as u64)?;
-            prop_assert!(std::fs::read(&temporary)? == expected);
-        }
-    }
-}
+mod tests;
