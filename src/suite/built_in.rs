@@ -17,6 +17,7 @@ pub static SUITES: &[(&str, &str)] = &[
     ("watch", include_str!("../../suites/watch.toml")),
     ("night", include_str!("../../suites/night.toml")),
     ("durability", include_str!("../../suites/durability.toml")),
+    ("power-loss", include_str!("../../suites/power-loss.toml")),
     ("etcd", include_str!("../../suites/etcd.toml")),
     (
         "kubernetes-lease",
