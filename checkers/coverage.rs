@@ -149,6 +149,7 @@ impl Checker for Coverage {
             Checked::unknown(Reason::Coverage(missing.join("; ")))
         };
         let result = seen.count(result, handovers(history));
+        let result = restarts(history).fold(result, Checked::blind_spot);
         let sends_nothing =
             Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
         if !sends_nothing || history.ops().next().is_some() {
@@ -416,6 +417,19 @@ fn phase<'a>(phases: &'a mut Phases, hurt: &Spans, time: u64) -> &'a mut u64 {
     }
 }
 
+/// One sentence for each server that did not recover from a fault by itself.
+fn restarts(history: &History) -> impl Iterator<Item = String> {
+    let ends = history.faults().into_iter().filter_map(|fault| fault.end);
+    ends.flat_map(|end| {
+        let nodes = end.value().get("unready").and_then(ValueRef::as_list);
+        let nodes = nodes.into_iter().flatten().filter_map(ValueRef::as_str);
+        nodes.map(move |node| {
+            let fault = end.f();
+            format!("{node} stayed unready after `{fault}`, so schism restarted it")
+        })
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -455,6 +469,17 @@ mod tests {
         ] {
             assert_eq!(found.counted(name), Some(number), "{name}");
         }
+    }
+
+    #[test]
+    fn the_restart_of_an_unready_server_is_a_blind_spot() {
+        assert_eq!(check("").blind_spots().count(), 0);
+        let found = check(
+            r#"2 nemesis disk-full - {"id":9,"phase":"begin","target":"n1,n2"}
+            3 nemesis disk-full - {"id":9,"phase":"end","unready":["n2"]}"#,
+        );
+        let expected = "n2 stayed unready after `disk-full`, so schism restarted it";
+        assert!(found.blind_spots().eq([expected]));
     }
 
     #[test]
