@@ -4,10 +4,11 @@
 //! that a majority forgot a newer one. The time during which two nodes or processes merely believed
 //! that they led is also measured. Leases without fencing cannot fully prevent such overlap, and
 //! `stale-writes` checks whether it caused damage. Overlap between nodes is a violation only if it
-//! exceeds a configured bound.
+//! exceeds a configured bound or, without terms, persists after healing.
 
 mod blind_spots;
 mod doubts;
+pub(crate) mod rivals;
 mod term_regression;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, NONE};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use self::rivals::Rivals;
 use self::term_regression::TermRegression;
 use crate::actors;
 use crate::availability::ELECTION_TIMEOUT;
@@ -50,14 +52,17 @@ impl Checker for SplitBrain {
          workload the grants by key and term (or token). Each consensus group is checked \
          separately. Two leaders in one term are a violation. \
          So is a node that leads after a restart in a term older than one that already had a \
-         leader, unless it led that older term before. After a fault damaged a node's data, \
+         leader. If it led that older term before, a majority must follow it there. After a fault damaged a node's data, \
          earlier terms may be used again, but not by two leaders at once. \
          A follower may pair a new term with the old \
          leader, so its report is proof only for a leader that is not polled, and only for the \
          first term in which it is named. Overlapping claims are measured from the later first \
-         response to the earlier last request, and are a violation only if they exceed the given \
-         bound. The result is `unknown` if claims overlap with no bound and no terms to order them \
-         (except for one election timeout after a fault), if followers disagree in a way that no \
+         response to the earlier last request, and are a violation if they exceed the given \
+         bound. With no bound and no terms to order them, they are a violation if both persist for \
+         30 s (or four election timeouts, if longer) while no fault is active; a run waits for \
+         that. Otherwise such an overlap cannot be decided, except for one election timeout after \
+         a fault: a default assertion is then not checked. The result is `unknown` if it lasts \
+         until the history ends, if followers disagree in a way that no \
          other term explains, if leaders are named but none is proven or claims to lead, or if a \
          node's status is unreadable for 2 s or half the run and no fault or host stall explains \
          it; damaged nodes and non-members may be silent. \
@@ -138,10 +143,12 @@ impl Checker for SplitBrain {
         let (observations, grants) = (terms.observations, holds.holds.len() as u64);
         let claims = Claims::of(history);
         let bound = history.header.param_ms(LEADERS_BOUND);
-        let result = if let Some(first) = violations(history, &terms, &claims).into_iter().next() {
+        let rivals = Rivals::of(history, &claims.claims);
+        let found = violations(history, &terms, &claims, &rivals);
+        let result = if let Some(first) = found.into_iter().next() {
             Checked::invalid(first)
-        } else if let Some(doubt) = doubt(history, &terms, &claims) {
-            Checked::unknown(Reason::Coverage(doubt))
+        } else if let Some(reason) = doubt(history, &terms, &claims, &rivals) {
+            Checked::unknown(reason)
         } else if observations == 0 && terms.first.is_empty() {
             Checked::unknown(Reason::NotApplicable(
                 "no node reported a leader, and no leadership was granted with a term".to_owned(),
@@ -164,27 +171,49 @@ impl Checker for SplitBrain {
 
     fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
         let terms = Terms::of(history, &Holds::of(history));
-        violations(history, &terms, &Claims::of(history))
+        let claims = Claims::of(history);
+        let rivals = Rivals::of(history, &claims.claims);
+        violations(history, &terms, &claims, &rivals)
     }
 }
 
 /// One counterexample for each kind of violation.
-fn violations(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Vec<Counterexample> {
+fn violations(
+    history: &History,
+    terms: &Terms<'_>,
+    claims: &Claims<'_>,
+    rivals: &Rivals<'_, '_>,
+) -> Vec<Counterexample> {
     let mut all: Vec<Counterexample> = terms.splits().map(|split| split.explain(history)).collect();
     all.extend(TermRegression::find(history).map(|forgotten| forgotten.explain(history)));
     let bound = history.header.param_ms(LEADERS_BOUND);
     let exceeded = bound.filter(|&bound| claims.longest() > bound);
     all.extend(exceeded.map(|bound| claims.explain(history, bound)));
+    if bound.is_none() && history.header.rules() >= 2 {
+        all.extend(rivals.persistent());
+    }
     all
 }
 
 /// Why a history without a violation cannot pass.
-fn doubt(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Option<String> {
-    let needs_terms = claims.both.episodes > 0 && history.header.param_ms(LEADERS_BOUND).is_none();
-    blind_spots::find(history)
-        .or_else(|| needs_terms.then(|| doubts::unordered_claims(history, &claims.claims))?)
+fn doubt(
+    history: &History,
+    terms: &Terms<'_>,
+    claims: &Claims<'_>,
+    rivals: &Rivals<'_, '_>,
+) -> Option<Reason> {
+    let needs_terms = history.header.param_ms(LEADERS_BOUND).is_none();
+    let undecidable = needs_terms.then(|| rivals.undecidable()).flatten();
+    let unreadable = blind_spots::find(history).or_else(|| match history.header.rules() {
+        ..2 => undecidable.clone(),
+        _ => rivals.unresolved(),
+    });
+    let doubt = unreadable
         .or_else(|| doubts::conflicting_reports(history))
-        .or_else(|| hearsay(history, terms, claims))
+        .or_else(|| hearsay(history, terms, claims));
+    doubt
+        .map(Reason::Coverage)
+        .or(undecidable.map(Reason::NotApplicable))
 }
 
 /// A consensus group whose leaders were only ever named by other nodes.

@@ -1,5 +1,7 @@
 //! Finds a leader that was elected in an old term after a restart.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use history::{EventRef, History};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -7,7 +9,11 @@ use crate::Counterexample;
 use crate::damaged_nodes::DamagedNodes;
 use crate::faults::{Fault, faults};
 use crate::leaders::{TermProof, View, views};
+use crate::membership::Membership;
 use crate::words::{self, Story};
+
+/// A counterexample has at most ten events.
+const FOLLOWERS_SHOWN: usize = 4;
 
 /// A node that came to lead after a restart, in a term older than one that had a leader before.
 /// Some who had known that term voted in an older one: they forgot it.
@@ -15,13 +21,12 @@ pub(super) struct TermRegression<'h> {
     newer: EventRef<'h>,
     restart: EventRef<'h>,
     older: EventRef<'h>,
+    /// The responses of the others that follow the leader, where they are part of the proof.
+    followers: Vec<EventRef<'h>>,
 }
 
 impl<'h> TermRegression<'h> {
     pub(super) fn find(history: &'h History) -> Option<TermRegression<'h>> {
-        let faults = faults(history);
-        let damaged = DamagedNodes::of(history);
-        let mut restarts_of: FxHashMap<&str, Vec<EventRef<'h>>> = FxHashMap::default();
         let mut proof = TermProof::default();
         let mut is_proof = vec![false; history.len()];
         let mut seen: Vec<View<'h>> = views(history)
@@ -29,56 +34,17 @@ impl<'h> TermRegression<'h> {
             .filter(|view| view.leader.is_some())
             .collect();
         seen.sort_by_key(|view| view.event.index());
-        let mut term_max = None;
-        let mut looked_at: FxHashSet<_> = FxHashSet::default();
-        for (at, older) in seen.iter().enumerate() {
-            term_max = term_max.max(older.term);
-            if !older.is_claim() || older.term.is_none() || older.term == term_max {
-                continue;
-            }
-            let restarts = restarts_of
-                .entry(older.node())
-                .or_insert_with(|| restarts(history, &faults, older.node()));
-            let Some(&restart) = restarts
-                .iter()
-                .rfind(|restart| restart.time() <= older.asked)
-            else {
-                continue;
-            };
-            if !looked_at.insert((
-                older.node(),
-                older.event.key_id(),
-                older.term,
-                restart.index(),
-            )) {
-                continue;
-            }
-            let is_erased = |view: &View<'_>| {
-                view.event.key_id() == older.event.key_id()
-                    && view.term > older.term
-                    && damaged.is_between(view.event, older.event)
-            };
-            if seen[..at].iter().any(is_erased) {
-                continue;
-            }
-            let earlier = seen[..at].iter();
-            let earlier = earlier.take_while(|view| view.event.index() < restart.index());
-            let earlier = earlier.filter(|view| view.event.key_id() == older.event.key_id());
-            // What a node led before, it may lead again without being elected.
-            let led = |view: &View<'_>| view.leader == older.leader && view.term == older.term;
-            let proven = earlier.clone().filter(|view| is_proof[view.event.index()]);
-            let newest = proven.max_by_key(|view| view.term);
-            let newest = newest.filter(|newest| newest.term > older.term);
-            if let Some(newer) = newest.filter(|_| !earlier.clone().any(led)) {
-                let (newer, older) = (newer.event, older.event);
-                return Some(TermRegression {
-                    newer,
-                    restart,
-                    older,
-                });
-            }
-        }
-        None
+        let search = Search {
+            history,
+            faults: faults(history),
+            damaged: DamagedNodes::of(history),
+            is_proof,
+            seen,
+        };
+        let applies = history.header.rules() >= 2;
+        search
+            .new_leader()
+            .or_else(|| applies.then(|| search.same_leader())?)
     }
 
     pub(super) fn explain(&self, history: &History) -> Counterexample {
@@ -99,12 +65,177 @@ impl<'h> TermRegression<'h> {
             None => story.add(self.restart, words::fault(self.restart)),
         }
         story.add(self.older, note(self.older, "leads"));
+        for &follower in &self.followers {
+            let node = follower.node().unwrap_or("a node");
+            story.add(
+                follower,
+                format!("{node} agrees that {}", note(follower, "leads")),
+            );
+        }
         story.add_faults_within(history);
         story.finish(format!(
             "A term was forgotten: after a restart {}, though {} before",
             note(self.older, "led"),
             note(self.newer, "had led")
         ))
+    }
+}
+
+struct Search<'h> {
+    history: &'h History,
+    faults: Vec<Fault<'h>>,
+    damaged: DamagedNodes<'h>,
+    /// For each event, whether it proves who led in a term.
+    is_proof: Vec<bool>,
+    /// The responses that named a leader, in the order of the history.
+    seen: Vec<View<'h>>,
+}
+
+impl<'h> Search<'h> {
+    /// A node that leads after its restart in an old term that it had not led before.
+    fn new_leader(&self) -> Option<TermRegression<'h>> {
+        let (history, seen) = (self.history, &self.seen);
+        let mut restarts_of: FxHashMap<&str, Vec<EventRef<'h>>> = FxHashMap::default();
+        let mut term_max = None;
+        let mut looked_at: FxHashSet<_> = FxHashSet::default();
+        for older in seen {
+            term_max = term_max.max(older.term);
+            if !older.is_claim() || older.term.is_none() || older.term == term_max {
+                continue;
+            }
+            let restarts = restarts_of
+                .entry(older.node())
+                .or_insert_with(|| restarts(history, &self.faults, older.node()));
+            let Some(&restart) = restarts
+                .iter()
+                .rfind(|restart| restart.time() <= older.asked)
+            else {
+                continue;
+            };
+            if !looked_at.insert((
+                older.node(),
+                older.event.key_id(),
+                older.term,
+                restart.index(),
+            )) {
+                continue;
+            }
+            if self.is_erased(older, older.event) {
+                continue;
+            }
+            // What a node led before, it may lead again without being elected.
+            let led = |view: &View<'_>| view.leader == older.leader && view.term == older.term;
+            if let Some(newer) = self.newer(older, restart)
+                && !self.before(older, restart).any(led)
+            {
+                return Some(TermRegression {
+                    newer,
+                    restart,
+                    older: older.event,
+                    followers: Vec::new(),
+                });
+            }
+        }
+        None
+    }
+
+    /// A leader that a majority follows in an old term after a restart. The newer term's leader had
+    /// a majority too, so some node is in both, and went back.
+    fn same_leader(&self) -> Option<TermRegression<'h>> {
+        let mut term_max: FxHashMap<Option<u32>, Option<i128>> = FxHashMap::default();
+        let outdated = self.seen.iter().filter(|view| {
+            let max = term_max.entry(view.event.key_id()).or_default();
+            *max = view.term.max(*max);
+            view.term.is_some() && view.term < *max && view.is_claim()
+        });
+        let outdated: Vec<&View<'h>> = outdated.collect();
+        outdated.first()?;
+        let membership = Membership::of(self.history);
+        let nodes: BTreeSet<&str> = self.seen.iter().map(View::node).collect();
+        let of_node = |node| {
+            let restarts = restarts(self.history, &self.faults, node);
+            restarts.into_iter().map(move |restart| (restart, node))
+        };
+        let mut restarts: Vec<_> = nodes.into_iter().flat_map(of_node).collect();
+        restarts.sort_by_key(|(restart, _)| restart.index());
+        let mut examined = FxHashSet::default();
+        outdated.into_iter().find_map(|older| {
+            let past = &restarts[..restarts.partition_point(|(at, _)| at.time() <= older.asked)];
+            let claim = (older.node(), older.event.key_id(), older.term);
+            if !examined.insert((claim, past.len())) {
+                return None;
+            }
+            let voters = self.voters(&membership, older);
+            past.iter().rev().find_map(|&(restart, node)| {
+                let newer = self.newer(older, restart)?;
+                let mut followers = self.followers(older, restart, &voters);
+                let is_proven = followers.contains_key(node) && followers.len() > voters.len() / 2;
+                followers.remove(older.node());
+                is_proven.then(|| TermRegression {
+                    newer,
+                    restart,
+                    older: older.event,
+                    followers: followers.into_values().take(FOLLOWERS_SHOWN).collect(),
+                })
+            })
+        })
+    }
+
+    /// The members that may vote in the group of a response.
+    fn voters(&self, membership: &Membership<'h>, view: &View<'h>) -> BTreeSet<&'h str> {
+        let (members, group) = (membership.at(view.asked), view.event.key_id());
+        if group.is_none() && !members.is_empty() {
+            return members.iter().copied().collect();
+        }
+        let replicas = views(self.history).filter(|other| other.event.key_id() == group);
+        let replicas = replicas.map(|other| other.node());
+        replicas
+            .filter(|node| members.is_empty() || members.contains(node))
+            .collect()
+    }
+
+    /// The first response of each voter that names the same leader and term. A request from before
+    /// the restart does not count, however late its response came.
+    fn followers(
+        &self,
+        older: &View<'h>,
+        restart: EventRef<'h>,
+        voters: &BTreeSet<&str>,
+    ) -> BTreeMap<&'h str, EventRef<'h>> {
+        let mut followers = BTreeMap::new();
+        for view in &self.seen {
+            if view.asked >= restart.time()
+                && view.event.key_id() == older.event.key_id()
+                && (&view.leader, view.term) == (&older.leader, older.term)
+                && voters.contains(view.node())
+            {
+                followers.entry(view.node()).or_insert(view.event);
+            }
+        }
+        followers.retain(|_, event| !self.is_erased(older, *event));
+        followers
+    }
+
+    /// The responses about the same group before an event.
+    fn before(&self, older: &View<'h>, event: EventRef<'h>) -> impl Iterator<Item = &View<'h>> {
+        let (group, index) = (older.event.key_id(), event.index());
+        let earlier = self.seen.iter();
+        let earlier = earlier.take_while(move |view| view.event.index() < index);
+        earlier.filter(move |view| view.event.key_id() == group)
+    }
+
+    /// The proof of the latest term with a leader before a restart, if that term is newer.
+    fn newer(&self, older: &View<'h>, restart: EventRef<'h>) -> Option<EventRef<'h>> {
+        let earlier = self.before(older, restart);
+        let proven = earlier.filter(|view| self.is_proof[view.event.index()]);
+        let newest = proven.max_by_key(|view| view.term)?;
+        (newest.term > older.term).then_some(newest.event)
+    }
+
+    /// Whether a fault may have erased a newer term before a response.
+    fn is_erased(&self, older: &View<'h>, response: EventRef<'h>) -> bool {
+        self.before(older, response)
+            .any(|view| view.term > older.term && self.damaged.is_between(view.event, response))
     }
 }
 

@@ -71,7 +71,7 @@ fn how_long_two_nodes_say_that_they_lead_is_counted() {
     let found = check("register", &text);
     assert!(matches!(
         found.verdict,
-        Verdict::Unknown(Reason::Coverage(_))
+        Verdict::Unknown(Reason::NotApplicable(_))
     ));
     assert_eq!(found.counted("overlapping_leaders"), Some(2_900));
     assert_eq!(found.counted("overlapping_leaders_episodes"), Some(1));
@@ -223,14 +223,64 @@ fn leaders_without_terms_may_overlap_only_during_a_failover() {
     let until = |ms| [("n1", 0..ms, N1), ("n2", 2000..6000, N2)];
     let cut = fault("cut", "n1-n2,n1-n3");
     assert_eq!(verdict("", &until(2000)), "valid");
-    assert_eq!(verdict("", &until(2500)), "inconclusive");
+    assert_eq!(verdict("", &until(2500)), "not applicable");
     assert_eq!(verdict(&cut, &until(2500)), "valid");
-    assert_eq!(verdict(&cut, &until(4000)), "inconclusive");
+    assert_eq!(verdict(&cut, &until(4000)), "not applicable");
     let ordered = [
         ("n1", 0..4000, r#"{"leader":"n1","applied_term":1}"#),
         ("n2", 2000..6000, r#"{"leader":"n2","applied_term":2}"#),
     ];
     assert_eq!(verdict(&cut, &ordered), "valid");
+}
+
+#[test]
+fn leaders_without_terms_must_not_persist_after_healing() {
+    let until = |ms, end| {
+        [
+            ("n1", 0..ms, N1),
+            ("n1", ms..end, N2),
+            ("n2", 2000..end, N2),
+        ]
+    };
+    let cut = fault("cut", "n1-n2,n1-n3");
+    assert_eq!(verdict(&cut, &until(33_500, 40_000)), "not applicable");
+    assert_eq!(verdict(&cut, &until(33_500, 33_500)), "inconclusive");
+    let persistent = until(34_500, 34_500);
+    let found = SplitBrain.check(&polled(&cut, &persistent), &Budget::unlimited());
+    assert_eq!(
+        found.counterexample.unwrap().summary,
+        "Two leaders persist for 30 s with no fault active (bound 30 s): n1 and n2"
+    );
+    let stall = r#"7000 observer host - {"why":"stopped","from_ns":6300000000}"#;
+    let stalled = format!("{cut}\n{stall}");
+    assert_eq!(verdict(&stalled, &persistent), "inconclusive");
+    let bounded = format!("param {LEADERS_BOUND} 60000\n{cut}");
+    assert_eq!(verdict(&bounded, &until(34_500, 40_000)), "valid");
+    assert_eq!(verdict(&bounded, &persistent), "inconclusive");
+}
+
+#[test]
+fn a_majority_must_not_follow_an_earlier_leader_in_its_old_term() {
+    let with = |script: &str, follower| {
+        let polls = [
+            ("n1", 0..300, N1_IN_1),
+            ("n2", 500..900, N2_IN_2),
+            ("n1", 5000..6000, N1_IN_1),
+            follower,
+        ];
+        verdict(script, &polls)
+    };
+    let (all, later) = (fault("kill", "n1,n2,n3"), 5000..6000);
+    let follows = ("n3", later.clone(), N1_IN_1);
+    assert_eq!(with(&all, follows.clone()), "invalid");
+    assert_eq!(with(&fault("kill", "n3"), follows.clone()), "invalid");
+    let wiped = all.replace(r#""begin""#, r#""begin","data":"damaged""#);
+    assert_eq!(with(&wiped, follows.clone()), "valid");
+    assert_eq!(with(&format!("nodes n1 n2 n3 n4\n{all}"), follows), "valid");
+    assert_eq!(with(&all, ("n3", later.clone(), N1)), "valid");
+    assert_eq!(with(&all, ("n3", later, N2_IN_2)), "valid");
+    let late = r#"{"leader":"n1","term":1,"asked_ns":200000000}"#;
+    assert_eq!(with(&all, ("n3", 5000..5100, late)), "valid");
 }
 
 #[test]

@@ -336,6 +336,35 @@ proptest! {
     }
 
     #[test]
+    fn forgotten_term(
+        before in prop::collection::vec((0u32..3, 0u32..3), 0..5),
+        after in prop::collection::vec((0u32..3, 0u32..3), 0..7),
+        killed in 0u32..3,
+    ) {
+        // Each look is a node and a term. The term's number is also that of its leader.
+        let look = |at: usize, &(node, term): &(u32, u32)| {
+            let leader = format!(r#"{{"leader":"n{term}","term":{term}}}"#);
+            format!("{at} observer leader - {leader} @n{node}\n")
+        };
+        let mut text = "nodes n0 n1 n2\n".to_owned();
+        text.extend((0..).zip(&before).map(|(at, seen)| look(at, seen)));
+        for (at, phase) in [(10, "begin"), (11, "end")] {
+            let value = json!({"id": 1, "phase": phase, "target": format!("n{killed}")});
+            text += &format!("{at} nemesis kill - {value}\n");
+        }
+        text.extend((20..).zip(&after).map(|(at, seen)| look(at, seen)));
+        let forgotten = (0..3).any(|term| {
+            let follows = |node| after.contains(&(node, term));
+            let was_newer = (term + 1..3).any(|newer| before.contains(&(newer, newer)));
+            let is_new = killed == term && before.iter().all(|look| look.1 != term);
+            let has_majority = (0..3).filter(|&node| follows(node)).count() >= 2;
+            follows(term) && was_newer && (is_new || has_majority && follows(killed))
+        });
+        let made = testing::script::history("register", &text);
+        prop_assert_eq!(super::reports("split-brain", &made), forgotten);
+    }
+
+    #[test]
     fn coverage(steps in writes(), faults in faults(), min in 0u64..6) {
         let made = with_faults(&steps, &faults, json!({"min_ok_during_faults": min}));
         let landed = |at: u64| faults.iter().any(|&(from, length, _, verified)| {

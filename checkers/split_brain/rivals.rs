@@ -1,0 +1,163 @@
+//! Nodes that claim to lead at once, with no terms to show that one of them was deposed.
+//!
+//! An isolated leader may keep its role without doing harm, so such an overlap proves nothing by
+//! itself. It is a violation if it persists on a healthy cluster.
+
+use std::collections::BTreeMap;
+
+use history::History;
+use rustc_hash::FxHashMap;
+
+use super::LEADERS_BOUND;
+use crate::Counterexample;
+use crate::availability::ELECTION_TIMEOUT;
+use crate::faults::{Spans, covered, faults, join};
+use crate::host::{self, AFTERMATH};
+use crate::leaders::{Claim, View, views};
+use crate::words::{self, Story};
+
+/// Redis Sentinel takes up to 20 s to demote a primary that returns.
+const PERSISTENCE_MIN: u64 = 30_000_000_000;
+const PERSISTENCE_ELECTIONS: u64 = 4;
+/// How long a deposed leader may take to step down if the election timeout is unknown, in ns.
+const STEP_DOWN_DEFAULT: u64 = 1_000_000_000;
+
+/// How long two leaders without terms may persist while no fault is active, in nanoseconds.
+pub fn rival_leaders_limit(election_timeout_ns: Option<u64>) -> u64 {
+    let elections = election_timeout_ns.unwrap_or(0);
+    PERSISTENCE_MIN.max(elections.saturating_mul(PERSISTENCE_ELECTIONS))
+}
+
+/// Two claims, and the period in which both held.
+struct Rivalry<'c, 'h> {
+    claims: [&'c Claim<'h>; 2],
+    from: u64,
+    to: u64,
+}
+
+impl Rivalry<'_, '_> {
+    fn names(&self) -> String {
+        let [one, other] = self.claims.map(|claim| View::of(claim.last));
+        let (one_name, other_name) = (one.node(), other.node());
+        format!("{one_name} and {other_name}{}", one.group_suffix())
+    }
+
+    /// The longest part of it that none of these periods interrupts.
+    fn longest_outside(&self, periods: &Spans) -> (u64, u64) {
+        let starts = [0].into_iter().chain(periods.iter().map(|period| period.1));
+        let ends = periods.iter().map(|period| period.0).chain([u64::MAX]);
+        let gaps = starts.zip(ends);
+        let parts = gaps.map(|(from, to)| (from.max(self.from), to.min(self.to)));
+        let parts = parts.filter(|(from, to)| from < to);
+        parts.max_by_key(|(from, to)| to - from).unwrap_or_default()
+    }
+}
+
+/// All overlapping claims of a history that no terms order.
+pub(super) struct Rivals<'c, 'h> {
+    history: &'h History,
+    all: Vec<Rivalry<'c, 'h>>,
+    /// When faults affected the servers.
+    faults: Spans,
+    step_down: u64,
+}
+
+impl<'c, 'h> Rivals<'c, 'h> {
+    pub(super) fn of(history: &'h History, claims: &'c [Claim<'h>]) -> Rivals<'c, 'h> {
+        let mut all = Vec::new();
+        let mut latest: BTreeMap<Option<u32>, BTreeMap<&str, &Claim<'_>>> = BTreeMap::new();
+        for claim in claims {
+            let view = View::of(claim.last);
+            let rivals = latest.entry(claim.first.key_id()).or_default();
+            rivals.remove(view.node());
+            for &rival in rivals.values() {
+                let from = claim.first.time().max(rival.first.time());
+                let to = claim.until.min(rival.until);
+                let terms = view.known_term().zip(View::of(rival.last).known_term());
+                if from < to && terms.is_none_or(|(one, other)| one == other) {
+                    let claims = [rival, claim];
+                    all.push(Rivalry { claims, from, to });
+                }
+            }
+            rivals.insert(view.node(), claim);
+        }
+        let faults = if all.is_empty() {
+            Vec::new()
+        } else {
+            faults(history)
+        };
+        let faults = faults.iter().filter(|fault| fault.affects_servers());
+        let faults = faults.map(|fault| (fault.begin_time(), fault.end_time()));
+        let step_down = history.header.param_ms(ELECTION_TIMEOUT);
+        Rivals {
+            history,
+            all,
+            faults: join(faults.collect()),
+            step_down: step_down.unwrap_or(STEP_DOWN_DEFAULT),
+        }
+    }
+
+    /// Two leaders that both persisted for longer than a cluster has to recover.
+    pub(super) fn persistent(&self) -> Option<Counterexample> {
+        let limit = rival_leaders_limit(Some(self.step_down));
+        let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
+            let (from, to) = rivalry.longest_outside(&self.faults);
+            let stalled = || covered(&host::stalls(self.history), from, to);
+            let is_too_long = to - from > limit && to - from - stalled() > limit;
+            is_too_long.then_some((rivalry, to - from))
+        })?;
+        let mut story = Story::default();
+        for claim in rivalry.claims {
+            let node = claim.first.node().unwrap_or("a node");
+            story.add(claim.first, format!("{node} claims leadership"));
+            story.add(claim.last, format!("{node} still claims leadership"));
+        }
+        story.add_faults_within(self.history);
+        Some(story.finish(format!(
+            "Two leaders persist for {} with no fault active (bound {}): {}",
+            words::span(lasted),
+            words::span(limit),
+            rivalry.names()
+        )))
+    }
+
+    /// Describes two leaders that were still there when the history of a healed cluster ended.
+    pub(super) fn unresolved(&self) -> Option<String> {
+        let mut last = FxHashMap::default();
+        for view in views(self.history).take_while(|_| !self.all.is_empty()) {
+            last.insert((view.node(), view.event.key_id()), view.event.index());
+        }
+        let is_last = |claim: &&Claim<'_>| {
+            let who = (View::of(claim.last).node(), claim.last.key_id());
+            last.get(&who) == Some(&claim.last.index())
+        };
+        let rivalry = self.all.iter().find(|rivalry| {
+            rivalry.claims.iter().all(is_last)
+                && covered(&self.faults, rivalry.to - 1, rivalry.to) == 0
+        })?;
+        Some(format!(
+            "{} both still claimed to lead when the history ended, too early to tell whether they \
+             would persist; run it again on an idle host, or for longer",
+            rivalry.names()
+        ))
+    }
+
+    /// Describes the first overlap that is no ordinary failover, which is a short one after a
+    /// fault or a host stall.
+    pub(super) fn undecidable(&self) -> Option<String> {
+        self.all.first()?;
+        let faults = self.faults.iter();
+        let faults = faults.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
+        let failovers = join(faults.chain(host::disturbed(self.history)).collect());
+        let rivalry = self.all.iter().find(|&&Rivalry { from, to, .. }| {
+            to - from > self.step_down || covered(&failovers, from, to) == 0
+        })?;
+        Some(format!(
+            "{} both claimed to lead for {} from {}, and no term shows that one was deposed; \
+             report `term` in `status`, or set the checker parameter {LEADERS_BOUND}",
+            rivalry.names(),
+            words::span(rivalry.to - rivalry.from),
+            words::at(rivalry.from)
+        ))
+    }
+}
