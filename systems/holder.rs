@@ -123,6 +123,7 @@ impl Greet for Holders {
                     pause,
                     record,
                     held: BTreeMap::new(),
+                    lost: BTreeMap::new(),
                     checked: None,
                 })
             }),
@@ -230,6 +231,8 @@ struct Holder {
     record: &'static str,
     /// By key.
     held: BTreeMap<String, HeldLease>,
+    /// The leases that it has lost and not released yet, by key.
+    lost: BTreeMap<String, HeldLease>,
     /// The argument of a write that has passed its check and waits at the barrier.
     checked: Option<Value>,
 }
@@ -242,6 +245,7 @@ impl Holder {
             return Ok(granted);
         }
         let ttl = ttl_of(&granted).or(ttl_of(&op.value)).unwrap_or(FOREVER);
+        self.lost.remove(&op.key_or(DEFAULT_KEY));
         self.held.insert(
             op.key_or(DEFAULT_KEY),
             HeldLease {
@@ -268,11 +272,14 @@ impl Holder {
         renewed
     }
 
+    /// The release of a lost lease reaches the system too, which must leave the successor's alone.
     async fn release(&mut self, op: &Op) -> Result<Value, Failure> {
-        let key = self.find(op).ok_or(NOT_HELD)?;
+        let lost = || find_lease(&self.lost, op, |lost| lost.token);
+        let key = self.find(op).or_else(lost).ok_or(NOT_HELD)?;
         let released = self.system.ask(op, &op.f, &op.value).await;
         if released.is_ok() || released.as_ref().is_err_and(is_not_held) {
             self.held.remove(&key);
+            self.lost.remove(&key);
         }
         released
     }
@@ -313,7 +320,9 @@ impl Holder {
     }
 
     fn lose(&mut self, op: &Op, key: String) {
-        let token = self.held.remove(&key).and_then(|lost| lost.token);
+        let lease = self.held.remove(&key);
+        let token = lease.as_ref().and_then(|lease| lease.token);
+        self.lost.extend(lease.map(|lease| (key.clone(), lease)));
         self.outbox.event(ClientEvent {
             f: Cow::Borrowed("lost"),
             process: Some(op.process),

@@ -89,7 +89,8 @@ impl Leaseholder {
             "release" => leases.release(op, grant, op_timeout).await,
             _ => return Err(Failure::unknown_function(op)),
         };
-        if ended == Err(NOT_HELD) || op.f == "release" && ended.is_ok() {
+        // A lost lease is kept, so that its release reaches the system.
+        if op.f == "release" && (ended.is_ok() || ended == Err(NOT_HELD)) {
             self.held.remove(&key);
         }
         ended.map(|()| match &*op.f {

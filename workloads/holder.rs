@@ -48,6 +48,10 @@ A checker that grouped operations by process would mistake it for a second holde
 `put` that fails with `not-held`, `stale-token` or `deadline-passed`; or an unsolicited `lost` for
 the key (and token, if given). Other failures, such as a refused connection, do not end a hold.
 
+**A deposed holder unlocks**, as applications do in `finally`: such a failure or `lost` is followed
+by a `release` with the old token, which must not free the successor's lock. After every second
+write that was open for longer than the lease, the holder releases at once, without a `renew`.
+
 **A holder that a fault targets** keeps working for two leases, regardless of `writes-per-hold`.
 `freeze` pauses the built-in holder between its lease check and its write.
 
@@ -135,6 +139,8 @@ pub(crate) struct Holders {
     holders: Vec<Holder>,
     /// When each key was last released.
     released: Vec<u64>,
+    /// How many writes were open for longer than their lease.
+    stalled_writes: u64,
     /// The value of the next write.
     next_value: u64,
     proposed: usize,
@@ -168,6 +174,8 @@ enum State {
     Idle { at: u64, look: bool },
     /// Believes that it holds.
     Holding(Hold),
+    /// Has stopped working at a time, and has yet to release the lock with this token.
+    Unlocking { at: u64, token: Value },
 }
 
 #[derive(Debug, Clone)]
@@ -261,6 +269,7 @@ impl Holders {
         Holders {
             holders: holders.collect(),
             released: vec![0; keys],
+            stalled_writes: 0,
             plan,
             next_value: 1,
             proposed: 0,
@@ -272,19 +281,26 @@ impl Holders {
         match &mut self.holders[thread].state {
             State::Idle { at, .. } => *at = time,
             State::Holding(hold) if hold.writes_left > 0 => hold.write_at = time,
-            State::Holding(_) => {}
+            State::Holding(_) | State::Unlocking { .. } => {}
         }
     }
 
     /// Decides after an operation whether a hold ends earlier or later than its writes say.
-    fn adjust_hold(&mut self, action: Action, update: &Update<'_>) {
+    fn adjust_hold(&mut self, action: Action, since: u64, update: &Update<'_>) {
         let key = update.thread % self.released.len();
         let released = &mut self.released[key];
-        match (action, &mut self.holders[update.thread].state) {
+        let holder = &mut self.holders[update.thread];
+        match (action, &mut holder.state) {
             (Action::Release, _) if update.outcome == Outcome::Ok => *released = update.time,
             (Action::Put, State::Holding(hold)) => {
                 let is_due = |at: &u64| (*released..update.time).contains(at);
-                if update.time < hold.keep_until {
+                // Resumed holders take turns, so that two pauses test a late renewal and a late
+                // release. The stalled write was sent either way.
+                let has_stalled = update.time - since > hold.ttl;
+                self.stalled_writes += u64::from(has_stalled);
+                if has_stalled && self.stalled_writes.is_multiple_of(2) {
+                    holder.unlock(update.time);
+                } else if update.time < hold.keep_until {
                     hold.writes_left = hold.writes_left.max(1);
                 } else if self.plan.handovers.iter().any(is_due) {
                     hold.writes_left = 0;
@@ -298,6 +314,7 @@ impl Holders {
         let holder = &self.holders[thread];
         let token = match &holder.state {
             State::Holding(hold) => hold.token.clone(),
+            State::Unlocking { token, .. } => token.clone(),
             State::Idle { .. } => Value::Null,
         };
         let (value, server) = match action {
@@ -354,7 +371,7 @@ impl Generator for Holders {
             Outcome::Unasked if update.f == "lost" => {
                 for (thread, holder) in self.holders.iter_mut().enumerate() {
                     if holder.is_told(thread, update) {
-                        holder.rest(update.time, &self.plan);
+                        holder.unlock(update.time);
                     }
                 }
             }
@@ -375,7 +392,7 @@ impl Generator for Holders {
                     && let Some((action, since)) = holder.open.take()
                 {
                     holder.completed(action, since, update, &self.plan);
-                    self.adjust_hold(action, update);
+                    self.adjust_hold(action, since, update);
                 }
             }
         }
@@ -388,6 +405,7 @@ impl Holder {
         match &self.state {
             State::Idle { at, look: true } => (*at, Action::Get),
             State::Idle { at, look: false } => (*at, Action::Acquire),
+            State::Unlocking { at, .. } => (*at, Action::Release),
             State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, Action::Release),
             // A little early rather than late. Between quick writes it thus follows the write
             // before it at once, and a fault that begins while nothing is open meets a write.
@@ -461,7 +479,7 @@ impl Holder {
             return;
         };
         if lost {
-            self.rest(now, plan);
+            self.unlock(now);
             return;
         }
         match action {
@@ -481,6 +499,14 @@ impl Holder {
         }
         // Not answered, it goes on with what matters to it.
         hold.look &= update.outcome != Outcome::Info;
+    }
+
+    /// Stops working, and releases the lock next.
+    fn unlock(&mut self, now: u64) {
+        if let State::Holding(hold) = &mut self.state {
+            let token = hold.token.take();
+            self.state = State::Unlocking { at: now, token };
+        }
     }
 
     /// Tries again soon, perhaps after a look at the resource.

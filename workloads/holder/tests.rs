@@ -181,7 +181,7 @@ fn a_frozen_naive_holder_wakes_and_writes_until_it_is_told() {
     let (accepted, refused) = stale(&trace);
     assert!(accepted >= 1, "{accepted}");
     assert_eq!(refused, 0);
-    // It is told by its next renewal, and then it has done with that token.
+    // It is told by its next renewal, and then it only unlocks.
     let told = trace
         .events
         .iter()
@@ -190,7 +190,10 @@ fn a_frozen_naive_holder_wakes_and_writes_until_it_is_told() {
     let (told, after) = (&trace.events[told], &trace.events[told + 1..]);
     assert!(told.time > thaw && told.time < thaw + 2 * S);
     let old = token(told).unwrap();
-    assert!(after.iter().all(|event| token(event) != Some(old)));
+    let late = after
+        .iter()
+        .filter(|event| event.outcome == Outcome::Invoked && token(event) == Some(old));
+    assert_eq!(late.map(|event| event.f).collect::<Vec<_>>(), ["release"]);
     // It went on as other processes, under the same token.
     let processes: BTreeSet<usize> = trace
         .invocations()
@@ -229,6 +232,25 @@ fn a_frozen_fenced_holder_is_refused_once_and_stops() {
 }
 
 #[test]
+fn every_second_resumed_holder_releases_without_a_renewal() {
+    let mut puts = 0;
+    let generator = holders(json!({"get-ratio": 0.0}), 1, 7);
+    let trace = simulate(generator, 1, 30 * S, |_, op| {
+        puts += u32::from(op.f == "put");
+        match op.f {
+            "put" if puts % 100 == 1 => Completion::after(5 * S, Outcome::Ok),
+            _ => Completion::after(MS, Outcome::Ok),
+        }
+    });
+    let calls: Vec<&Event> = trace.invocations().collect();
+    let resumed = calls
+        .windows(2)
+        .filter(|pair| pair[1].time - pair[0].time >= 5 * S);
+    let first_acts: Vec<&str> = resumed.map(|pair| pair[1].f).take(2).collect();
+    assert_eq!(first_acts, ["put", "release"]);
+}
+
+#[test]
 fn a_lost_event_ends_the_belief_in_that_token_only() {
     let mut generator = holders(json!({}), 1, 1);
     let mut context = Context::new(1);
@@ -257,7 +279,7 @@ fn a_lost_event_ends_the_belief_in_that_token_only() {
     for (about, key, still) in [
         (&older, &key, "put"),
         (&Value::Null, &Value::from("L1"), "put"),
-        (&granted, &key, "acquire"),
+        (&granted, &key, "release"),
     ] {
         generator.update(&Update {
             key,
@@ -338,7 +360,7 @@ fn at_random(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
 
 proptest! {
     /// Whatever is answered: a thread works only under a token that it was granted and has not
-    /// given up, and writes no value twice.
+    /// given up, releases each token once, and writes no value twice.
     #[test]
     fn nobody_writes_under_a_token_that_it_does_not_believe_in(seed: u64, threads in 1_usize..5) {
         let trace = simulate(
@@ -348,24 +370,30 @@ proptest! {
             at_random(seed),
         );
         let mut beliefs: BTreeMap<usize, Option<u64>> = BTreeMap::new();
+        let mut unreleased: BTreeMap<usize, Option<u64>> = BTreeMap::new();
         let mut values = BTreeSet::new();
         for event in &trace.events {
             let belief = beliefs.entry(event.thread).or_default();
-            let guarded = matches!(event.f, "put" | "renew" | "release");
+            let unreleased = unreleased.entry(event.thread).or_default();
+            let guarded = matches!(event.f, "put" | "renew");
             match event.outcome {
                 Outcome::Invoked => {
                     if guarded {
                         prop_assert!(belief.is_some());
                         prop_assert_eq!(token(event), *belief);
                     }
+                    if event.f == "release" {
+                        prop_assert!(unreleased.is_some());
+                        prop_assert_eq!(token(event), unreleased.take());
+                    }
                     if event.f == "acquire" {
-                        prop_assert!(belief.is_none());
+                        prop_assert!(unreleased.is_none());
                     }
                     if event.f == "put" {
                         prop_assert!(values.insert(event.value["v"].as_u64()));
                     }
                 }
-                Outcome::Ok if event.f == "acquire" => *belief = token(event),
+                Outcome::Ok if event.f == "acquire" => (*belief, *unreleased) = (token(event), token(event)),
                 _ if event.f == "release" => *belief = None,
                 Outcome::Fail if guarded && event.error != Some("refused") => *belief = None,
                 _ => {}

@@ -19,6 +19,8 @@ pub(super) struct TabletServer {
     assigned: BTreeSet<usize>,
     /// The token of each tablet whose lease it believes it holds.
     tokens: BTreeMap<usize, Value>,
+    /// The tablets among them whose lease it has lost, and has yet to release.
+    lost: BTreeSet<usize>,
     /// When each tablet that is assigned or held needs its next operation.
     due: BTreeMap<usize, u64>,
     /// The same, ordered by time.
@@ -89,7 +91,7 @@ impl TabletServer {
         let ttl_ms = self.ttl / 1_000_000;
         let (f, value) = match self.tokens.get(&tablet) {
             None => ("acquire", json!({ "ttl_ms": ttl_ms })),
-            Some(token) if self.assigned.contains(&tablet) => {
+            Some(token) if self.assigned.contains(&tablet) && !self.lost.contains(&tablet) => {
                 ("renew", json!({"ttl_ms": ttl_ms, "token": token}))
             }
             Some(token) => ("release", json!({ "token": token })),
@@ -112,6 +114,7 @@ impl TabletServer {
         match update.outcome {
             Outcome::Invoked => _ = self.unanswered_since.get_or_insert(update.time),
             Outcome::Unasked if update.f == CLIENT_EXITED => {
+                self.lost.clear();
                 for tablet in std::mem::take(&mut self.tokens).into_keys() {
                     self.schedule(tablet, update.time);
                 }
@@ -119,8 +122,9 @@ impl TabletServer {
             Outcome::Unasked if update.f == "lost" => {
                 let tablet: usize = update.key.as_str()?.strip_prefix('T')?.parse().ok()?;
                 let token = &update.value["token"];
-                if token.is_null() || self.tokens.get(&tablet) == Some(token) {
-                    self.tokens.remove(&tablet);
+                let held = self.tokens.get(&tablet)?;
+                if token.is_null() || held == token {
+                    self.lost.insert(tablet);
                     self.schedule(tablet, update.time);
                 }
             }
@@ -141,8 +145,12 @@ impl TabletServer {
         } else {
             self.resume_at = update.time + self.backoff;
         }
-        let delay = if is_lost || update.f == "release" {
+        let delay = if update.f == "release" {
             self.tokens.remove(&tablet);
+            self.lost.remove(&tablet);
+            0
+        } else if (is_lost && self.tokens.contains_key(&tablet)) || self.lost.contains(&tablet) {
+            self.lost.insert(tablet);
             0
         } else if is_held(update) {
             self.backoff.max(self.ttl / 30)
@@ -171,6 +179,36 @@ impl TabletServer {
     fn cancel(&mut self, tablet: usize) {
         if let Some(at) = self.due.remove(&tablet) {
             self.agenda.remove(&(at, tablet));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_tablet_is_released_before_it_is_acquired_again() {
+        let mut server = TabletServer::new(0, None, 3000, 1);
+        server.assign(7, 0);
+        for (f, outcome, error) in [
+            ("acquire", Outcome::Ok, None),
+            ("renew", Outcome::Fail, Some("not-held")),
+            ("release", Outcome::Fail, Some("not-held")),
+            ("acquire", Outcome::Ok, None),
+            ("renew", Outcome::Ok, None),
+        ] {
+            assert_eq!(server.invocation(7).f, f);
+            server.accept();
+            server.update(&Update {
+                time: 0,
+                thread: 0,
+                f,
+                key: &json!("T7"),
+                value: &json!({"token": 1}),
+                error,
+                outcome,
+            });
         }
     }
 }
