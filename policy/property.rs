@@ -18,12 +18,17 @@ pub struct Known {
 }
 
 impl Known {
-    /// Whether it names the violation of this property.
+    /// Whether it names the violation of this property. That of a custom checker must match
+    /// exactly, because the first words of a message do not identify a bug.
     pub fn covers(&self, property: &Property) -> bool {
+        let is_custom = checkers::find(&property.name).is_none();
         property
             .fingerprint
             .as_ref()
-            .is_some_and(|found| crate::covers(&self.fingerprint, found))
+            .is_some_and(|found| match is_custom {
+                true => self.fingerprint == *found,
+                false => crate::covers(&self.fingerprint, found),
+            })
     }
 
     /// Marks the violations that were known on this day.
@@ -35,7 +40,29 @@ impl Known {
                 .filter(|known| day <= known.expires && known.covers(property));
             let found = matching.min_by_key(|known| fingerprint != Some(&known.fingerprint));
             property.known = found.cloned();
+            for warning in known
+                .iter()
+                .filter_map(|known| known.too_coarse(property))
+                .collect::<Vec<_>>()
+            {
+                if !property.checked.notes.contains(&warning) {
+                    property.checked.notes.push(warning);
+                }
+            }
         }
+    }
+
+    /// The warning for a violation that it names only by the first words of its message.
+    fn too_coarse(&self, property: &Property) -> Option<String> {
+        let (written, found) = (&self.fingerprint, property.fingerprint.as_ref()?);
+        let is_prefix = found.strip_prefix(written)?.starts_with(':');
+        let is_custom = checkers::find(&property.name).is_none();
+        (is_prefix && is_custom && property.is_red() && !self.covers(property)).then(|| {
+            format!(
+                "warning: the known fingerprint {written} is too coarse to excuse a violation; if \
+                 this is the known one, use {found}"
+            )
+        })
     }
 }
 
@@ -90,4 +117,38 @@ pub struct Stage {
     /// Why it failed, with the node and what was seen; `None` if it did its work.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub error: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_precise_fingerprint_excuses_a_custom_violation() {
+        const PRECISE: &str = "ours:order:was-late";
+        for (written, is_red) in [("ours:order", true), (PRECISE, false)] {
+            let mut checked = Checked::valid();
+            checked.verdict = Verdict::Invalid;
+            let mut properties = [Property {
+                name: "ours".to_owned(),
+                asserted: true,
+                took_ms: 0,
+                fingerprint: Some(PRECISE.to_owned()),
+                known: None,
+                checked,
+            }];
+            let known = Known {
+                fingerprint: written.to_owned(),
+                issue: String::new(),
+                owner: String::new(),
+                expires: NaiveDate::MAX,
+            };
+            Known::mark(&mut properties, &[known], NaiveDate::MIN);
+            assert_eq!(properties[0].is_red(), is_red);
+            assert_eq!(
+                properties[0].checked.notes.concat().ends_with(PRECISE),
+                is_red
+            );
+        }
+    }
 }

@@ -32,12 +32,16 @@ pub fn fingerprint(property: &str, told: &Counterexample, history: &History) -> 
     }
 }
 
-/// The [`fingerprint`], refined by the normalized log line or the exit status where there is one.
+/// The [`fingerprint`], refined by the normalized log line, the exit status, or the rest of a custom
+/// checker's message.
 pub fn precise_fingerprint(property: &str, told: &Counterexample, history: &History) -> String {
     const SHOWN_CHARS: usize = 80;
     let detail = match property {
         "log-pattern" => log_pattern::matched_line(told).map(log_pattern::normalize),
         "crash" => told.summary.rsplit_once(": ").map(|(_, how)| slug(how)),
+        _ if checkers::find(property).is_none() && history.header.rules() >= 2 => {
+            Some(custom_detail(&told.summary, history))
+        }
         _ => None,
     };
     let coarse = fingerprint(property, told, history);
@@ -49,6 +53,25 @@ pub fn precise_fingerprint(property: &str, told: &Counterexample, history: &Hist
             crate::results::digest_of(detail.as_bytes())
         ),
     }
+}
+
+/// The words of a custom checker's message after its [`kind`], without numbers, ids and names.
+/// Lines that differ only in those count once, in any order.
+fn custom_detail(message: &str, history: &History) -> String {
+    let is_fixed =
+        |word: &&str| !word.contains(|c: char| c.is_ascii_digit()) && !is_name(word, history);
+    let wording = |line: &str| {
+        let words = line
+            .split_whitespace()
+            .map(|word| word.trim_matches(|c: char| !c.is_alphanumeric()));
+        slug(&words.filter(is_fixed).collect::<Vec<_>>().join(" "))
+    };
+    let lines: BTreeSet<String> = message.lines().map(wording).collect();
+    let whole = slug(&Vec::from_iter(lines).join(" "));
+    let rest = whole
+        .strip_prefix(&kind(message, history))
+        .filter(|rest| rest.is_empty() || rest.starts_with('-'));
+    slug(rest.unwrap_or(&whole))
 }
 
 /// The words before what differs from run to run.
@@ -114,6 +137,38 @@ mod tests {
 
     use super::*;
     use crate::fixtures;
+
+    #[test]
+    fn the_whole_message_of_a_custom_checker_counts_except_in_earlier_runs() {
+        let (_, mut history) = fixtures::frozen_holder();
+        for (rules, message, expected) in [
+            (2, "order 7 was late", "ours:order:was-late"),
+            (
+                2,
+                "order 8 was late\norder 9 was late",
+                "ours:order:was-late",
+            ),
+            (
+                2,
+                "order 7 was charged twice",
+                "ours:order:was-charged-twice",
+            ),
+            (2, "Billing: c1 lost a1f3.", "ours:billing:lost"),
+            (2, "3 orders vanished", "ours:orders-vanished"),
+            (2, "negative balance", "ours:negative-balance"),
+            (1, "order 7 was late", "ours:order"),
+        ] {
+            history
+                .header
+                .extra
+                .insert("rules".to_owned(), rules.into());
+            let told = Counterexample {
+                summary: message.to_owned(),
+                rows: Vec::new(),
+            };
+            assert_eq!(precise_fingerprint("ours", &told, &history), expected);
+        }
+    }
 
     /// The summaries of each row are those of one mistake, as different runs told it.
     #[test]
