@@ -195,6 +195,17 @@ impl<'h> Hold<'h> {
         self.end_time()
             .min(self.deadline(drift).unwrap_or(u64::MAX))
     }
+
+    /// Like [`Hold::certain_end`], but if the event that ends an observed hold may have happened as
+    /// late as its `until_ns`, by that time.
+    pub(crate) fn latest_end(&self, drift: Drift) -> u64 {
+        let until = self
+            .end
+            .and_then(|(event, _)| event.value().get("until_ns")?.as_u64());
+        until
+            .unwrap_or(self.end_time())
+            .min(self.deadline(drift).unwrap_or(u64::MAX))
+    }
 }
 
 /// How far clocks and timers of holder and service may disagree over the time of one lease.

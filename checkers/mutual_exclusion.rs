@@ -6,19 +6,19 @@
 
 use std::cmp::Reverse;
 
-use history::{History, NONE, Op};
+use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::actors;
 use crate::gravity::{Gravity, InForce};
-use crate::holds::{self, ClockError, Drift, End, Holds};
+use crate::holds::{self, ClockError, Drift, End, Hold, Holds};
 use crate::intervals::{Furthest, Interval, clashes, overlap};
 use crate::params::Param;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Situation,
+    Law, Metric, Reason, Situation,
 };
 
 /// A lock has one holder at a time.
@@ -42,7 +42,8 @@ impl Checker for MutualExclusion {
          Definite holds of one lock by different processes must not overlap by more than the clock \
          error, and no `act` may fall entirely within another process's definite hold. An \
          indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
-         invocation. If drift consumes every lease, the verdict is `unknown`. Sort and sweep: O(n \
+         invocation. If drift consumes every lease, or it depends on when exactly an observed hold \
+         ended, the verdict is `unknown`. Sort and sweep: O(n \
          log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
          Gray and Cheriton, Leases (1989)."
     }
@@ -128,7 +129,7 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
     let faults = InForce::of(history);
     let mut found: Vec<(Gravity, Reverse<usize>, Violation<'_>)> = Vec::new();
     for group in holds.by_key() {
-        let certain = certain(&holds, &group, drift, clocks);
+        let certain = intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
         let both = overlap(&within(&certain, history.end()));
         overlaps += both.episodes;
         overlap_ns += both.ns;
@@ -154,7 +155,8 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
         .filter(|(.., violation)| is_wanted(violation))
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
-        None => holds.valid_if_checkable(drift, clocks),
+        None => undecided(&holds, &acts, drift, clocks)
+            .unwrap_or_else(|| holds.valid_if_checkable(drift, clocks)),
         Some((.., violation)) => explain(history, &holds, (drift, clocks), &violation),
     };
     result
@@ -164,6 +166,43 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
         .count("two_holders_episodes", overlaps)
         .count("acts_in_anothers_hold", intrusions)
         .count("releases_not_owned", holds.releases_not_owned)
+}
+
+/// The verdict if an observed hold that ended as late as it may have would be a violation.
+fn undecided(
+    holds: &Holds<'_>,
+    acts: &FxHashMap<u32, Vec<Act<'_>>>,
+    drift: Drift,
+    clocks: ClockError,
+) -> Option<Checked> {
+    let is_vague = |hold: &Hold<'_>| hold.latest_end(drift) > hold.certain_end(drift);
+    if !holds.holds.iter().any(is_vague) {
+        return None;
+    }
+    let hold = holds.by_key().into_iter().find_map(|group| {
+        let possible = intervals(holds, &group, |hold| hold.latest_end(drift), clocks);
+        let prefixes = Prefixes::of(&possible);
+        let acts = acts.get(&holds.holds[group[0]].key).into_iter().flatten();
+        let intruded = acts.filter_map(|&(act, actor)| prefixes.around(act, actor, clocks));
+        let overlapped = clashes(&possible).flat_map(|(a, b)| [a.tag, b.tag]);
+        let mut involved = overlapped.chain(intruded).map(|index| &holds.holds[index]);
+        involved.find(|hold| is_vague(hold))
+    })?;
+    let (end, _) = hold.end?;
+    let (who, at) = (words::who(hold.granted), words::span(end.time()));
+    let remedy = match end.value().get("service").and_then(ValueRef::as_str) {
+        Some(service) => format!(
+            "its service `{service}` ended at {at}, but may not be the holder; name the holder's \
+             `service` in `[events]`"
+        ),
+        None => format!(
+            "its `{}` happened at {at} or much later; report a `begin` that is closer to its `end`",
+            end.f()
+        ),
+    };
+    Some(Checked::unknown(Reason::Coverage(format!(
+        "{who} may still have held the lock when another node used it: {remedy}"
+    ))))
 }
 
 enum Violation<'h> {
@@ -185,17 +224,22 @@ fn acts_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
     by_key
 }
 
-/// The certain holds of one lock, sorted by start, and shorter by the error of clocks: by so much
+/// The holds of one lock up to their `end`, sorted by start, and shorter by the error of clocks: by so much
 /// must they overlap for certain. A hold that lasted until its owner was granted
 /// the lock once more goes on in the next one.
-fn certain(holds: &Holds<'_>, group: &[usize], drift: Drift, clocks: ClockError) -> Vec<Interval> {
+fn intervals(
+    holds: &Holds<'_>,
+    group: &[usize],
+    end: impl Fn(&Hold<'_>) -> u64,
+    clocks: ClockError,
+) -> Vec<Interval> {
     let mut next_of: FxHashMap<u32, Interval> = FxHashMap::default();
     let mut intervals: Vec<Interval> = Vec::with_capacity(group.len());
     for &index in group.iter().rev() {
         let hold = &holds.holds[index];
         let mut interval = Interval {
             start: hold.granted.time(),
-            end: hold.certain_end(drift),
+            end: end(hold),
             owner: hold.owner,
             tag: index,
         };
@@ -376,6 +420,19 @@ mod tests {
 
     fn check(text: &str) -> Checked {
         MutualExclusion.check(&script::history("lock", text), &Budget::unlimited())
+    }
+
+    #[test]
+    fn a_grant_before_the_latest_end_of_an_observed_hold_is_undecided() {
+        let text = r#"
+            0-1 A acquire L null -> {"token":1}
+            2-3000 A release L {"token":1,"until_ns":3000000000} -> null
+            4000-4001 B acquire L null -> {"token":2}"#;
+        assert_eq!(check(text).verdict, Verdict::Valid);
+        let early = text.replace("4000-4001", "1000-1001");
+        assert!(matches!(check(&early).verdict, Verdict::Unknown(_)));
+        let expired = early.replace("A acquire L null", r#"A acquire L {"ttl_ms":900}"#);
+        assert_eq!(check(&expired).verdict, Verdict::Valid);
     }
 
     #[test]

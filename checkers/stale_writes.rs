@@ -6,6 +6,7 @@
 
 mod sequence;
 mod undecided;
+mod ungranted;
 mod writes;
 
 use std::collections::BTreeSet;
@@ -60,7 +61,8 @@ impl Checker for StaleWrites {
          ordered, not owner ids. Unless `fencing` is set, tokens are taken for ids if each owner \
          always gets its own, if a quarter of many grants have a smaller one than the grant \
          before, or if those of few grants are more than 1000 apart on average; disorder among ids \
-         is `unknown`. Source: Kleppmann, How to do distributed locking (2016)."
+         is `unknown`. In an observed run that reports grants, any accepted write by a node that \
+         never had one is a violation. Source: Kleppmann, How to do distributed locking (2016)."
     }
 
     fn params(&self) -> &'static [Param] {
@@ -124,7 +126,11 @@ impl Checker for StaleWrites {
         let functions: BTreeSet<&str> = guarded.map(|op| op.f()).collect();
         let stale = functions.into_iter().map(Violation::Stale);
         stale
-            .chain([Violation::TokenRepeated, Violation::TokenDecreased])
+            .chain([
+                Violation::TokenRepeated,
+                Violation::TokenDecreased,
+                Violation::Ungranted,
+            ])
             .map(|kind| {
                 ties::check(history, budget, |history| {
                     check_ordered(history, Some(kind))
@@ -142,6 +148,8 @@ enum Violation<'f> {
     Stale(&'f str),
     TokenRepeated,
     TokenDecreased,
+    /// A node wrote that had never been granted the lock.
+    Ungranted,
 }
 
 /// Checks by the order of events, for all kinds of violation or `only` for one.
@@ -178,7 +186,7 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     if let Some(kind) = only {
         stale.retain(|found| kind == Violation::Stale(found.op.f()));
         disorder.retain(|(first, second)| match kind {
-            Violation::Stale(_) => false,
+            Violation::Stale(_) | Violation::Ungranted => false,
             Violation::TokenRepeated => first.token == second.token,
             Violation::TokenDecreased => first.token != second.token,
         });
@@ -209,8 +217,13 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
             writes.iter().any(|write| write.seq.is_some()) && sequences.unusable().next().is_none();
         Some(undecided::describe(history, first, has_seq))
     };
-    let result = if let Some(invalid) = explain_gravest(history, &grants, &stale, &disorder) {
-        invalid
+    let without_lock = || {
+        only.is_none_or(|kind| kind == Violation::Ungranted)
+            .then(|| ungranted::accepted(history, &writes, &grants))?
+    };
+    let found = explain_gravest(history, &grants, &stale, &disorder).or_else(without_lock);
+    let result = if let Some(result) = found.or_else(|| ungranted::undecided(&writes)) {
+        result
     } else if let Some(key) = open {
         Checked::unknown(Reason::NotApplicable(Ids::why(history, key)))
     } else if let Some(why) = doubt().or_else(|| undecided::misnumbered(history, &holds)) {

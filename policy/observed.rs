@@ -1,14 +1,19 @@
-//! Obligations of a run that observes an application: its work moved to another node, and went on
-//! after the faults.
+//! Obligations of a run that observes an application: its work moved to another node and went on
+//! after the faults, a deposed holder reported what it did, and a pause preceded a write.
 
-use history::{EventRef, History, Kind, Meaning, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Op, Outcome, ValueRef};
 
-use crate::Scenario;
 use crate::evidence::{Evidence, Injection};
 use crate::scenario::is_missed;
+use crate::{FaultObligation, Scenario};
+
+/// The header parameter that lists the nodes with an event source.
+const SOURCES: &str = "sources";
 
 pub(crate) fn applies(history: &History) -> bool {
-    history.header.workload == "observed"
+    // Earlier releases did not record the sources.
+    let header = &history.header;
+    header.params.contains_key(SOURCES) || header.rules() < 2 && header.workload == "observed"
 }
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
@@ -26,18 +31,134 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
     } else if evidence.obligations.handover && writes_are_disjoint(&work) {
         "no `key` was written with two different tokens, so no write could be stale: give all writes \
          to the resource one `key`, and each the `token` of its own grant"
+    } else if let Some(node) = silent_holder(evidence) {
+        return vec![format!(
+            "{node} lost the lock during a fault and reported nothing more, so its stale writes may be \
+             missing: flush each line, report `lost`, or observe the resource; if it exits instead, \
+             name its `service` in `[events]`"
+        )];
+    } else if is_window_missed(evidence) {
+        "no pause fell between a renewal of the holder and its next write: print each event at once, \
+         add more pauses, use a less busy host, or make the application sleep for a few milliseconds \
+         before it writes"
     } else {
         return Vec::new();
     };
     vec![reason.to_owned()]
 }
 
+fn is_work(event: EventRef<'_>) -> bool {
+    event.meaning() == Meaning::Guarded || event.f() == "run"
+}
+
+fn node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> {
+    evidence.client(evidence.thread(event)?)
+}
+
+/// The event that begins a fault, if it has this effect on programs.
+fn begin_of<'h>(
+    evidence: &Evidence<'h>,
+    fault: &FaultObligation,
+    programs: &str,
+) -> Option<EventRef<'h>> {
+    let mut faults = evidence.faults.iter();
+    let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
+    (recorded.text("programs") == Some(programs)).then_some(recorded.begin)
+}
+
+/// A deposed holder whose own log ends in the middle of its hold. A source elsewhere would have seen
+/// its writes.
+fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
+    let sources = evidence.history.header.params.get(SOURCES)?.as_array()?;
+    let faults = evidence.obligations.faults.iter();
+    let mut survived = faults.filter(|fault| begin_of(evidence, fault, "ended").is_none());
+    survived.find_map(|fault| {
+        let injection = evidence.injection(fault)?;
+        let last_work = deposed(evidence, &injection)?;
+        let node = node_of(evidence, last_work)?;
+        let mut own = evidence
+            .history
+            .events()
+            .filter(|&event| node_of(evidence, event) == Some(node));
+        let is_silent = sources.iter().any(|source| source == node)
+            && !own.any(|event| shows_reaction(event, last_work.time(), injection.end_ns));
+        is_silent.then_some(node)
+    })
+}
+
+/// Whether an event shows that a holder stopped after its last work, or went on after a fault.
+fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
+    let until_ns = event.value().get("until_ns").and_then(ValueRef::as_u64);
+    let has_stopped = matches!(event.meaning(), Meaning::Lost | Meaning::Release)
+        || event.kind() == Kind::Fail && event.error() == Some("stale-token");
+    // The exit of a service that may not be the holder shows nothing.
+    let is_doubtful = event.value().get("service").is_some();
+    // An operation that succeeded before a pause may be the first line after it.
+    let went_on = event.time() >= healed_ns && event.kind() != Kind::Ok;
+    !is_doubtful && (went_on || has_stopped && until_ns.unwrap_or(event.time()) >= worked_ns)
+}
+
+/// Whether the application renews and writes, its holder was paused until it was deposed, and no
+/// such pause was followed by a write without a renewal, or could have been.
+fn is_window_missed(evidence: &Evidence<'_>) -> bool {
+    let history = evidence.history;
+    let has = |is: fn(EventRef<'_>) -> bool| {
+        history
+            .events()
+            .any(|event| event.kind() == Kind::Ok && is(event))
+    };
+    if history.header.rules() < 2
+        || !has(|event| event.meaning() == Meaning::Renew)
+        || !has(is_work)
+    {
+        return false;
+    }
+    let faults = evidence.obligations.faults.iter();
+    let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
+    let in_window = takeovers.filter_map(|fault| {
+        let paused = begin_of(evidence, fault, "frozen")?;
+        let node = node_of(evidence, deposed(evidence, &evidence.injection(fault)?)?)?;
+        let own = history
+            .ops()
+            .filter(|op| node_of(evidence, op.invoke) == Some(node));
+        Some(precedes_write(own, paused.time()))
+    });
+    in_window.max() == Some(false)
+}
+
+/// Whether a pause at this time came before a write of the hold, given the holder's operations: it
+/// tried one afterwards, or had renewed as often as it does before a write.
+fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool {
+    let (mut renewals, mut per_write) = (0, None::<u64>);
+    for op in ops {
+        let meaning = op.invoke.meaning();
+        if op.start() >= paused_ns
+            && op.is_ok()
+            && matches!(meaning, Meaning::Acquire | Meaning::Renew)
+        {
+            break;
+        }
+        if is_work(op.invoke) {
+            let is_refused = op.outcome() == Outcome::Fail
+                && op.completion.is_some_and(|end| end.time() >= paused_ns);
+            if op.start() >= paused_ns || is_refused {
+                return true;
+            }
+            if renewals > 0 {
+                per_write = Some(per_write.map_or(renewals, |fewest| fewest.min(renewals)));
+            }
+            renewals = 0;
+        } else if meaning == Meaning::Renew && op.is_ok() {
+            renewals += 1;
+        }
+    }
+    renewals >= per_write.unwrap_or(1)
+}
+
 /// The successful writes and job runs; the grants, if the application reports nothing else.
 fn work(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
-    let work: Vec<_> = ok()
-        .filter(|event| event.meaning() == Meaning::Guarded || event.f() == "run")
-        .collect();
+    let work: Vec<_> = ok().filter(|&event| is_work(event)).collect();
     if work.is_empty() {
         return ok()
             .filter(|event| event.meaning() == Meaning::Acquire)
@@ -62,6 +183,11 @@ fn writes_are_disjoint(work: &[EventRef<'_>]) -> bool {
 }
 
 fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+    deposed(evidence, injection).is_some()
+}
+
+/// The last work of a fault's victim before it, if another node took over while the fault lasted.
+fn deposed<'h>(evidence: &Evidence<'h>, injection: &Injection<'_>) -> Option<EventRef<'h>> {
     // A partitioned holder is an end of every link that was cut.
     let is_victim = |node: &str| {
         injection
@@ -72,16 +198,16 @@ fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     let (before, after): (Vec<_>, Vec<_>) = work(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);
-    let node = |event: &EventRef<'_>| evidence.client(evidence.thread(*event)?);
-    let victim = before
+    let node = |event: &EventRef<'_>| node_of(evidence, *event);
+    let last = before
         .iter()
-        .rev()
-        .filter_map(node)
-        .find(|node| is_victim(node));
+        .rfind(|event| node(event).is_some_and(is_victim))?;
     let mut during = after
         .iter()
         .take_while(|event| event.time() <= injection.end_ns);
-    victim.is_some() && during.any(|event| node(event) != victim)
+    during
+        .any(|event| node(event) != node(last))
+        .then_some(*last)
 }
 
 /// Whether the application worked at or after this time.
@@ -90,3 +216,6 @@ pub(crate) fn worked_since(history: &History, since_ns: u64) -> bool {
         .last()
         .is_some_and(|last| last.time() >= since_ns || last.meaning() == Meaning::Acquire)
 }
+
+#[cfg(test)]
+mod tests;

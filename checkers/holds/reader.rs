@@ -35,7 +35,11 @@ pub(super) fn read(history: &History) -> Holds<'_> {
     let mut kills = fates.ended.iter().peekable();
     for event in history.events() {
         while let Some((at, owner)) = kills.next_if(|(at, _)| *at <= event.index()) {
-            reader.end_all(*owner, history.event(*at), End::Died);
+            // An observed holder survives the kill of another service on its node.
+            let kill = history.event(*at);
+            if kill.value().get("ends_holds").and_then(ValueRef::as_bool) != Some(false) {
+                reader.end_all(*owner, kill, End::Died);
+            }
         }
         reader.read(event);
     }

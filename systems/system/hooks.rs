@@ -49,6 +49,8 @@ pub struct EventSource {
     /// Each of these nodes has a source.
     #[serde(default)]
     pub on: Placement,
+    /// The service that holds the lock, where its nodes run several.
+    pub service: Option<String>,
 }
 
 /// A user-defined fault.
@@ -261,6 +263,14 @@ impl System {
         let Some(source) = &self.events else {
             return Ok(());
         };
+        if let Some(service) = &source.get_ref().service
+            && !self.services.iter().any(|(name, _)| name == service)
+        {
+            return Err((
+                source.span(),
+                "`service` must name an entry of `[services]`",
+            ));
+        }
         match &source.get_ref().follow {
             None if source.get_ref().run.is_none() => {
                 Err((source.span(), "`[events]` needs `follow`, `run` or both"))

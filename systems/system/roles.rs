@@ -247,6 +247,7 @@ follow = "audit.log"
             ("\"store\"]", "\"stor\"]", 6, "unknown role"),
             ("on = \"db\"", "on = \"n1\"", 8, "unknown role"),
             ("audit.log", "../audit.log", 7, "below the node"),
+            ("follow =", "service = 'ap'\nfollow =", 7, "an entry of"),
         ] {
             let error = described(&APP.replace(from, to)).unwrap_err();
             assert!(

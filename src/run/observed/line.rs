@@ -46,6 +46,17 @@ struct Line {
     end: Option<Value>,
 }
 
+/// What is known about the grant under which a node wrote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grant {
+    /// A source reports it, or the write's token stands for it.
+    Reported,
+    /// It may have preceded the start of the sources.
+    Presumed,
+    /// The node had never been granted a lock.
+    Never,
+}
+
 /// An observed operation.
 #[derive(Debug, Clone)]
 pub(super) struct Operation {
@@ -63,6 +74,7 @@ pub(super) struct Operation {
     pub end_ns: i64,
     /// Whether the line had times of its own.
     pub is_timed: bool,
+    pub grant: Grant,
 }
 
 /// What is needed to interpret the lines of one source.
@@ -141,6 +153,7 @@ pub(super) fn parse(
             begin_ns,
             end_ns,
             is_timed: times.is_some(),
+            grant: Grant::Reported,
         }));
     };
     Err(problem.to_owned())

@@ -1,6 +1,6 @@
 //! Converts observed operations to history events, and merges them into the recorded history.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 
@@ -8,14 +8,15 @@ use history::{Event, EventRef, Header, HistoryWriter, Kind, Process};
 use serde_json::{Map, Value, json};
 
 use super::ObservedLog;
-use super::line::{Function, Operation};
+use super::departures::{self, Actor};
+use super::grants::{inherit_from_grants, mark_ungranted};
+use super::line::{Function, Grant, Operation};
 use crate::run::Run;
 use crate::run::error::StageError;
-use crate::run::exits::EXPECTED_EXIT;
 use crate::suite::Expect;
 
-/// A successor may get the lock this long before the exit of its holder is recorded.
-const EXIT_DELAY_NS: u64 = 250_000_000;
+/// A successor may report its grant this long before the release that allowed it is reported.
+const RELEASE_DELAY_NS: i64 = 250_000_000;
 
 impl Run {
     /// Replaces the history with one that includes the observed operations.
@@ -30,6 +31,12 @@ impl Run {
             .history;
         let mut state = log.state();
         let mut operations = std::mem::take(&mut state.operations);
+        let source = self.cell.system.events();
+        let sources = source.map(|source| self.cell.nodes_on(&source.on));
+        mark_ungranted(
+            &mut operations,
+            source.is_some_and(|source| source.follow.is_some()),
+        );
         let inherited = inherit_from_grants(&mut operations);
         let mut actors = state.nodes.clone();
         actors.retain(|node| operations.iter().any(|op| op.by == *node));
@@ -42,6 +49,7 @@ impl Run {
             .params
             .insert("threads".to_owned(), actors.len().into());
         header.params.insert("clients".to_owned(), clients.into());
+        header.params.insert("sources".to_owned(), json!(sources));
         if log.sources > 1 {
             // Logs commonly have millisecond timestamps.
             header
@@ -57,10 +65,8 @@ impl Run {
             .map(EventRef::to_event)
             .collect();
         let observed = to_events(&operations, &actors, state.zero_ns);
-        let losses: Vec<Event> = events
-            .iter()
-            .filter_map(|event| self.loss_at_exit(event, &actors, &observed))
-            .collect();
+        let actors: Vec<Actor<'_>> = actors.iter().map(|node| self.actor(node)).collect();
+        let losses = departures::losses(&mut events, &observed, &actors);
         events.extend(observed.into_iter().chain(losses));
         events.sort_by_key(|event| event.time);
         // Without its end marker, a history that may lack events cannot pass.
@@ -80,25 +86,26 @@ impl Run {
         inherited.map_err(StageError::Events)
     }
 
-    /// An expected exit, or that of a node's only service, ends the node's holds.
-    fn loss_at_exit(&self, exit: &Event, actors: &[String], observed: &[Event]) -> Option<Event> {
-        let node = exit.node.as_ref()?;
-        if exit.f != EXPECTED_EXIT
-            && (exit.f != "exit" || self.cell.system.services_on(node).count() > 1)
-        {
-            return None;
+    /// A node, with the services that may be its holder.
+    fn actor<'a>(&'a self, node: &'a str) -> Actor<'a> {
+        let system = &self.cell.system;
+        let mut services: BTreeSet<&str> = system.services_on(node).map(|(name, _)| name).collect();
+        let named = system.events().and_then(|events| {
+            let has_source = self
+                .cell
+                .nodes_on(&events.on)
+                .iter()
+                .any(|name| name == node);
+            let followed = events.follow.as_deref().filter(|_| has_source);
+            events
+                .service
+                .as_deref()
+                .or(followed.and_then(|file| file.strip_suffix(".log")))
+        });
+        if let Some(holder) = named.filter(|name| services.contains(name)) {
+            services = BTreeSet::from([holder]);
         }
-        let thread = actors.iter().position(|actor| actor == node)? as u64;
-        let earlier = &observed[..observed.partition_point(|event| event.time <= exit.time)];
-        let last = earlier.iter().rfind(|event| matches!(event.process, Process::Number(process) if process % actors.len() as u64 == thread))?;
-        let time = last.time.max(exit.time.saturating_sub(EXIT_DELAY_NS));
-        Some(Event::new(
-            time,
-            Process::Number(thread),
-            Kind::Info,
-            "lost",
-            Value::Null,
-        ))
+        Actor { node, services }
     }
 
     /// Drops the default checkers for operations that the application does not report.
@@ -130,52 +137,6 @@ impl Run {
         }
         header.asserts = Some(cell.asserts.clone());
     }
-}
-
-/// Numbers grants without tokens, and gives other operations the token and TTL of their node's
-/// latest grant: of the same key, or else of its only lock.
-fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
-    let is_grant = |op: &Operation| op.f == Function::Acquire && op.kind == Kind::Ok;
-    // Numbers of ours cannot be compared with the application's.
-    let has_tokens = operations.iter().any(|op| op.token.is_some());
-    let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
-    order.sort_by_key(|op| op.end_ns);
-    for (grant, number) in order
-        .iter_mut()
-        .filter(|op| is_grant(op) && !has_tokens)
-        .zip(1..)
-    {
-        (grant.token, grant.value) = (Some(number), json!({ history::NUMBERED: true }));
-    }
-    order.sort_by_key(|op| op.begin_ns);
-    let mut grants: BTreeMap<String, BTreeMap<String, Operation>> = BTreeMap::new();
-    let mut result = Ok(());
-    for op in order {
-        let held = grants.entry(op.by.clone()).or_default();
-        if is_grant(op) {
-            held.insert(op.key.to_string(), op.clone());
-        } else if op.f != Function::Acquire
-            && let Some(grant) = held
-                .get(&op.key.to_string())
-                .or(held.values().next().filter(|_| held.len() == 1))
-        {
-            op.token = op.token.or(grant.token);
-            op.ttl_ms = op
-                .ttl_ms
-                .or(grant.ttl_ms.filter(|_| op.f == Function::Renew));
-        }
-        if matches!(op.f, Function::Put | Function::Act)
-            && op.token.is_none()
-            && op.kind != Kind::Fail
-        {
-            result = Err(format!(
-                "`[events]` reported a write by {} without a token. Either it never held the lock, or the source \
-                 must add `token` or report the `acquire` of the key {}",
-                op.by, op.key
-            ));
-        }
-    }
-    result
 }
 
 /// The events in time order. Those before `zero_ns` keep their order, at time 0.
@@ -222,6 +183,17 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
     events.into_iter().map(|(_, event)| event).collect()
 }
 
+/// Until when the hold that a `release` or `lost` ends may have lasted, if that is after its `begin`:
+/// a `begin` may be as early as the previous line of the log.
+fn latest_end_of_hold_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
+    let until_ns = match op.f {
+        Function::Lost => op.end_ns,
+        _ if op.kind == Kind::Ok => op.end_ns - RELEASE_DELAY_NS,
+        _ => return None,
+    };
+    (until_ns > op.begin_ns.max(zero_ns)).then_some(until_ns - zero_ns)
+}
+
 /// The values of an operation's invocation and completion.
 fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
     // A lease that began before the history must still end when it really did.
@@ -241,9 +213,12 @@ fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
             json!({ "token": op.token, "ttl_ms": ttl_ms }),
             json!({ "ttl_ms": ttl_ms }),
         ),
-        Function::Release | Function::Lost => (json!({ "token": op.token }), Value::Null),
+        Function::Release | Function::Lost => (
+            json!({ "token": op.token, "until_ns": latest_end_of_hold_ns(op, zero_ns) }),
+            Value::Null,
+        ),
         Function::Put | Function::Act => (
-            json!({ "v": op.value, "token": op.token }),
+            json!({ "v": op.value, "token": op.token, "ungranted": (op.grant == Grant::Never).then_some(true) }),
             json!({ "v": op.value, "token": op.token, "seq": op.seq }),
         ),
     };
@@ -268,13 +243,22 @@ mod tests {
     use super::super::line::tests::parsed;
     use super::*;
 
-    fn convert(lines: &str) -> Result<Vec<String>, String> {
+    fn events(lines: &str, from_start: bool) -> Result<Vec<Event>, String> {
         let mut operations: Vec<_> = lines
             .lines()
             .filter_map(|line| parsed(line, false).unwrap())
             .collect();
+        mark_ungranted(&mut operations, from_start);
         inherit_from_grants(&mut operations)?;
-        let events = to_events(&operations, &["n1".to_owned(), "n2".to_owned()], 0);
+        Ok(to_events(
+            &operations,
+            &["n1".to_owned(), "n2".to_owned()],
+            0,
+        ))
+    }
+
+    fn convert(lines: &str) -> Result<Vec<String>, String> {
+        let events = events(lines, true)?;
         let ok = events.iter().filter(|event| event.kind == Kind::Ok);
         Ok(ok
             .map(|event| {
@@ -304,6 +288,38 @@ mod tests {
                 r#"6 2 put {"token":7}"#
             ]
         );
+    }
+
+    #[test]
+    fn a_write_before_any_grant_to_its_node_is_marked() {
+        let lines = r#"{"f":"put","time":101}
+            {"f":"acquire","by":"n2","time":102}
+            {"f":"put","by":"n2","time":103}
+            {"f":"acquire","time":104}
+            {"f":"put","time":105}"#;
+        for (from_start, first) in [
+            (true, json!({"ungranted": true})),
+            (false, json!({"token": 0})),
+        ] {
+            let writes = events(lines, from_start).unwrap().into_iter();
+            let writes = writes.filter(|event| event.f == "put" && event.kind == Kind::Invoke);
+            assert_eq!(
+                writes.map(|event| event.value).collect::<Vec<_>>(),
+                [first, json!({"token": 1}), json!({"token": 2})]
+            );
+        }
+    }
+
+    #[test]
+    fn a_hold_may_last_until_its_end_is_logged() {
+        for (f, end, until_ns) in [
+            ("lost", 104.0, json!(4_000_000_000_u64)),
+            ("release", 104.0, json!(3_750_000_000_u64)),
+            ("release", 101.1, Value::Null),
+        ] {
+            let line = format!(r#"{{"f":"{f}","begin":101,"end":{end}}}"#);
+            assert_eq!(events(&line, true).unwrap()[0].value["until_ns"], until_ns);
+        }
     }
 
     #[test]

@@ -1,0 +1,78 @@
+//! Writes by a node that had never been granted the lock. Only an observed run marks them, because
+//! only it knows whether every grant is reported.
+
+use history::{History, NONE, ValueRef};
+
+use super::writes::Write;
+use crate::holds::Hold;
+use crate::words::{self, Story};
+use crate::{Checked, Reason};
+
+fn ungranted<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<'h>> {
+    writes.iter().filter(|write| {
+        write
+            .op
+            .input()
+            .get("ungranted")
+            .and_then(ValueRef::as_bool)
+            == Some(true)
+    })
+}
+
+/// The first such write that was accepted.
+pub(super) fn accepted(
+    history: &History,
+    writes: &[Write<'_>],
+    grants: &[&Hold<'_>],
+) -> Option<Checked> {
+    let (op, proof) = ungranted(writes).find_map(|write| Some((write.op, write.proof?)))?;
+    let (who, f) = (words::who(op.invoke), op.f());
+    let on = words::on_key(history, op.key_id().unwrap_or(NONE));
+    let mut story = Story::default();
+    if let Some(hold) = grants
+        .iter()
+        .rfind(|hold| hold.granted.index() < op.invoke.index())
+    {
+        story.add(
+            hold.granted,
+            format!("{} gets the lock", words::who(hold.granted)),
+        );
+    }
+    story.add(op.invoke, format!("{who} invokes {f}{on} without the lock"));
+    story.add(proof, format!("that {f} is accepted"));
+    Some(Checked::invalid(story.finish(format!(
+        "Write accepted without the lock: {who} did {f}{on}, and had never been granted it"
+    ))))
+}
+
+/// The verdict if such a write may have been accepted.
+pub(super) fn undecided(writes: &[Write<'_>]) -> Option<Checked> {
+    let write = ungranted(writes).find(|write| write.may_be_accepted())?;
+    Some(Checked::unknown(Reason::Coverage(format!(
+        "{} wrote without ever having been granted the lock, and it is unknown whether the write \
+         was accepted",
+        words::who(write.op.invoke)
+    ))))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::stale_writes::StaleWrites;
+    use crate::{Budget, Checker, Verdict, script};
+
+    #[test]
+    fn a_write_without_a_grant_is_a_violation_once_accepted() {
+        let verdict = |outcome: &str| {
+            let text = format!(
+                r#"0-1 A acquire L null -> {{"token":1}}
+                2-3 A put r {{"v":1,"token":1}} -> {{"v":1}}
+                4-5 B put r {{"v":2,"ungranted":true}} -> {outcome}"#
+            );
+            let history = script::history("lock", &text);
+            StaleWrites.check(&history, &Budget::unlimited()).verdict
+        };
+        assert_eq!(verdict(r#"{"v":2}"#), Verdict::Invalid);
+        assert!(matches!(verdict("info timeout"), Verdict::Unknown(_)));
+        assert_eq!(verdict("fail stale-token"), Verdict::Valid);
+    }
+}

@@ -1,0 +1,88 @@
+//! The obligations of observed runs, on small histories.
+
+use history::{Event, Header, HistoryWriter, Process};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{Obligations, Observation};
+
+const MS: u64 = 1_000_000;
+
+/// What is unmet if n1 does `ops`, is paused from 2 s to 6 s, and n2 takes over.
+fn unmet_after(source: &str, ops: &[(u64, &str, Kind)]) -> String {
+    let mut events = Vec::new();
+    let ops = ops.iter().map(|&op| (0, op));
+    for (thread, (ms, f, kind)) in ops.chain([(1, (4000, "put", Kind::Ok))]) {
+        let value = json!({ "token": thread + 1 });
+        let event = |kind| Event::new(ms * MS, Process::Number(thread), kind, f, value.clone());
+        events.extend((f != "lost").then(|| event(Kind::Invoke)));
+        events.push(event(kind));
+    }
+    for (ms, phase) in [(2000, "begin"), (6000, "end")] {
+        let value = json!({"id": 1, "phase": phase, "target": "n1", "programs": "frozen", "verified": true});
+        events.push(Event::new(
+            ms * MS,
+            Process::nemesis(),
+            Kind::Info,
+            "freeze",
+            value,
+        ));
+    }
+    let fault = FaultObligation {
+        id: 1,
+        scenario: Some(Scenario::Takeover),
+        ..FaultObligation::default()
+    };
+    let obligations = Obligations {
+        faults: vec![fault],
+        ..Obligations::default()
+    };
+    events.push(obligations.to_event());
+    events.sort_by_key(|event| event.time);
+    let mut header = Header::new("observed", &[]);
+    header.extra.insert("rules".to_owned(), 2.into());
+    let params = json!({"threads": 2, "clients": {"0": "n1", "1": "n2"}, "sources": [source]});
+    if let Value::Object(params) = params {
+        header.params.extend(params);
+    }
+    let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();
+    for event in &events {
+        writer.append(event).unwrap();
+    }
+    let history = history::read_bytes(&writer.into_inner().unwrap())
+        .unwrap()
+        .history;
+    unmet(&Evidence::read(&history).unwrap().unwrap()).concat()
+}
+
+#[test]
+fn a_deposed_holder_must_report_again_unless_the_resource_is_observed() {
+    let write = (1000, "put", Kind::Ok);
+    assert!(unmet_after("n1", &[write]).contains("reported nothing more"));
+    assert_eq!(unmet_after("db", &[write]), "");
+    assert_eq!(unmet_after("n1", &[write, (6010, "lost", Kind::Info)]), "");
+    assert_eq!(unmet_after("n1", &[write, (6010, "put", Kind::Fail)]), "");
+}
+
+#[test]
+fn a_pause_must_follow_the_renewal_that_precedes_a_write() {
+    let renew = |ms| (ms, "renew", Kind::Ok);
+    let cycle = [renew(500), renew(1000), (1010, "put", Kind::Ok)];
+    for (rest, is_met) in [
+        (&[][..], false),
+        (&[renew(1500)], false),
+        (&[renew(1500), renew(1995)], true),
+        (&[(6010, "put", Kind::Fail)], true),
+        (
+            &[(7000, "acquire", Kind::Ok), (7010, "put", Kind::Ok)],
+            false,
+        ),
+    ] {
+        let unmet = unmet_after("db", &[&cycle, rest].concat());
+        assert_eq!(
+            !unmet.starts_with("no pause fell"),
+            is_met,
+            "{rest:?}: {unmet}"
+        );
+    }
+}

@@ -1,0 +1,208 @@
+//! Decides which exits and kills end the holds of an observed node.
+//!
+//! Only the end of the holder's own process does. If it is unknown which of a node's services that
+//! is, the end of one of them leaves the hold in doubt: it is recorded as a `lost` with `until_ns`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::service_and_program;
+use history::{Event, Kind, Process};
+use serde_json::{Value, json};
+
+use crate::run::exits::EXPECTED_EXIT;
+
+/// A successor may get the lock this long before the exit of its holder is recorded.
+const EXIT_DELAY_NS: u64 = 250_000_000;
+
+/// A node that reported operations.
+pub(super) struct Actor<'a> {
+    pub node: &'a str,
+    /// The services that may be its holder.
+    pub services: BTreeSet<&'a str>,
+}
+
+/// The end of a service that may be the holder.
+struct Departure<'a> {
+    service: &'a str,
+    earliest_ns: u64,
+    recorded_ns: u64,
+}
+
+/// The `lost` events that the `recorded` exits and kills imply. A kill that may have spared the
+/// holder is marked, so that checkers rely on those events alone.
+pub(super) fn losses(
+    recorded: &mut [Event],
+    observed: &[Event],
+    actors: &[Actor<'_>],
+) -> Vec<Event> {
+    let mut losses = Vec::new();
+    for (thread, actor) in (0..).zip(actors) {
+        let is_own = |event: &&Event| matches!(event.process, Process::Number(process) if process % actors.len() as u64 == thread);
+        let own: Vec<&Event> = observed.iter().filter(is_own).collect();
+        let departures: Vec<Departure<'_>> = recorded
+            .iter_mut()
+            .flat_map(|event| actor.departures(event))
+            .collect();
+        for index in 0..departures.len() {
+            if let Some((time, value)) = actor.loss(&departures, index, &own) {
+                let process = Process::Number(thread);
+                losses.push(Event::new(time, process, Kind::Info, "lost", value));
+            }
+        }
+    }
+    losses
+}
+
+fn is_grant(event: &Event) -> bool {
+    event.f == "acquire" && event.kind == Kind::Ok
+}
+
+impl<'a> Actor<'a> {
+    fn departures(&self, event: &mut Event) -> Vec<Departure<'a>> {
+        let value = &event.value;
+        let is_exit = event.process == Process::observer()
+            && matches!(&*event.f, "exit" | EXPECTED_EXIT)
+            && event.node.as_deref() == Some(self.node);
+        let mut targets = value["target"].as_str().unwrap_or_default().split(',');
+        let is_kill = value["programs"] == "ended"
+            && value["phase"] == "begin"
+            && targets.any(|target| target == self.node);
+        let (names, earliest_ns) = match value["services"].as_array() {
+            _ if is_exit => (
+                std::slice::from_ref(&value["service"]),
+                event.time.saturating_sub(EXIT_DELAY_NS),
+            ),
+            Some(names) if is_kill => {
+                (&names[..], value["since_ns"].as_u64().unwrap_or(event.time))
+            }
+            _ => return Vec::new(),
+        };
+        let names = names.iter().filter_map(Value::as_str);
+        let services: BTreeSet<&str> = names
+            .filter_map(|name| self.services.get(service_and_program(name).0).copied())
+            .collect();
+        if is_kill && services != self.services {
+            event.value["ends_holds"] = false.into();
+        }
+        let departure = |service| Departure {
+            service,
+            earliest_ns,
+            recorded_ns: event.time,
+        };
+        services.into_iter().map(departure).collect()
+    }
+
+    /// The time and value of the `lost` that a departure implies, given the node's `own` events.
+    fn loss(
+        &self,
+        departures: &[Departure<'_>],
+        index: usize,
+        own: &[&Event],
+    ) -> Option<(u64, Value)> {
+        let departure = &departures[index];
+        let (before, after) =
+            own.split_at(own.partition_point(|event| event.time <= departure.recorded_ns));
+        let time = before.last()?.time.max(departure.earliest_ns);
+        let granted = before.iter().rfind(|event| is_grant(event));
+        // The holder is certainly gone once each of the services has ended since the grant.
+        let mut first_ends = BTreeMap::new();
+        for other in departures {
+            if granted.is_none_or(|grant| grant.time <= other.recorded_ns) {
+                first_ends.entry(other.service).or_insert(other.earliest_ns);
+            }
+        }
+        let gone_ns = match first_ends.len() == self.services.len() {
+            true => first_ends.into_values().max()?,
+            false => u64::MAX,
+        };
+        if gone_ns <= time {
+            return Some((time, Value::Null));
+        }
+        let mut next_ns = u64::MAX;
+        let mut is_invoked = false;
+        for event in after.iter().take_while(|event| event.time < gone_ns) {
+            if is_grant(event) || matches!(&*event.f, "lost" | "release") {
+                next_ns = event.value["until_ns"].as_u64().unwrap_or(event.time);
+                break;
+            }
+            // A holder that renews its lease afterwards has survived.
+            if event.f == "renew" && event.kind == Kind::Ok && is_invoked {
+                return None;
+            }
+            is_invoked |= event.f == "renew" && event.kind == Kind::Invoke;
+        }
+        let until_ns = gone_ns.min(next_ns);
+        Some((
+            time,
+            json!({ "until_ns": until_ns, "service": departure.service }),
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const S: u64 = 1_000_000_000;
+
+    fn exit(second: u64, service: &str) -> Event {
+        let value = json!({ "service": service });
+        Event::new(
+            second * S,
+            Process::observer(),
+            Kind::Info,
+            EXPECTED_EXIT,
+            value,
+        )
+        .with_node("n1")
+    }
+
+    /// The losses of a node that is granted the lock at once, and does `later` at 5 s.
+    fn lost(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
+        let observed = [(0, "acquire"), (5 * S, later)].map(|(time, f)| {
+            [Kind::Invoke, Kind::Ok]
+                .map(|kind| Event::new(time, Process::Number(0), kind, f, Value::Null))
+        });
+        let actor = Actor {
+            node: "n1",
+            services: services.iter().copied().collect(),
+        };
+        let losses = losses(recorded, observed.as_flattened(), &[actor]);
+        losses.into_iter().map(|event| event.value).collect()
+    }
+
+    #[test]
+    fn only_the_exit_of_the_holder_ends_its_hold() {
+        assert_eq!(lost(&["app"], &mut [exit(1, "app")], "put"), [Value::Null]);
+        assert!(lost(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
+    }
+
+    #[test]
+    fn an_exit_that_may_be_the_holders_leaves_the_hold_in_doubt() {
+        let both = ["app", "sidecar"];
+        let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
+        assert_eq!(
+            lost(&both, &mut [exit(1, "sidecar")], "release"),
+            [doubt(5 * S)]
+        );
+        assert_eq!(
+            lost(&both, &mut [exit(1, "sidecar")], "put"),
+            [doubt(u64::MAX)]
+        );
+        assert!(lost(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
+        assert_eq!(
+            lost(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
+            [doubt(2 * S - EXIT_DELAY_NS), Value::Null]
+        );
+    }
+
+    #[test]
+    fn the_kill_of_another_service_ends_no_hold() {
+        for (service, ends) in [("sidecar", false), ("app/worker", true)] {
+            let value = json!({"phase": "begin", "target": "n1", "programs": "ended", "services": [service]});
+            let mut kill = [Event::new(S, Process::nemesis(), Kind::Info, "kill", value)];
+            assert_eq!(lost(&["app"], &mut kill, "put").len(), usize::from(ends));
+            assert_eq!(kill[0].value["ends_holds"] != false, ends);
+        }
+    }
+}
