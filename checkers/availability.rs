@@ -2,34 +2,44 @@
 //!
 //! A violation needs writes that a healthy majority could have served. [`phases`] determines who
 //! could have served them, [`demand`] when clients sent them, and [`gaps`] how long they went
-//! unserved.
+//! unserved. [`groups`] does the same for each consensus group that replies name, and
+//! [`crate::progress`] finds the units that never recovered.
 
+mod analysis;
+mod blind_spots;
 mod demand;
+mod final_state;
 mod gaps;
+mod group_demand;
+mod groups;
 mod phases;
 mod topology;
 mod writes;
 
-use history::{EventRef, History, Outcome};
-use serde_json::Value;
+use std::ops::Range;
 
-use self::gaps::{Gap, Gaps};
-use self::topology::Topology;
-use self::writes::{Writes, are_writes};
-use crate::actors;
-use crate::faults::{Fault, Spans, complement, faults, join, majority, outages, within};
+use history::{EventRef, History, Outcome};
+
+use self::analysis::{Analysis, GroupGap, Measured};
+pub(crate) use self::final_state::FinalState;
+use self::gaps::Gap;
+pub(crate) use self::groups::GroupNames;
+pub use self::groups::SERVED_BY_GROUP;
+use self::writes::{WriteTest, Writes};
+pub(crate) use self::writes::{arises_in_client, error_code, is_decided};
 use crate::host::{self, Host};
-use crate::leaders::{Leaders, View, views};
-use crate::membership::Membership;
+use crate::leaders::{View, views};
 use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
     Law, Metric, Reason, Scope,
 };
+use crate::{actors, progress};
 
 /// The header parameter with the system's longest election timeout.
 pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
+const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
 const OP_TIMEOUT: &str = "op_timeout_ms";
 const MAJORITY_CONNECTED: &str = "majority_connected_ms";
 
@@ -43,13 +53,13 @@ impl Checker for Availability {
 
     fn promise(&self) -> &'static str {
         "While a majority of servers is connected and clients send it writes, no period without a \
-         completed write is longer than the bound."
+         completed write is longer than the bound, and whatever worked before the faults works after them."
     }
 
     fn method(&self) -> &'static str {
         "Measures the gaps between writes that succeeded or that the service decided against (a \
-         lock that is held, a cas that did not match). In `lock` and `leader`, writes to the \
-         protected resource are ignored. Time counts only while a running client with a clear \
+         lock that is held, a cas that did not match). Writes to the protected resource \
+         and read-only transactions are ignored. Time counts only while a running client with a clear \
          link has a write pending at the leader, while its writes fail there at least three times \
          in a row, or while writes fail and no leader has a quorum. A client that chooses its own \
          server gets one more attempt per server. If the leader is unknown, refusals count once \
@@ -62,8 +72,12 @@ impl Checker for Availability {
          each new term, by three at most. It is suspended while the quorum needs slow or lossy \
          links, and during elections without a fully connected majority. It is also suspended \
          while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
-         restart): set a bound to check those periods. Majorities follow membership changes, and \
-         never include a server whose data was damaged. The leaderless gap is \
+         restart): set a bound to check those periods. The result states the suspensions. It is \
+         unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
+         cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
+         and never include a server whose data was damaged. Gaps are also measured for each group \
+         that replies name. A function that is refused for longer than `settle` after the faults, \
+         everywhere or for one key, server or group, is a violation even without a bound. The leaderless gap is \
          the longest time in which a majority of the observed nodes cannot have named one leader. \
          O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020)."
     }
@@ -83,7 +97,7 @@ impl Checker for Availability {
                 about: "see `availability_bound_ms`",
             },
             Param {
-                name: "leaderless_bound_ms",
+                name: LEADERLESS_BOUND,
                 takes: Takes::Ms,
                 default: "counted, not checked",
                 about: "bound on the leaderless gap",
@@ -121,7 +135,7 @@ impl Checker for Availability {
     fn declaration(&self) -> Option<Declaration> {
         Some(
             Declaration::reading(Functions::ByMeaning)
-                .in_scope(Scope::Configured)
+                .in_scope(Scope::Clients)
                 .optional(),
         )
     }
@@ -137,6 +151,10 @@ impl Checker for Availability {
                 Metric::ms(
                     "longest_gap",
                     "longest time in which a connected majority was sent writes and served none",
+                ),
+                Metric::ms(
+                    "suspended_gap",
+                    "longest gap while the bound was suspended, if it was",
                 ),
                 Metric::ms("gap_bound", "bound on the longest gap, if any"),
                 Metric::number(
@@ -191,7 +209,7 @@ impl Checker for Availability {
 
     fn check(&self, history: &History, _budget: &Budget) -> Checked {
         match Analysis::of(history) {
-            Some(analysis) => host::check(history, |host| analysis.check(host)),
+            Some(analysis) => host::check(history, |host| check(history, &analysis, host)),
             None => Checked::unknown(Reason::NotApplicable("nothing was written".to_owned())),
         }
     }
@@ -199,144 +217,62 @@ impl Checker for Availability {
     fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
         let host = host::excusing(history);
         Analysis::of(history).map_or_else(Vec::new, |analysis| {
-            let (gap, leaderless) = analysis.measure(&host);
-            analysis.violations(gap, leaderless)
+            violations(history, &analysis, &analysis.measure(&host), &host)
         })
     }
 }
 
-/// The part of the check that does not depend on how host stalls are treated.
-struct Analysis<'h> {
-    history: &'h History,
-    writes: Writes<'h>,
-    gaps: Gaps,
-    /// The leaderless periods of all groups, which may overlap.
-    leaderless: Vec<(u64, u64)>,
-    leaderless_bound: Option<u64>,
-    /// Time before the first write, after the last one, or without a majority.
-    excluded: Spans,
+fn violations(
+    history: &History,
+    analysis: &Analysis<'_>,
+    measured: &Measured<'_, '_>,
+    host: &Host,
+) -> Vec<Counterexample> {
+    let (gap, leaderless) = (measured.gap, measured.leaderless);
+    let exceeded = analysis.gaps.bound(gap).filter(|&bound| gap.length > bound);
+    let outage = exceeded.map(|bound| explain_gap(history, &analysis.writes, gap, bound));
+    let outage = outage.or_else(|| Some(explain_group_gap(history, measured.group.as_ref()?)));
+    let bound = history.header.param_ms(LEADERLESS_BOUND);
+    let exceeded = bound.filter(|&bound| leaderless.length > bound);
+    let no_leader = exceeded.map(|bound| explain_leaderless(history, leaderless, bound));
+    let stall = progress::violation(history, host);
+    outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
-impl<'h> Analysis<'h> {
-    /// `None` if no write was invoked.
-    fn of(history: &'h History) -> Option<Analysis<'h>> {
-        let writes = Writes::of(history);
-        let first = writes.asked.first()?.time();
-        let (faults, leaders) = (faults(history), Leaders::per_group(history));
-        let mut excluded = match connected_by_header(history) {
-            Some(spans) => complement(&spans),
-            None => without_majority(&faults),
-        };
-        let topologies = Topology::timeline(&faults, &Membership::of(history));
-        let ends = topologies
-            .iter()
-            .skip(1)
-            .map(|next| next.0)
-            .chain([u64::MAX]);
-        for ((from, topology), to) in topologies.iter().zip(ends) {
-            excluded.extend(topology.needs_damaged_members().then_some((*from, to)));
-        }
-        excluded.extend([(0, first), (writes.last, u64::MAX)]);
-        Some(Analysis {
-            history,
-            gaps: Gaps::of(history, &writes, &faults, &topologies, &leaders),
-            writes,
-            leaderless: leaders
-                .into_iter()
-                .flat_map(|group| group.leaderless)
-                .collect(),
-            leaderless_bound: history.header.param_ms("leaderless_bound_ms"),
-            excluded,
-        })
-    }
-
-    /// The worst gap between writes, and the longest time without a leader.
-    fn measure(&self, host: &Host) -> (Gap, Gap) {
-        let mut excluded = host.breaks();
-        excluded.extend(&self.excluded);
-        let checked = complement(&join(excluded));
-        let leaderless = self
-            .leaderless
-            .iter()
-            .flat_map(|&(from, to)| within(&checked, from, to))
-            .map(|(from, to)| Gap::new(from, to, host))
-            .fold(Gap::default(), Gap::longer);
-        (self.gaps.worst(&checked, &self.writes, host), leaderless)
-    }
-
-    fn violations(&self, gap: Gap, leaderless: Gap) -> Vec<Counterexample> {
-        let exceeded = self.gaps.bound(gap).filter(|&bound| gap.length > bound);
-        let outage = exceeded.map(|bound| explain_gap(self.history, &self.writes, gap, bound));
-        let exceeded = self
-            .leaderless_bound
-            .filter(|&bound| leaderless.length > bound);
-        let no_leader = exceeded.map(|bound| explain_leaderless(self.history, leaderless, bound));
-        outage.into_iter().chain(no_leader).collect()
-    }
-
-    fn check(&self, host: &Host) -> Checked {
-        let (history, writes) = (self.history, &self.writes);
-        let (gap, leaderless) = self.measure(host);
-        let bound = self.gaps.bound(gap);
-        let result = match self.violations(gap, leaderless).into_iter().next() {
-            Some(violation) => Checked::invalid(violation),
-            None if bound.or(self.leaderless_bound).is_some() => Checked::valid(),
-            None => Checked::unknown(Reason::NotApplicable(
-                "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`".to_owned(),
-            )),
-        };
-        let requests = Requests::of(history, gap);
-        let result = result
-            .count("writes_ok", writes.served.len() as u64)
-            .count("writes_tried", writes.tried)
-            .with(Count::ms("longest_gap", words::ms(gap.length)));
-        let result = match bound {
-            Some(bound) => result.with(Count::ms("gap_bound", words::ms(bound))),
-            None => result,
-        };
-        let result = result
-            .count("gap_refused", requests.refused)
-            .count("gap_queued", requests.queued)
-            .count("gap_reads", requests.reads)
-            .count("gap_unanswered", requests.unanswered)
-            .with(Count::ms(
-                "longest_leaderless",
-                words::ms(leaderless.length),
-            ));
-        writes.count_percent(result)
-    }
-}
-
-/// When no majority was connected. A fault that lost the majority only because a second fault
-/// started does not excuse more than the second one's duration. One that degrades servers may move
-/// from one to the next, and so lose the majority by itself at any time.
-fn without_majority(faults: &[Fault<'_>]) -> Spans {
-    let (mut causes, others): (Vec<Fault<'_>>, Vec<Fault<'_>>) = faults
-        .iter()
-        .partition(|fault| majority(fault.begin.value()) == Some(false));
-    let known = outages(&causes);
-    let is_alone = |fault: &Fault<'_>| {
-        within(&known, fault.begin_time(), fault.end_time())
-            .next()
-            .is_none()
+fn check(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checked {
+    let (writes, measured) = (&analysis.writes, analysis.measure(host));
+    let gap = measured.gap;
+    let bound = analysis.gaps.bound(gap);
+    let result = match violations(history, analysis, &measured, host).into_iter().next() {
+        Some(violation) => Checked::invalid(violation),
+        None if bound.or(history.header.param_ms(LEADERLESS_BOUND)).is_some() => Checked::valid(),
+        None => Checked::unknown(Reason::NotApplicable(
+            "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`".to_owned(),
+        )),
     };
-    causes.extend(
-        others
-            .into_iter()
-            .filter(|fault| fault.degrades() || is_alone(fault)),
-    );
-    outages(&causes)
-}
-
-/// What the header says of when a majority was connected.
-fn connected_by_header(history: &History) -> Option<Spans> {
-    let list = history.header.params.get(MAJORITY_CONNECTED)?.as_array()?;
-    let ns = |value: &Value| value.as_u64().map(|ms| ms.saturating_mul(1_000_000));
-    let spans = list.iter().filter_map(|pair| {
-        let pair = pair.as_array()?;
-        Some((ns(pair.first()?)?, ns(pair.get(1)?)?))
-    });
-    Some(join(spans.filter(|(from, to)| from < to).collect()))
+    let requests = Requests::of(history, gap);
+    let result = result
+        .count("writes_ok", writes.served.len() as u64)
+        .count("writes_tried", writes.tried)
+        .with(Count::ms("longest_gap", words::ms(gap.length)));
+    let result = match history.header.rules() {
+        1 => result,
+        _ => blind_spots::state(result, &measured, &analysis.gaps),
+    };
+    let result = match bound {
+        Some(bound) => result.with(Count::ms("gap_bound", words::ms(bound))),
+        None => result,
+    };
+    let result = result
+        .count("gap_refused", requests.refused)
+        .count("gap_queued", requests.queued)
+        .count("gap_reads", requests.reads)
+        .count("gap_unanswered", requests.unanswered)
+        .with(Count::ms(
+            "longest_leaderless",
+            words::ms(measured.leaderless.length),
+        ));
+    writes.count_percent(result)
 }
 
 /// What became of the requests that were begun in a gap.
@@ -351,7 +287,7 @@ struct Requests {
 impl Requests {
     fn of(history: &History, gap: Gap) -> Requests {
         let mut requests = Requests::default();
-        let are_writes = are_writes(history);
+        let test = WriteTest::of(history);
         for op in history.ops() {
             if op.start() < gap.from || op.start() >= gap.to {
                 continue;
@@ -360,9 +296,7 @@ impl Requests {
             match (op.outcome(), answered) {
                 (Outcome::Info, _) | (_, None) => requests.unanswered += 1,
                 (Outcome::Ok, Some(at)) if at >= gap.to => requests.queued += 1,
-                (Outcome::Ok, Some(_)) if !are_writes[op.invoke.f_id() as usize] => {
-                    requests.reads += 1
-                }
+                (Outcome::Ok, Some(_)) if !test.is_write(&op) => requests.reads += 1,
                 (Outcome::Ok, Some(_)) => {}
                 (Outcome::Fail, Some(_)) => requests.refused += 1,
             }
@@ -371,21 +305,35 @@ impl Requests {
     }
 }
 
-fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
+/// The served writes on both sides of a gap, and the events between them.
+fn around(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
     let mut story = Story::default();
-    let after = writes
-        .served
-        .partition_point(|event| event.time() <= gap.from);
-    let before = after.checked_sub(1).map(|at| writes.served[at]);
+    let after = served.partition_point(|event| event.time() <= gap.from);
     let mut range = 0..history.len();
-    if let Some(event) = before {
+    if let Some(event) = after.checked_sub(1).map(|at| served[at]) {
         story.add(event, "the last write before the gap completes");
         range.start = event.index();
     }
-    if let Some(&event) = writes.served.get(after) {
+    if let Some(&event) = served.get(after) {
         story.add(event, "the first write after the gap completes");
         range.end = event.index();
     }
+    (story, range)
+}
+
+fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexample {
+    let (mut story, range) = around(history, group.served, group.gap);
+    story.add_faults(history, range);
+    story.finish(format!(
+        "One group completed no write: {} was unavailable for {} while it had a quorum (bound {})",
+        group.name,
+        words::span(group.gap.length),
+        words::span(group.bound)
+    ))
+}
+
+fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
+    let (mut story, range) = around(history, &writes.served, gap);
     let next = writes
         .asked
         .partition_point(|asked| asked.time() < gap.from);

@@ -66,6 +66,15 @@ impl Host {
         to.saturating_sub(from) - self.uncounted(from, to)
     }
 
+    /// How much of this stretch follows the last trouble in it and counts, in nanoseconds. Unlike
+    /// [`Host::counted`], it includes time after the workload's time limit.
+    pub(crate) fn undisturbed(&self, from: u64, to: u64) -> u64 {
+        let earlier = self.troubles.iter().filter(|span| span.0 < to);
+        let from = earlier.map(|span| span.1).fold(from, u64::max).min(to);
+        let end = self.end.unwrap_or(u64::MAX).clamp(from, to);
+        self.counted(from, end) + (to - end).saturating_sub(self.waited(end, to))
+    }
+
     /// How much of it does not.
     pub(crate) fn uncounted(&self, from: u64, to: u64) -> u64 {
         let to = to.max(from);

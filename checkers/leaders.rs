@@ -78,7 +78,7 @@ impl<'h> View<'h> {
     }
 
     /// Whether the node no longer has a replica of the group.
-    fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.event
             .value()
             .get("replica")

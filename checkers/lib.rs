@@ -30,6 +30,7 @@ mod membership;
 #[cfg(test)]
 mod oracle;
 pub mod params;
+pub mod progress;
 mod readings;
 mod registers;
 mod sessions;
@@ -79,6 +80,7 @@ use verdict::{actors, gravity, ident, shrink, ties, words};
 pub use ::linearizable;
 pub use anomalies::register_anomalies;
 pub use autodetect::suited;
+pub use availability::SERVED_BY_GROUP;
 pub use coverage::handovers;
 pub use crash::client_crashes;
 pub use hints::mapping_hint;

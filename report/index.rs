@@ -143,7 +143,8 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
             .run
             .not_seen()
             .map(not_seen)
-            .chain(cell.run.warnings().cloned());
+            .chain(cell.run.warnings().cloned())
+            .chain(cell.run.blind_spot_lines());
         let name = markdown::text(&cell.run.cell);
         sections.extend(known.map(|known| format!("\n- **{name}**: {}", markdown::text(&known))));
     }
@@ -234,6 +235,7 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
             td.any {
                 (text::clip(&run.sentence))
                 @for fingerprint in fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
+                @for spot in run.blind_spot_lines() { br; small { (spot) } }
                 @for known in run.not_seen() { br; b { (not_seen(known)) } }
             }
             td { (sentence::evidence(run)) br; small { "seed " (run.seed) }

@@ -27,6 +27,9 @@ pub fn render(run: &RunResult) -> String {
         &mut out,
         format_args!("{}\n", text(&text::clip(&run.sentence))),
     );
+    for spot in run.blind_spot_lines().take(ROWS_MAX) {
+        line(&mut out, format_args!("> {}\n", text(&spot)));
+    }
     facts(&mut out, run);
     properties(&mut out, &run.properties);
     for property in run

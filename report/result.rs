@@ -101,6 +101,37 @@ impl RunResult {
         self.power.iter().chain(&self.notes)
     }
 
+    /// What its verdict does not cover: excused failures, suspended bounds, and properties that were
+    /// not checked.
+    pub fn blind_spots(&self) -> Vec<&str> {
+        let checked = self.properties.iter().filter(|property| property.asserted);
+        let results = checked
+            .map(|property| &property.checked)
+            .chain([&self.coverage]);
+        let mut all: Vec<&str> = Vec::new();
+        for spot in results.flat_map(Checked::blind_spots) {
+            if !all.contains(&spot) {
+                all.push(spot);
+            }
+        }
+        all
+    }
+
+    /// The blind spots, each as a line for a report.
+    pub(crate) fn blind_spot_lines(&self) -> impl Iterator<Item = String> {
+        let spots = self.blind_spots().into_iter();
+        spots.map(|spot| format!("blind spot: {}", crate::text::clip(spot)))
+    }
+
+    /// The notes of `coverage` that are not blind spots.
+    pub(crate) fn coverage_notes(&self) -> impl Iterator<Item = &String> {
+        let is_spot = |note: &String| self.coverage.blind_spots().any(|spot| note.ends_with(spot));
+        self.coverage
+            .notes
+            .iter()
+            .filter(move |note| !is_spot(note))
+    }
+
     /// The notes that ask for a change of the suite.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         self.coverage

@@ -259,13 +259,11 @@ fn evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     text::printable(&lines.join("\n")).into_owned()
 }
 
-/// Coverage notes, missed faults and the mutation score.
+/// Blind spots, coverage notes, missed faults and the mutation score.
 fn caveats(run: &RunResult) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines: Vec<String> = run.blind_spot_lines().collect();
     let notes = run
-        .coverage
-        .notes
-        .iter()
+        .coverage_notes()
         .filter(|note| !run.warnings().any(|warning| warning == *note));
     lines.extend(notes.map(|note| text::clip(note)));
     for fault in run.faults.iter().filter(|fault| !fault.landed) {

@@ -23,6 +23,7 @@ static FOLDERS: &[BuiltIn] = &[
     folder!("etcd": "system.toml", "claims.toml"),
     folder!("redis": "system.toml", "claims.toml", "client.py", "streams.py"),
     folder!("redis-sentinel": "system.toml", "claims.toml", "client.py"),
+    folder!("redis-cluster": "system.toml", "client.py"),
     folder!("zookeeper": "system.toml", "claims.toml", "client.py"),
     folder!("nats": "system.toml", "claims.toml", "client.py", "jetstream.py"),
     folder!("postgres": "system.toml", "client.py"),

@@ -161,6 +161,16 @@ pub enum Reply<'a> {
     Event(ClientEvent<'a>),
 }
 
+/// Who served or refused a request, as far as its reply says.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServedBy {
+    /// The server.
+    pub node: Option<String>,
+    /// The consensus group or shard.
+    pub group: Option<String>,
+}
+
 /// What a client says of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -256,6 +266,8 @@ struct ReplyLine<'a> {
     can: Option<Vec<String>>,
     max_in_flight: Option<u32>,
     renews: Option<Renews>,
+    node: Option<String>,
+    group: Option<String>,
 }
 
 /// Refuses keys that stand in a line of another kind.
@@ -355,11 +367,22 @@ impl<'a> Reply<'a> {
     /// # Errors
     /// [`ProtocolError`] if it is no JSON object, of no known kind, or has a key too many or too few.
     pub fn parse(line: &'a [u8]) -> Result<Reply<'a>, ProtocolError> {
+        Reply::parse_served(line).map(|(reply, _)| reply)
+    }
+
+    /// Reads a line, and the server and group that it names.
+    pub(crate) fn parse_served(line: &'a [u8]) -> Result<(Reply<'a>, ServedBy), ProtocolError> {
         let parsed: ReplyLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
-        parsed
-            .reply()
-            .map_err(|problem| ProtocolError::new(problem, line))
+        let served_by = ServedBy {
+            node: parsed.node.clone(),
+            group: parsed.group.clone(),
+        };
+        let reply = parsed.reply();
+        Ok((
+            reply.map_err(|problem| ProtocolError::new(problem, line))?,
+            served_by,
+        ))
     }
 }
 
@@ -387,6 +410,8 @@ impl<'a> ReplyLine<'a> {
                 ("can", !is_hello && self.can.is_some()),
                 ("max_in_flight", !is_hello && self.max_in_flight.is_some()),
                 ("renews", !is_hello && self.renews.is_some()),
+                ("node", (is_hello || is_event) && self.node.is_some()),
+                ("group", (is_hello || is_event) && self.group.is_some()),
             ],
         )?;
         Ok(match &*self.x {

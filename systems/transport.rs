@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::client::Failure;
 use crate::lines::Lines;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ProtocolError, Reply};
+use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ProtocolError, Reply, ServedBy};
 
 /// How a client violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +52,7 @@ pub struct Transport<T> {
     lines: Lines,
     has_hello: bool,
     pending: FxHashMap<u64, T>,
-    received: VecDeque<Result<Message<T>, TransportError>>,
+    received: VecDeque<Result<(Message<T>, ServedBy), TransportError>>,
 }
 
 impl<T> Default for Transport<T> {
@@ -105,11 +105,24 @@ impl<T> Transport<T> {
 
     /// Takes the oldest decoded message. The connection remains usable after an error.
     pub fn next_message(&mut self) -> Option<Result<Message<T>, TransportError>> {
+        Some(self.next_served()?.map(|(message, _)| message))
+    }
+
+    /// Like [`next_message`](Self::next_message), with the server and group that a response names.
+    pub fn next_served(&mut self) -> Option<Result<(Message<T>, ServedBy), TransportError>> {
         self.received.pop_front()
     }
 
-    fn decode(&mut self, line: Result<&[u8], ProtocolError>) -> Result<Message<T>, TransportError> {
-        let (id, result) = match Reply::parse(line?)? {
+    fn decode(
+        &mut self,
+        line: Result<&[u8], ProtocolError>,
+    ) -> Result<(Message<T>, ServedBy), TransportError> {
+        let (reply, served_by) = Reply::parse_served(line?)?;
+        Ok((self.accept(reply)?, served_by))
+    }
+
+    fn accept(&mut self, reply: Reply<'_>) -> Result<Message<T>, TransportError> {
+        let (id, result) = match reply {
             Reply::Hello(_) if self.has_hello => return Err(TransportError::SecondHello),
             Reply::Hello(hello) => {
                 self.has_hello = true;

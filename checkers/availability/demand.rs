@@ -8,7 +8,7 @@ use history::{EventRef, History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
-use super::writes::{Writes, error_code, is_decided};
+use super::writes::{Writes, arises_in_client, error_code, is_decided};
 use super::{ELECTION_TIMEOUT, OP_TIMEOUT};
 use crate::actors::{self, Actors};
 use crate::faults::{Spans, join};
@@ -19,15 +19,14 @@ const STREAK_MIN: usize = 3;
 const TIMEOUT_MIN: u64 = 100_000_000;
 /// ... or shorter than this multiple of the median write latency.
 const TIMEOUT_LATENCIES_MIN: u64 = 4;
-/// Errors that arise in the client.
-const CLIENT_ERRORS: &[&str] = &[
-    "client is dead",
-    "client-blocked",
-    "deadline-passed",
-    "unknown-function",
-    "unknown-node",
-    "bad-argument",
-];
+
+/// Whether a timeout counts while the quorum needs slow or lossy links.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum SlowTimeouts {
+    #[default]
+    Excused,
+    Counted,
+}
 
 /// The time with such demand. `servers` are those that clients know.
 pub(super) fn demand(
@@ -35,14 +34,16 @@ pub(super) fn demand(
     writes: &Writes<'_>,
     servers: &[&str],
     phases: &[Phase<'_>],
+    slow_timeouts: SlowTimeouts,
 ) -> Spans {
     let actors = Actors::of(history);
     let timeout = history.header.param_ms(OP_TIMEOUT);
     let ops = writes.asked.iter().map(|event| event.op());
-    let sent = ops.filter(|op| !error_code(op).is_some_and(|code| CLIENT_ERRORS.contains(&code)));
+    let sent = ops.filter(|op| !arises_in_client(op));
     let mut attempts = sent.map(|op| Attempt::of(op, &actors, timeout)).peekable();
     let mut sweep = Sweep {
         servers,
+        slow_timeouts,
         served: &writes.served,
         timeout_min: TIMEOUT_MIN.max(
             writes
@@ -150,6 +151,7 @@ struct Sweep<'h> {
     /// The completions of served writes that are still ahead.
     served: &'h [EventRef<'h>],
     timeout_min: u64,
+    slow_timeouts: SlowTimeouts,
     election: u64,
     failures: Failures<'h>,
     /// Threads that had a write served since the last fault event or leader change.
@@ -188,7 +190,8 @@ impl<'h> Sweep<'h> {
     /// Whether the write could reach a server that should serve it, and waited long enough.
     fn is_servable(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         let gave_up_early = attempt.ending == Ending::TimedOut
-            && (phase.is_degraded || attempt.end - attempt.start < self.timeout_min);
+            && (phase.is_degraded && self.slow_timeouts == SlowTimeouts::Excused
+                || attempt.end - attempt.start < self.timeout_min);
         let is_usable =
             |server: &str| phase.topology.is_up(server) && attempt.reaches(server, phase);
         match (phase.leader, attempt.server) {

@@ -1,8 +1,8 @@
 //! Measures the gaps between served writes and decides which bound applies to each.
 
-use history::History;
+use history::{EventRef, History};
 
-use super::demand::demand;
+use super::demand::{SlowTimeouts, demand};
 use super::phases::phases;
 use super::topology::Topology;
 use super::writes::Writes;
@@ -15,6 +15,9 @@ use crate::leaders::Leaders;
 const IDLE_MAX: u64 = 500_000_000;
 /// The default bound grows by at most this many election timeouts.
 const EXTRA_ELECTIONS_MAX: usize = 3;
+
+/// A gap is far beyond the default bound if it exceeds it by this many election timeouts.
+const FAR_ELECTIONS: u64 = 6;
 
 /// A period of time, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,6 +44,7 @@ impl Gap {
 }
 
 /// What is needed to measure the gaps of one history.
+#[derive(Clone)]
 pub(super) struct Gaps {
     /// The bound in the header.
     bound: Option<u64>,
@@ -49,6 +53,10 @@ pub(super) struct Gaps {
     demand: Spans,
     /// Periods after which the bound starts again.
     restarts: Spans,
+    /// Periods in which the default bound does not apply.
+    suspensions: Spans,
+    /// The demand with the timeouts of those periods.
+    demand_when_suspended: Spans,
     /// Periods without a known working leader.
     electing: Spans,
     /// When new terms were first seen, in order.
@@ -72,12 +80,12 @@ impl Gaps {
             let lease = header.param_ms("ttl_ms").unwrap_or(election);
             explicit.is_none() && bound == lease.checked_add(election)
         });
-        let mut restarts = Spans::new();
+        let (mut restarts, mut suspensions) = (Spans::new(), Spans::new());
         if election.is_some() {
             let degraded = phases
                 .iter()
                 .filter(|phase| phase.is_degraded || phase.is_unreliable);
-            restarts.extend(degraded.map(|phase| (phase.from, phase.to)));
+            suspensions = join(degraded.map(|phase| (phase.from, phase.to)).collect());
             for fault in faults.iter().filter(|fault| fault.affects_servers()) {
                 restarts.push((fault.begin_time(), fault.begin.time()));
                 restarts.push((fault.end_time(), fault.end_time()));
@@ -92,14 +100,19 @@ impl Gaps {
         let rises = leaders.iter().flat_map(|group| group.terms.iter().skip(1));
         let mut terms: Vec<u64> = rises.map(|rise| rise.at).collect();
         terms.sort_unstable();
+        let demand = |slow_timeouts| match is_declared {
+            true => vec![(0, u64::MAX)],
+            false => demand(history, writes, &servers, &phases, slow_timeouts),
+        };
         Gaps {
             bound,
             election,
-            demand: if is_declared {
-                vec![(0, u64::MAX)]
-            } else {
-                demand(history, writes, &servers, &phases)
+            demand: demand(SlowTimeouts::Excused),
+            demand_when_suspended: match suspensions.is_empty() {
+                true => Spans::new(),
+                false => demand(SlowTimeouts::Counted),
             },
+            suspensions,
             restarts,
             electing: join(electing.map(|phase| (phase.from, phase.to)).collect()),
             terms,
@@ -119,23 +132,74 @@ impl Gaps {
         Some(self.bound?.saturating_add(extra))
     }
 
+    /// The length from which a gap that the bound does not cover must not be passed over.
+    pub(super) fn far_beyond_bound(&self) -> Option<u64> {
+        let extra = self.election.unwrap_or(0).saturating_mul(FAR_ELECTIONS);
+        Some(self.bound?.saturating_add(extra))
+    }
+
+    /// The same bounds for other writes.
+    pub(super) fn with_demand(&self, demand: Spans) -> Gaps {
+        Gaps {
+            demand,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn suspensions(&self) -> &Spans {
+        &self.suspensions
+    }
+
     fn is_too_long(&self, gap: Gap) -> bool {
         self.bound(gap).is_some_and(|bound| gap.length > bound)
     }
 
     /// The longest gap that exceeds its bound, or else the longest gap.
-    pub(super) fn worst(&self, checked: &Spans, writes: &Writes<'_>, host: &Host) -> Gap {
+    pub(super) fn worst(&self, checked: &Spans, served: &[EventRef<'_>], host: &Host) -> Gap {
         let mut breaks = complement(checked);
-        breaks.extend(&self.restarts);
-        breaks.extend(
-            writes
-                .served
-                .iter()
-                .map(|event| (event.time(), event.time())),
-        );
+        breaks.extend(&self.suspensions);
         let mut worst = (false, Gap::default());
+        self.each(breaks, &self.demand, served, host, |gap| {
+            let is_too_long = self.is_too_long(gap);
+            if (is_too_long, gap.length) > (worst.0, worst.1.length) {
+                worst = (is_too_long, gap);
+            }
+        });
+        worst.1
+    }
+
+    /// The longest gap that overlaps a suspension of the bound.
+    pub(super) fn longest_suspended(
+        &self,
+        checked: &Spans,
+        served: &[EventRef<'_>],
+        host: &Host,
+    ) -> Gap {
+        let mut longest = Gap::default();
+        if !self.suspensions.is_empty() {
+            let demand = &self.demand_when_suspended;
+            self.each(complement(checked), demand, served, host, |gap| {
+                if covered(&self.suspensions, gap.from, gap.to) > 0 {
+                    longest = longest.longer(gap);
+                }
+            });
+        }
+        longest
+    }
+
+    /// Visits each period of demand that no break, restart of the bound or served write interrupts.
+    fn each(
+        &self,
+        mut breaks: Spans,
+        demand: &Spans,
+        served: &[EventRef<'_>],
+        host: &Host,
+        mut visit: impl FnMut(Gap),
+    ) {
+        breaks.extend(&self.restarts);
+        breaks.extend(served.iter().map(|event| (event.time(), event.time())));
         for (start, end) in complement(&join(breaks)) {
-            let mut parts = within(&self.demand, start, end).peekable();
+            let mut parts = within(demand, start, end).peekable();
             while let Some((from, mut to)) = parts.next() {
                 let mut idle = 0;
                 while let Some(next) = parts.next_if(|next| next.0 - to <= IDLE_MAX) {
@@ -143,13 +207,8 @@ impl Gaps {
                     to = next.1;
                 }
                 let length = host.counted(from, to).saturating_sub(idle);
-                let gap = Gap { from, to, length };
-                let is_too_long = self.is_too_long(gap);
-                if (is_too_long, length) > (worst.0, worst.1.length) {
-                    worst = (is_too_long, gap);
-                }
+                visit(Gap { from, to, length });
             }
         }
-        worst.1
     }
 }

@@ -49,6 +49,34 @@ impl<'h> Topology<'h> {
         timeline
     }
 
+    /// The same faults, with a quorum of these servers.
+    pub(super) fn with_members(&self, members: Vec<&'h str>) -> Topology<'h> {
+        Topology {
+            harms: self.harms.clone(),
+            members,
+        }
+    }
+
+    pub(super) fn add(&mut self, harm: Effect<'h>) {
+        *self.harms.entry(harm).or_default() += 1;
+    }
+
+    /// Whether no node or link is affected.
+    pub(super) fn is_whole(&self) -> bool {
+        self.harms.is_empty()
+    }
+
+    /// The nodes that are not expected to respond, in any order.
+    pub(super) fn unresponsive(&self) -> impl Iterator<Item = &'h str> {
+        self.harms.keys().filter_map(|harm| match *harm {
+            Effect::Paused(node)
+            | Effect::Killed(node)
+            | Effect::Degraded(node)
+            | Effect::Damaged(node) => Some(node),
+            Effect::Cut(..) | Effect::Impaired(..) => None,
+        })
+    }
+
     pub(super) fn is_killed(&self, node: &str) -> bool {
         self.harms.contains_key(&Effect::Killed(node))
     }

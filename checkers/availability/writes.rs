@@ -1,12 +1,22 @@
 //! Which operations are writes to the system under test, and which of them it served.
 
-use history::{EventRef, History, Kind, Meaning, Op, Outcome};
+use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::{Checked, Count};
 
-/// Functions that change something, besides those whose meaning says so.
+/// Errors that arise in the client.
+const CLIENT_ERRORS: &[&str] = &[
+    "client is dead",
+    "client-blocked",
+    "deadline-passed",
+    "unknown-function",
+    "unknown-node",
+    "bad-argument",
+];
+/// Functions that change something besides those whose meaning says so, in a history that does not
+/// declare its operations.
 const WRITES: &[&str] = &["append", "dequeue", "transfer", "txn", "generate", "run"];
 
 pub(super) struct Writes<'h> {
@@ -23,7 +33,7 @@ pub(super) struct Writes<'h> {
 
 impl<'h> Writes<'h> {
     pub(super) fn of(history: &'h History) -> Writes<'h> {
-        let are_writes = are_writes(history);
+        let test = WriteTest::of(history);
         let mut writes = Writes {
             served: Vec::new(),
             asked: Vec::new(),
@@ -34,7 +44,7 @@ impl<'h> Writes<'h> {
         };
         let mut place: FxHashMap<&str, usize> = FxHashMap::default();
         for event in history.events() {
-            let Some(op) = op_of(event).filter(|op| are_writes[op.invoke.f_id() as usize]) else {
+            let Some(op) = op_of(event).filter(|op| test.is_write(op)) else {
                 continue;
             };
             writes.last = writes.last.max(event.time());
@@ -94,6 +104,7 @@ fn op_of(event: EventRef<'_>) -> Option<Op<'_>> {
     }
 }
 
+/// Whether a history that does not declare its operations is about locks.
 pub(super) fn of_locks(history: &History) -> bool {
     matches!(
         history.header.workload.as_str(),
@@ -101,9 +112,39 @@ pub(super) fn of_locks(history: &History) -> bool {
     )
 }
 
-/// Which functions are writes, by their numbers. In the workloads `lock` and `leader` those are
-/// that change who holds what: there the puts go to the resource, which is another system.
-pub(super) fn are_writes(history: &History) -> Vec<bool> {
+/// Decides which operations are writes.
+pub(super) struct WriteTest {
+    /// What the workload declares about each function, by its number.
+    declared: Vec<Option<Operation>>,
+    inferred: Vec<bool>,
+}
+
+impl WriteTest {
+    pub(super) fn of(history: &History) -> WriteTest {
+        let is_overridden = history.header.params.contains_key("writes");
+        let operations = Operations::of(&history.header).filter(|_| !is_overridden);
+        let functions = operations.unwrap_or_default().functions;
+        WriteTest {
+            declared: history
+                .functions()
+                .map(|f| functions.get(f).copied())
+                .collect(),
+            inferred: infer_writes(history),
+        }
+    }
+
+    pub(super) fn is_write(&self, op: &Op<'_>) -> bool {
+        let function = op.invoke.f_id() as usize;
+        match self.declared[function] {
+            Some(operation) => operation.writes(op.invoke.value()),
+            None => self.inferred[function],
+        }
+    }
+}
+
+/// Which functions are writes, by their numbers. In a lock history these change who holds what; its
+/// puts go to the resource, which is another system.
+fn infer_writes(history: &History) -> Vec<bool> {
     let header = &history.header;
     let given = header.params.get("writes").and_then(Value::as_array);
     let of_locks = of_locks(history);
@@ -121,7 +162,7 @@ pub(super) fn are_writes(history: &History) -> Vec<bool> {
 }
 
 /// Whether the service decided on a write: it happened, or its condition did not hold.
-pub(super) fn is_decided(op: &Op<'_>) -> bool {
+pub(crate) fn is_decided(op: &Op<'_>) -> bool {
     match op.outcome() {
         Outcome::Ok => true,
         Outcome::Info => false,
@@ -139,6 +180,11 @@ pub(super) fn is_decided(op: &Op<'_>) -> bool {
 }
 
 /// The error without the details that follow a colon.
-pub(super) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
+pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
     op.error()?.split(':').next()
+}
+
+/// Whether an operation failed before it left its client.
+pub(crate) fn arises_in_client(op: &Op<'_>) -> bool {
+    error_code(op).is_some_and(|code| CLIENT_ERRORS.contains(&code))
 }

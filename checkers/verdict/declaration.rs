@@ -45,6 +45,8 @@ pub enum Scope {
     Workload,
     /// Also those that set one of its parameters.
     Configured,
+    /// All cells whose workload sends requests.
+    Clients,
     /// All cells.
     Always,
 }

@@ -66,6 +66,8 @@ struct CellSummary<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     not_seen: Vec<&'a Known>,
     sentence: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blind_spots: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     power: Option<&'a str>,
     workload: &'a str,
@@ -177,6 +179,7 @@ fn in_short<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSummary<'
         violations: violations.collect(),
         not_seen: result.not_seen().collect(),
         sentence: &result.sentence,
+        blind_spots: result.blind_spots(),
         power: result.power.as_deref(),
         workload: &result.workload,
         system: &result.system.name,

@@ -69,6 +69,9 @@ fn test_case(night: &Night, run: &Run) -> TestCase {
     for known in result.not_seen() {
         case.add_property(("known-violation-not-seen", known.issue.as_str()));
     }
+    for spot in result.blind_spots() {
+        case.add_property(("blind-spot", spot));
+    }
     let evidence = sentence::evidence(result);
     let (seed, dir) = (result.seed, &run.dir);
     case.set_system_out(format!("{evidence}\nseed {seed}\nfiles in {dir}\n"));

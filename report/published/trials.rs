@@ -143,10 +143,14 @@ impl<'r> Trial<'r> {
             let notes = kept
                 .why_void()
                 .into_iter()
-                .chain(&run.coverage.notes)
+                .chain(run.coverage_notes())
                 .chain(&run.power)
                 .chain(run.environment.get(HOST));
-            result.extend(notes.cloned().map(Span::Below));
+            result.extend(
+                run.blind_spot_lines()
+                    .chain(notes.cloned())
+                    .map(Span::Below),
+            );
             vec![links, result]
         });
         let blocks = vec![

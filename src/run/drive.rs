@@ -21,7 +21,7 @@ use std::time::Duration;
 use history::clock::Clock;
 use history::{Event, Kind, Process};
 use serde_json::Value;
-use systems::protocol::Invoke;
+use systems::protocol::{Invoke, ServedBy};
 use tokio::sync::{mpsc, watch};
 use workloads::generator::{Generator, Invocation, Outcome, Update};
 use workloads::{Driver as Script, Step};
@@ -97,6 +97,8 @@ struct PendingOp {
     deadline: u64,
     /// The barrier that it has yet to pass.
     barrier: Option<Box<Barrier>>,
+    /// What its reply names.
+    served_by: ServedBy,
 }
 
 /// What makes a [`Driver`].
@@ -254,6 +256,11 @@ impl Driver {
         }
     }
 
+    /// Gives later operations at least this long, in nanoseconds.
+    pub fn raise_op_timeout(&mut self, ns: u64) {
+        self.op_timeout = self.op_timeout.max(ns);
+    }
+
     /// Writes down all that was recorded so far.
     pub fn write_down(&mut self) {
         self.recorder.flush();
@@ -322,6 +329,7 @@ impl Driver {
             op,
             deadline: now + DEAD_PAUSE,
             barrier: None,
+            served_by: ServedBy::default(),
         });
         self.open += 1;
         match delivery {

@@ -22,6 +22,9 @@ const CATCH_UP: Duration = Duration::from_millis(200);
 /// In nanoseconds.
 const FINAL_WITHIN: u64 = 60_000_000_000;
 
+/// Final reads may be large, so a shortened default `op-timeout` does not apply to them.
+const FINAL_OP_TIMEOUT: u64 = 5_000_000_000;
+
 /// What shows whether a cluster has recovered.
 pub(super) struct Recovering<'a> {
     pub observers: &'a Observers,
@@ -36,6 +39,9 @@ impl Run {
     /// Waits for the cluster to recover, records whether it did, and runs the final reads.
     pub(super) async fn settle_and_read(&mut self, cluster: &Recovering<'_>, driver: &mut Driver) {
         self.events.emit(CellEvent::Stage("settle"));
+        if self.cell.schedule.derives_op_timeout {
+            driver.raise_op_timeout(FINAL_OP_TIMEOUT);
+        }
         let recovery = driver.idle(self.recover(cluster)).await;
         self.interrupted |= *self.cancel.borrow();
         driver.record_outside(recovery.to_event());

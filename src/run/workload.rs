@@ -1,5 +1,7 @@
 //! The recorded part of a run: workload and faults, healing, recovery, final reads and logs.
 
+mod recovery_phase;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 use workloads::Setup;
 
+use self::recovery_phase::RecoveryPhase;
 use super::deploy::{self, Observers};
 use super::drive::{self, Driver};
 use super::error::StageError;
@@ -202,13 +205,14 @@ impl Run {
         driver: &mut Driver,
         shared: &Shared<'_>,
         lost: oneshot::Receiver<String>,
-    ) -> (Option<nemesis::NemesisTask>, Result<(), StageError>) {
+    ) -> (RecoveryPhase, Result<(), StageError>) {
         let generator = self
             .cell
             .workload
             .generator(&self.cell.workload_params, &self.generator_setup());
         let lookout = FailFast::of(&self.cell, &self.history_path());
-        let (mut nemesis, mut ran, mut cancel) = (None, Ok(()), self.cancel.clone());
+        let (mut nemesis, mut ran, mut cancel) =
+            (RecoveryPhase::default(), Ok(()), self.cancel.clone());
         let alarm = super::attached::alarm(self.cell.attach.clone(), shared.cluster);
         let enough = async {
             tokio::select! {
@@ -229,33 +233,44 @@ impl Run {
             asked,
         ));
         driver.record_outside(self.cell.obligations().to_event());
+        if let Some(window) = nemesis.window {
+            driver.record_outside(window.to_event());
+        }
         (nemesis, ran)
     }
 
-    /// Starts the nemesis, and returns at the time limit.
+    /// Starts the nemesis, heals at the time limit, and returns when the workload has recovered.
     async fn inject_faults(
         &mut self,
         shared: &Shared<'_>,
-        nemesis: &mut Option<nemesis::NemesisTask>,
+        nemesis: &mut RecoveryPhase,
     ) -> Result<(), StageError> {
         self.fit_plan_to_lease(shared).await;
-        let running = nemesis.insert(nemesis::NemesisTask::start(nemesis::Setup {
-            cell: &self.cell,
-            system: shared.system.clone(),
-            cluster: shared.cluster,
-            programs: shared.programs.clone(),
-            clock: shared.clock,
-            seed: self.stream("plan"),
-            ledger: &self.dir.join("faults.jsonl"),
-            state: shared.state.clone(),
-            application: shared.application.clone(),
-            sink: shared.sink.clone(),
-            events: self.events.clone(),
-        })?);
+        let running = nemesis
+            .nemesis
+            .insert(nemesis::NemesisTask::start(nemesis::Setup {
+                cell: &self.cell,
+                system: shared.system.clone(),
+                cluster: shared.cluster,
+                programs: shared.programs.clone(),
+                clock: shared.clock,
+                seed: self.stream("plan"),
+                ledger: &self.dir.join("faults.jsonl"),
+                state: shared.state.clone(),
+                application: shared.application.clone(),
+                sink: shared.sink.clone(),
+                events: self.events.clone(),
+            })?);
         while shared.clock.now() < running.time_limit(shared.clock.now()) {
             self.cell.time_limit = running.time_limit(shared.clock.now());
             self.events.emit(CellEvent::TimeLimit(self.cell.time_limit));
             tokio::time::sleep_until(shared.clock.instant(self.cell.time_limit).into()).await;
+        }
+        if !self.cell.declaration().operations.functions.is_empty() {
+            let (path, within_ns) = (self.history_path(), self.cell.progress_within_ns());
+            nemesis
+                .run(&path, within_ns, shared.clock, &shared.sink)
+                .await;
         }
         Ok(())
     }
@@ -310,16 +325,9 @@ impl Run {
     }
 
     /// Heals all faults, and then waits for open operations: a paused client can reply only now.
-    async fn heal(
-        &mut self,
-        driver: &mut Driver,
-        nemesis: Option<nemesis::NemesisTask>,
-    ) -> FaultEvents {
+    async fn heal(&mut self, driver: &mut Driver, nemesis: RecoveryPhase) -> FaultEvents {
         self.events.emit(CellEvent::Stage("heal"));
-        let healed = match nemesis {
-            Some(mut nemesis) => driver.idle(nemesis.heal()).await,
-            None => nemesis::NemesisReport::default(),
-        };
+        let healed = driver.idle(nemesis.healed()).await;
         self.faults = healed.outcomes;
         for fault in self.faults.iter().filter(|fault| !fault.landed) {
             let (id, reason) = (fault.id, fault.evidence.clone());

@@ -22,6 +22,12 @@ impl Cell {
     /// or configures.
     pub fn checkers(&self) -> Vec<&'static str> {
         let mut names = self.workload.checkers(&self.workload_params);
+        if !self.declaration().operations.functions.is_empty() {
+            let missing: Vec<_> = in_scope(Scope::Clients)
+                .filter(|name| !names.contains(name))
+                .collect();
+            names.extend(missing);
+        }
         names.extend(in_scope(Scope::Always));
         for checker in self.asserts.iter().filter_map(|name| checkers::find(name)) {
             if !names.contains(&checker.name()) {
@@ -30,7 +36,8 @@ impl Cell {
         }
         for param in self.checker_params.keys() {
             if !names.iter().any(|name| self.reads(name, param)) {
-                names.extend(in_scope(Scope::Configured).find(|name| self.reads(name, param)));
+                let mut general = in_scope(Scope::Configured).chain(in_scope(Scope::Clients));
+                names.extend(general.find(|name| self.reads(name, param)));
             }
         }
         names

@@ -15,6 +15,10 @@ const CLIENTS_MAX: u64 = 24;
 /// A low rate does not raise the time limit above this.
 const LOW_RATE_SECONDS_MAX: u64 = 120;
 
+/// The shortest derived `op-timeout`, and the same where faults slow the system down.
+const OP_TIMEOUT_MIN_NS: u64 = 500_000_000;
+const SLOW_OP_TIMEOUT_MIN_NS: u64 = 2_000_000_000;
+
 impl Cell {
     pub(super) fn derive_defaults(&mut self, raw: &RawCell) {
         let is_default = |name: &str| !raw.workload_params.contains_key(name);
@@ -49,6 +53,7 @@ impl Cell {
                         .unwrap_or(0),
                 );
         }
+        self.schedule.derives_op_timeout = raw.op_timeout.is_none();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {
             // Followers may refuse their share of the requests.
@@ -60,6 +65,40 @@ impl Cell {
             self.time_limit = self
                 .time_limit
                 .max(seconds.min(LOW_RATE_SECONDS_MAX) * 1_000_000_000);
+        }
+    }
+
+    /// Shortens the default `op-timeout`, so that requests that a pause or partition blocks are given
+    /// up in time for new ones after the failover.
+    pub(super) fn fit_op_timeout(&mut self) {
+        let Some(election_ns) = self.timing().election_timeout_ns else {
+            return;
+        };
+        let blocking = self
+            .faults
+            .iter()
+            .filter(|fault| matches!(fault.effect(), Effect::Frozen | Effect::Cut));
+        let longest_ns = blocking.map(|fault| fault.for_ns.unwrap_or(u64::MAX)).max();
+        let is_slowed = self.faults.iter().any(|fault| {
+            matches!(
+                fault.effect(),
+                Effect::Impaired(_) | Effect::Degraded { .. }
+            )
+        });
+        let least_ns = if is_slowed {
+            SLOW_OP_TIMEOUT_MIN_NS
+        } else {
+            OP_TIMEOUT_MIN_NS
+        };
+        if let Some(longest_ns) = longest_ns.filter(|&ns| ns > election_ns)
+            && self.schedule.derives_op_timeout
+            && self.nodes > 1
+        {
+            let third_ns = longest_ns.min(self.default_duration_ns()) / 3;
+            let fitted_ns = third_ns.next_multiple_of(100_000_000).max(least_ns);
+            self.op_timeout = self
+                .op_timeout
+                .min(fitted_ns.max(self.declaration().op_timeout_min_ns));
         }
     }
 

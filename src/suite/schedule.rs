@@ -33,6 +33,8 @@ pub fn fresh_seed() -> u64 {
 pub struct Schedule {
     /// Whether the time limit follows the faults.
     pub derives_time_limit: bool,
+    /// Whether `op-timeout` follows the faults.
+    pub derives_op_timeout: bool,
     pub(super) derives_handovers: bool,
     /// One entry for each written fault, until the plan is drawn.
     pub(super) faults: Vec<DerivedTimes>,
@@ -80,6 +82,7 @@ impl Cell {
         cell.random_faults.clear();
         cell.schedule.faults.clear();
         cell.derive_times();
+        cell.fit_op_timeout();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
             cell.set_workload_param("handovers", cell.handovers());
         }
@@ -100,6 +103,12 @@ impl Cell {
     /// How long the workload must go on after a fault is healed, if the time limit is derived.
     pub fn recovery_ns(&self) -> u64 {
         (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
+    }
+
+    /// How long a unit of the workload may take to make progress again: the cluster must settle, and
+    /// an abandoned lease must expire.
+    pub fn progress_within_ns(&self) -> u64 {
+        self.settle + self.effective_timing().ttl_ns.unwrap_or(0)
     }
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
@@ -167,7 +176,7 @@ impl Cell {
     }
 
     /// Long enough for an election, and for a lease to expire and a rival to take it.
-    fn default_duration_ns(&self) -> u64 {
+    pub(super) fn default_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
                 .zip(self.effective_timing().ttl_ns)

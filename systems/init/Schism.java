@@ -30,7 +30,27 @@ final class Schism {
     }
 
     /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs()`. */
-    record Op(String f, String node, String key, Object value, long process, Countdown countdown) {
+    record Op(String f, String node, String key, Object value, long process, Countdown countdown, Map<String, Object> served) {
+        Op(String f, String node, String key, Object value, long process, Countdown countdown) {
+            this(f, node, key, value, process, countdown, new ConcurrentHashMap<>());
+        }
+
+        /**
+         * Names the server and the consensus group or shard that serve the operation; either may be null. Call it before
+         * sending, so that a failure names them too.
+         */
+        void servedBy(String server, String group) {
+            served.clear();
+            if (server != null) served.put("node", server);
+            if (group != null) served.put("group", group);
+        }
+
+        private Map<String, Object> reply(Map<String, ?> fields) {
+            var message = new HashMap<String, Object>(served);
+            message.putAll(fields);
+            return message;
+        }
+
         /** The remaining time, at least 1. Time during which the process is paused does not count. */
         long timeoutMs() { return Math.max(countdown.remainingMs(), 1); }
 
@@ -130,7 +150,8 @@ final class Schism {
                 var idle = idleClient(op);
                 keep |= op.f().equals("acquire");
                 sent = !READS.contains(op.f());
-                send(Map.of("x", "ok", "id", request.get("id")), call(op, () -> idle.invoke(op)));
+                var result = call(op, () -> idle.invoke(op));
+                send(op.reply(Map.of("x", "ok", "id", request.get("id"))), result);
                 return;
             } catch (Fail fail) {
                 sent = false;
@@ -142,7 +163,7 @@ final class Schism {
                 why = (sent ? "unknown: " : "unavailable: ") + error;
             }
             nextNode++;
-            send(Map.of("x", sent ? "info" : "fail", "id", request.get("id"), "error", why));
+            send(op.reply(Map.of("x", sent ? "info" : "fail", "id", request.get("id"), "error", why)));
         }
 
         private Client idleClient(Op op) throws Throwable {

@@ -42,7 +42,9 @@ class Client:
         return info
 
     def add(self, op: schism.Op) -> Any:
-        self._request(op, f"{STREAMS[op.value % len(STREAMS)]}.{op.value}")
+        stream = STREAMS[op.value % len(STREAMS)]
+        op.served_by(group=stream)
+        self._request(op, f"{stream}.{op.value}")
         return op.value
 
     def final_read(self, op: schism.Op) -> list[int]:

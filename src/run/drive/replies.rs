@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use history::{Event, Kind, Process};
 use serde_json::Value;
 use systems::client::Failure;
+use systems::protocol::ServedBy;
 use systems::transport::Message;
 use workloads::generator::{Outcome, Update};
 
@@ -21,15 +22,18 @@ impl Driver {
         match message {
             FromClient::Bytes(bytes) => {
                 self.clients[client].transport.receive(&bytes);
-                while let Some(message) = self.clients[client].transport.next_message() {
+                while let Some(message) = self.clients[client].transport.next_served() {
                     let script = script.as_deref_mut();
                     match message {
-                        Ok(Message::Response(id, result)) => self.answer(id, result, script),
-                        Ok(Message::Event(event)) => {
+                        Ok((Message::Response(id, result), served_by)) => {
+                            self.note_server(client, id, served_by);
+                            self.answer(id, result, script);
+                        }
+                        Ok((Message::Event(event), _)) => {
                             let key = (!event.key.is_null()).then_some(event.key);
                             self.unasked(client, event.process, &event.f, key, event.value, script);
                         }
-                        Ok(Message::Hello(hello)) => self.clients[client].hello = hello,
+                        Ok((Message::Hello(hello), _)) => self.clients[client].hello = hello,
                         Err(error) => self.fault(client, &error.to_string()),
                     }
                 }
@@ -75,6 +79,25 @@ impl Driver {
     /// Fails an operation that was invoked while its client was down.
     pub(super) fn fail_unsent(&mut self, index: usize, script: Option<&mut Script>) {
         self.complete(index, Kind::Fail, None, Some("client is dead"), script);
+    }
+
+    /// Keeps who served a request, for its completion.
+    fn note_server(&mut self, client: usize, id: u64, served_by: ServedBy) {
+        if let Some(node) = &served_by.node
+            && !self.servers.contains(node)
+        {
+            let servers = self.servers.join(", ");
+            return self.fault(
+                client,
+                &format!("the `node` of a reply is `{node}`, but must be one of {servers}"),
+            );
+        }
+        let index = (id % self.threads.len() as u64) as usize;
+        let open = self.threads[index].open.as_mut();
+        let open = open.filter(|open| open.id == Some(id));
+        if let Some(open) = open.or_else(|| Some(&mut self.overdue.get_mut(&id)?.0)) {
+            open.served_by = served_by;
+        }
     }
 
     fn answer(&mut self, id: u64, result: Result<Value, Failure>, script: Option<&mut Script>) {
@@ -165,12 +188,20 @@ impl Driver {
         self.event.f.push_str(op.f);
         self.event.key = (!op.key.is_null()).then(|| op.key.clone());
         self.event.value = value;
-        self.event.node = op
-            .server
-            .and_then(|server| self.servers.get(server))
-            .cloned();
+        let addressed = op.server.and_then(|server| self.servers.get(server));
+        self.event.node = open.served_by.node.as_ref().or(addressed).cloned();
         self.event.error = error.map(str::to_owned);
         self.recorder.record(&mut self.event);
+        if let Some(group) = &open.served_by.group {
+            let event = Event::new(
+                0,
+                Process::observer(),
+                Kind::Info,
+                checkers::SERVED_BY_GROUP,
+                Value::Null,
+            );
+            self.recorder.record(&mut event.with_key(group.as_str()));
+        }
         if kind == Kind::Ok {
             self.driven.ok += 1;
             self.ok.store(self.driven.ok, Ordering::Relaxed);

@@ -12,23 +12,42 @@ pub struct StatusReport {
     pub(super) node: Status,
     /// The groups of which the server has a replica.
     groups: BTreeMap<String, Status>,
+    /// The servers of which each group needs a majority, where the reply lists them.
+    voters: BTreeMap<Option<String>, Vec<String>>,
+}
+
+/// Removes `voters` from the status of a node or group.
+fn take_voters(status: &mut Value) -> Result<Option<Vec<String>>, Error> {
+    let voters = status.as_object_mut().and_then(|all| all.remove("voters"));
+    let voters: Option<Vec<String>> = voters.map(serde_json::from_value).transpose()?;
+    match voters.as_deref() {
+        Some([]) => Err(Error::custom("`voters` must name at least one server")),
+        _ => Ok(voters),
+    }
 }
 
 impl StatusReport {
     pub(super) fn parse(mut value: Value) -> Result<StatusReport, Error> {
-        let groups = value
+        let mut groups = value
             .as_object_mut()
             .and_then(|fields| fields.remove("groups"));
+        let mut voters = BTreeMap::new();
+        voters.extend(take_voters(&mut value)?.map(|nodes| (None, nodes)));
+        for (name, group) in groups.iter_mut().filter_map(Value::as_object_mut).flatten() {
+            voters.extend(take_voters(group)?.map(|nodes| (Some(name.clone()), nodes)));
+        }
         let node: Status = serde_json::from_value(value)?;
         let groups: BTreeMap<String, Status> = groups
             .map(serde_json::from_value)
             .transpose()?
             .unwrap_or_default();
         if !groups.is_empty()
-            && (node.leader.is_some() || node.term.or(node.applied_term).is_some())
+            && (node.leader.is_some()
+                || node.term.or(node.applied_term).is_some()
+                || voters.contains_key(&None))
         {
             return Err(Error::custom(
-                "with `groups`, each leader and term must be inside a group",
+                "with `groups`, each leader, term and list of voters must be inside a group",
             ));
         }
         for (name, group) in &groups {
@@ -43,7 +62,11 @@ impl StatusReport {
                 )));
             }
         }
-        Ok(StatusReport { node, groups })
+        Ok(StatusReport {
+            node,
+            groups,
+            voters,
+        })
     }
 
     /// Stands in for a missing reply from a replica of these groups.
@@ -52,6 +75,7 @@ impl StatusReport {
         StatusReport {
             node: Status::default(),
             groups: groups.collect(),
+            voters: BTreeMap::new(),
         }
     }
 
@@ -84,6 +108,11 @@ impl StatusReport {
             previous.insert(group.clone());
             all.push((Some(group), status.to_value()));
         }
+        for (group, value) in &mut all {
+            if let Some(voters) = self.voters.get(group) {
+                value["voters"] = json!(voters);
+            }
+        }
         all
     }
 }
@@ -101,6 +130,10 @@ mod tests {
                 "inside a group",
             ),
             (json!({"groups": {"a b": {"leader": "n1"}}}), "one word"),
+            (
+                json!({"groups": {"a": {"leader": "n1", "voters": []}}}),
+                "at least one",
+            ),
             (json!({"groups": {"a": {"term": 1}}}), "must have `leader`"),
             (json!({"groups": {"a": {"leadr": "n1"}}}), "`leadr`"),
         ] {

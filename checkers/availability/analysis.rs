@@ -1,0 +1,231 @@
+//! Measures the gaps of a whole system, of each group that replies name, and of the time that the
+//! bound does not cover.
+
+use history::{EventRef, History, Op};
+use serde_json::Value;
+
+use super::gaps::{Gap, Gaps};
+use super::groups::{GroupNames, Groups, Period};
+use super::topology::Topology;
+use super::writes::{Writes, is_decided};
+use super::{MAJORITY_CONNECTED, group_demand};
+use crate::faults::{
+    Effect, Fault, Spans, complement, covered, faults, join, majority, outages, within,
+};
+use crate::host::Host;
+use crate::leaders::Leaders;
+use crate::membership::Membership;
+
+/// The writes of one group.
+struct GroupWrites<'h> {
+    name: &'h str,
+    served: Vec<EventRef<'h>>,
+    gaps: Gaps,
+    /// When the group had no quorum.
+    excluded: Spans,
+}
+
+/// The part of the check that does not depend on how host stalls are treated.
+pub(super) struct Analysis<'h> {
+    pub(super) writes: Writes<'h>,
+    pub(super) gaps: Gaps,
+    groups: Vec<GroupWrites<'h>>,
+    /// The failures of writes whose group is unknown, in a system with several groups.
+    ungrouped: Option<Gaps>,
+    /// The leaderless periods of all groups, which may overlap.
+    leaderless: Vec<(u64, u64)>,
+    /// Time before the first write, after the last one, or without a majority.
+    excluded: Spans,
+    /// When some group had no quorum.
+    group_outages: Spans,
+    /// The part of that which rests on a guess, because `status` lists no voters.
+    guessed_outages: Spans,
+}
+
+/// The worst gap of one group.
+pub(super) struct GroupGap<'a, 'h> {
+    pub(super) name: &'h str,
+    pub(super) served: &'a [EventRef<'h>],
+    pub(super) gap: Gap,
+    pub(super) bound: u64,
+}
+
+/// What was measured. Times are in nanoseconds.
+pub(super) struct Measured<'a, 'h> {
+    /// The worst gap between writes.
+    pub(super) gap: Gap,
+    /// The longest time without a leader.
+    pub(super) leaderless: Gap,
+    /// The first group that exceeded its bound.
+    pub(super) group: Option<GroupGap<'a, 'h>>,
+    /// How long the workload wrote, and for how much of that the bound was suspended.
+    pub(super) run_ns: u64,
+    pub(super) suspended_ns: u64,
+    /// The longest gap that overlaps a suspension.
+    pub(super) suspended_gap: Gap,
+    /// How long a group may have lacked a quorum.
+    pub(super) guessed_ns: u64,
+    /// The longest time in which some writes of unknown groups kept failing.
+    pub(super) ungrouped_gap: Option<Gap>,
+}
+
+impl<'h> Analysis<'h> {
+    /// `None` if no write was invoked.
+    pub(super) fn of(history: &'h History) -> Option<Analysis<'h>> {
+        let writes = Writes::of(history);
+        let first = writes.asked.first()?.time();
+        let (faults, leaders) = (faults(history), Leaders::per_group(history));
+        let timeline = Topology::timeline(&faults, &Membership::of(history));
+        let periods = Period::all(history, &timeline);
+        let (mut excluded, mut group_outages) = match connected_by_header(history) {
+            Some(spans) => (complement(&spans), Spans::new()),
+            None => (
+                without_majority(&faults, &periods),
+                Period::spans(&periods, |p| p.groups.lack_quorum(None, &p.topology)),
+            ),
+        };
+        excluded.extend(Period::spans(&periods, |p| {
+            p.topology.needs_damaged_members()
+        }));
+        excluded.extend([(0, first), (writes.last, u64::MAX)]);
+        group_outages = join(group_outages);
+        let guesses = join(Period::spans(&periods, |p| !p.groups.have_voters()));
+        let guessed = guesses
+            .iter()
+            .flat_map(|&(from, to)| within(&group_outages, from, to));
+        let topologies: Vec<_> = periods
+            .iter()
+            .map(|p| (p.from, p.topology.clone()))
+            .collect();
+        let gaps = Gaps::of(history, &writes, &faults, &topologies, &leaders);
+        let names = GroupNames::of(history);
+        let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
+            let ops = writes.asked.iter().map(|event| event.op());
+            ops.filter(|&op| names.of_op(op) == name).collect()
+        };
+        let group = |&name: &&'h str| {
+            let ops = ops_of(Some(name));
+            let decided = ops.iter().filter(|op| is_decided(op));
+            let mut served: Vec<EventRef<'h>> = decided.filter_map(|op| op.completion).collect();
+            served.sort_by_key(|event| event.index());
+            GroupWrites {
+                name,
+                served,
+                gaps: gaps.with_demand(group_demand::of_group(history, name, &ops, &periods)),
+                excluded: Period::spans(&periods, |p| {
+                    p.groups.lack_quorum(Some(name), &p.topology)
+                }),
+            }
+        };
+        let is_sharded = history.header.rules() > 1
+            && Groups::at(history, [u64::MAX].into_iter())[0].count() > 1;
+        let ungrouped = is_sharded
+            .then(|| ops_of(None))
+            .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !is_decided(op)));
+        Some(Analysis {
+            groups: names.names.iter().map(group).collect(),
+            ungrouped: ungrouped
+                .map(|ops| gaps.with_demand(group_demand::of_unknown_groups(&ops, &periods))),
+            guessed_outages: guessed.collect(),
+            gaps,
+            writes,
+            leaderless: leaders
+                .into_iter()
+                .flat_map(|group| group.leaderless)
+                .collect(),
+            excluded,
+            group_outages,
+        })
+    }
+
+    pub(super) fn measure(&self, host: &Host) -> Measured<'_, 'h> {
+        let checked_without = |more: &Spans| {
+            let mut excluded = host.breaks();
+            excluded.extend(self.excluded.iter().chain(more));
+            complement(&join(excluded))
+        };
+        let checked = checked_without(&self.group_outages);
+        let leaderless = self
+            .leaderless
+            .iter()
+            .flat_map(|&(from, to)| within(&checked, from, to))
+            .map(|(from, to)| Gap::new(from, to, host))
+            .fold(Gap::default(), Gap::longer);
+        let group = self.groups.iter().find_map(|group| {
+            let gap = group
+                .gaps
+                .worst(&checked_without(&group.excluded), &group.served, host);
+            let bound = group.gaps.bound(gap).filter(|&bound| gap.length > bound)?;
+            Some(GroupGap {
+                name: group.name,
+                served: &group.served,
+                gap,
+                bound,
+            })
+        });
+        let time_in = |spans: &Spans, checked: &Spans| -> u64 {
+            checked
+                .iter()
+                .map(|&(from, to)| covered(spans, from, to))
+                .sum()
+        };
+        let (served, first) = (&self.writes.served, self.writes.asked[0].time());
+        Measured {
+            gap: self.gaps.worst(&checked, served, host),
+            leaderless,
+            group,
+            run_ns: host.counted(first, self.writes.last),
+            suspended_ns: time_in(self.gaps.suspensions(), &checked),
+            suspended_gap: self.gaps.longest_suspended(&checked, served, host),
+            guessed_ns: time_in(&self.guessed_outages, &checked_without(&Spans::new())),
+            ungrouped_gap: self
+                .ungrouped
+                .as_ref()
+                .map(|gaps| gaps.worst(&checked, &[], host)),
+        }
+    }
+}
+
+/// When no majority was connected. A fault that lost the majority only because a second fault
+/// started does not excuse more than the second one's duration. One that degrades servers may move
+/// from one to the next, and so lose the majority by itself at any time.
+fn without_majority(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
+    let (mut causes, others): (Vec<Fault<'_>>, Vec<Fault<'_>>) = faults
+        .iter()
+        .partition(|fault| majority(fault.begin.value()) == Some(false));
+    let known = outages(&causes);
+    let is_alone = |fault: &Fault<'_>| {
+        within(&known, fault.begin_time(), fault.end_time())
+            .next()
+            .is_none()
+    };
+    causes.extend(
+        others
+            .into_iter()
+            .filter(|fault| fault.degrades() || is_alone(fault)),
+    );
+    // The nemesis counts all servers. Where the voters are known, they decide.
+    let is_decided_by_voters = |fault: &Fault<'_>| {
+        let servers = &fault.begin.history().header.nodes;
+        let stops_server = |harm| matches!(harm, Effect::Killed(node) | Effect::Paused(node) if servers.iter().any(|server| server == node));
+        let (from, to) = (fault.begin_time(), fault.end_time());
+        let is_concurrent = |other: &&Fault<'_>| other.begin_time() < to && from < other.end_time();
+        let mut concurrent = faults.iter().filter(is_concurrent);
+        Period::at(periods, from).groups.have_voters()
+            && concurrent
+                .all(|other| other.harms().next().is_some() && other.harms().all(stops_server))
+    };
+    causes.retain(|fault| !is_decided_by_voters(fault));
+    outages(&causes)
+}
+
+/// What the header says of when a majority was connected.
+fn connected_by_header(history: &History) -> Option<Spans> {
+    let list = history.header.params.get(MAJORITY_CONNECTED)?.as_array()?;
+    let ns = |value: &Value| value.as_u64().map(|ms| ms.saturating_mul(1_000_000));
+    let spans = list.iter().filter_map(|pair| {
+        let pair = pair.as_array()?;
+        Some((ns(pair.first()?)?, ns(pair.get(1)?)?))
+    });
+    Some(join(spans.filter(|(from, to)| from < to).collect()))
+}

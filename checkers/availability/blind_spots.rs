@@ -1,0 +1,63 @@
+//! States what the bound did not cover, and withholds a pass that rests on too little.
+
+use super::analysis::Measured;
+use super::gaps::Gaps;
+use crate::words::{self, span};
+use crate::{Checked, Count, Reason, Verdict};
+
+/// Adds the blind spots to a result, and makes it unknown if one of them may hide an outage.
+pub(super) fn state(mut result: Checked, measured: &Measured<'_, '_>, gaps: &Gaps) -> Checked {
+    let Some(far) = gaps.far_beyond_bound() else {
+        return result;
+    };
+    let mut doubt = None;
+    let (run, hidden) = (span(measured.run_ns), measured.suspended_gap.length);
+    if measured.suspended_ns > 0 {
+        result = result.with(Count::ms("suspended_gap", words::ms(hidden)));
+        result = result.blind_spot(format_args!(
+            "the availability bound was suspended for {} of {run}, for slow links or degraded \
+             servers; the longest gap in that time was {}",
+            span(measured.suspended_ns),
+            span(hidden)
+        ));
+    }
+    if hidden > far {
+        doubt = Some(Reason::Coverage(format!(
+            "no write completed for {} while slow links or degraded servers suspended the default \
+             bound: set `availability_bound_ms` to the longest gap that you accept",
+            span(hidden)
+        )));
+    }
+    if measured.guessed_ns > 0 {
+        result = result.blind_spot(format_args!(
+            "availability was not checked for {} of {run}, when a group may have lacked a quorum: \
+             list each group's `voters` in `status`",
+            span(measured.guessed_ns)
+        ));
+    }
+    if let Some(gap) = measured.ungrouped_gap {
+        let failing = span(gap.length);
+        result = result.blind_spot(format_args!(
+            "writes whose replies name no `group` were not checked per group; some kept failing \
+             for up to {failing}"
+        ));
+        if gap.length > far {
+            doubt = Some(Reason::Coverage(format!(
+                "some writes kept failing for {failing}, and replies do not say in which group: \
+                 name the `group` in each reply"
+            )));
+        }
+    }
+    let unchecked = measured.suspended_ns + measured.guessed_ns;
+    if doubt.is_none() && unchecked > measured.run_ns / 2 {
+        doubt = Some(Reason::NotApplicable(format!(
+            "its bound was suspended for {} of {run}: leave more time without these faults, or set \
+             `availability_bound_ms`",
+            span(unchecked)
+        )));
+    }
+    if let (Verdict::Valid, Some(doubt)) = (&result.verdict, doubt) {
+        result.verdict = Verdict::Unknown(doubt);
+    }
+    result
+}

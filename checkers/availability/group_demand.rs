@@ -1,0 +1,108 @@
+//! Finds the time during which clients demanded writes from one consensus group, in vain.
+//!
+//! Clients of a sharded system route by key and may have stale routes. A failure therefore counts
+//! only if the group had no working leader, or that leader is known to have failed it.
+
+use history::{EventRef, History, Op, ValueRef};
+
+use super::groups::Period;
+use super::writes::{arises_in_client, error_code, is_decided};
+use crate::actors;
+use crate::faults::{Spans, join};
+use crate::leaders::{claims, sampling};
+
+/// Failures that are at most this far apart belong to one outage, in nanoseconds.
+const APART_MAX: u64 = 1_000_000_000;
+
+/// When a node claimed to lead the group and reached its quorum.
+fn working_leaders<'h>(
+    history: &'h History,
+    group: &str,
+    periods: &[Period<'h>],
+) -> Vec<(u64, u64, &'h str)> {
+    let (_, interval) = sampling(history);
+    let mut leaders = Vec::new();
+    for claim in claims(history) {
+        let name = claim.first.key().and_then(ValueRef::as_str);
+        let Some(node) = claim.first.node().filter(|_| name == Some(group)) else {
+            continue;
+        };
+        let from = claim.first.time().saturating_sub(interval);
+        let to = claim.last.time().saturating_add(interval);
+        for period in periods.iter().filter(|p| p.from < to && from < p.to) {
+            let voters = period.groups.electorate(group, &period.topology);
+            if voters.is_up(node) && voters.reaches_quorum(node) {
+                leaders.push((from.max(period.from), to.min(period.to), node));
+            }
+        }
+    }
+    leaders
+}
+
+/// The failed writes that a running client sent over clear links to a working server.
+fn failures<'a, 'h>(
+    writes: impl Iterator<Item = Op<'h>> + 'a,
+    periods: &'a [Period<'h>],
+) -> impl Iterator<Item = (Op<'h>, &'a Period<'h>)> {
+    let failed = writes.filter(|op| !is_decided(op) && !arises_in_client(op));
+    let timed = failed.map(|op| (op, Period::at(periods, op.start())));
+    timed.filter(|(op, period)| {
+        let (topology, history) = (&period.topology, op.invoke.history());
+        let client = actors::node(history, op.invoke.process()).map(|(node, _)| node);
+        let reaches_all = |client| {
+            let mut servers = history.header.nodes.iter();
+            topology.is_up(client) && servers.all(|server| topology.is_clear(client, server))
+        };
+        let works = |server| topology.is_responsive(server) && topology.reaches_quorum(server);
+        client.is_none_or(reaches_all) && op.invoke.node().is_none_or(works)
+    })
+}
+
+/// The demand for the writes of one group.
+pub(super) fn of_group<'h>(
+    history: &'h History,
+    group: &str,
+    writes: &[Op<'h>],
+    periods: &[Period<'h>],
+) -> Spans {
+    let leaders = working_leaders(history, group, periods);
+    let span = |(op, period): (Op<'h>, &Period<'h>)| {
+        let start = op.start();
+        let end = op.completion.map_or(history.end(), EventRef::time);
+        let current = leaders.iter().find(|led| (led.0..led.1).contains(&start));
+        let until = match (current, op.node()) {
+            (Some(led), Some(node)) => (led.2 == node).then_some(led.1)?,
+            (Some(led), None) => period.topology.is_whole().then_some(led.1)?,
+            (None, _) => {
+                let starts = leaders.iter().map(|led| led.0);
+                starts.filter(|&from| from > start).min().unwrap_or(end)
+            }
+        };
+        Some((start, end.min(until).min(period.to).max(start)))
+    };
+    bridged(
+        failures(writes.iter().copied(), periods)
+            .filter_map(span)
+            .collect(),
+    )
+}
+
+/// The time in which some of these writes kept failing, whatever happened to the others.
+pub(super) fn of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
+    let failed = failures(writes.iter().copied(), periods);
+    let refused = failed.filter(|(op, _)| error_code(op) != Some("not-leader"));
+    let span = |(op, period): (Op<'h>, &Period<'h>)| {
+        let end = op.completion.map_or(u64::MAX, EventRef::time);
+        (
+            op.start(),
+            end.min(period.to).min(op.invoke.history().end()),
+        )
+    };
+    bridged(refused.map(span).collect())
+}
+
+fn bridged(spans: Spans) -> Spans {
+    let extended = spans.into_iter().map(|(from, to)| (from, to + APART_MAX));
+    let joined = join(extended.collect()).into_iter();
+    joined.map(|(from, to)| (from, to - APART_MAX)).collect()
+}

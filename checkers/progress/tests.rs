@@ -1,0 +1,115 @@
+//! Tests which units count as stalled, on runs of 30 s with a fault from 2 s to 4 s.
+
+use super::*;
+use crate::script;
+
+const HEADER: &str = r#"
+    nodes n1 n2 n3
+    param election_timeout_ms 500
+    param operations {"keys":"key","functions":{"write":{"access":"write","steady":true},"read":{"access":"read","steady":true},"txn":{"access":"transaction","steady":true}}}"#;
+const PAUSE: &str = r#"
+    2000 nemesis freeze - {"id":1,"phase":"begin","target":"n2","programs":"frozen","majority":true}
+    4000 nemesis freeze - {"id":1,"phase":"end","target":"n2"}"#;
+
+/// One request every 50 ms, which `request` describes from its number and whether the fault is over.
+fn stalls_of(faults: &str, request: impl Fn(u64, bool) -> String) -> Vec<Stall> {
+    let mut text = format!("{HEADER}{faults}\n");
+    for i in 0..600 {
+        let (at, node) = (i * 50, i % 3 + 1);
+        text += &format!("{at}-{} {i} {} @n{node}\n", at + 5, request(i, at > 4000));
+        text += &format!("{at} observer leader - {{\"leader\":\"n1\"}} @n{node}\n");
+    }
+    let window = Window::new(30_000_000_000, 10_000_000_000);
+    stalls(&script::history("", &text), window)
+}
+
+fn register(i: u64, error: Option<&str>) -> String {
+    let f = ["write", "read"][i as usize % 2];
+    let reply = error.map_or("1".to_owned(), |error| format!("fail {error}"));
+    format!("{f} k{} 1 -> {reply}", i % 5)
+}
+
+fn violated(stalls: &[Stall]) -> Option<&str> {
+    let violation = stalls.iter().find_map(|stall| stall.violation.as_ref())?;
+    violation.summary.split(" failed").next()
+}
+
+#[test]
+fn each_kind_of_unit_must_recover() {
+    let refusing = |is_refused: fn(u64) -> bool| {
+        stalls_of(PAUSE, |i, healed| {
+            register(i, (healed && is_refused(i)).then_some("unavailable"))
+        })
+    };
+    assert!(refusing(|_| false).is_empty());
+    assert!(refusing(|i| i < 300).is_empty(), "it recovered");
+    assert_eq!(
+        violated(&refusing(|i| i % 2 == 1)),
+        Some("A function never recovered: read")
+    );
+    assert_eq!(
+        violated(&refusing(|i| i % 3 == 2)),
+        Some("A server never recovered: read at n3")
+    );
+    assert_eq!(
+        violated(&refusing(|i| i % 5 == 4)),
+        Some("A key never recovered: read on key k4")
+    );
+}
+
+#[test]
+fn a_stall_without_proof_is_no_violation() {
+    let unproven = |error: &'static str, is_hit: fn(u64) -> bool| {
+        let stalls = stalls_of(PAUSE, |i, healed| {
+            register(i, (healed && is_hit(i)).then_some(error))
+        });
+        assert_eq!(violated(&stalls), None);
+        stalls.first().expect("a stall").description.clone()
+    };
+    assert!(unproven("unavailable", |i| i > 500).contains("failed for the last"));
+    assert!(unproven("unavailable", |i| i % 7 == 0).contains("far more than before"));
+    assert!(unproven("mismatch", |_| true).contains("has not succeeded since"));
+    assert!(unproven("not-leader", |_| true).contains("has not succeeded since"));
+}
+
+#[test]
+fn a_deposed_leader_may_decline_like_the_other_followers() {
+    for error in ["not-leader", "read-only"] {
+        let stalls = stalls_of(PAUSE, |i, healed| {
+            register(i, (i % 3 != u64::from(healed)).then_some(error))
+        });
+        assert!(stalls.is_empty(), "{error}: {stalls:?}");
+    }
+}
+
+#[test]
+fn reads_do_not_hide_that_transactions_cannot_write() {
+    let stalls = stalls_of(PAUSE, |i, healed| match (i % 2, healed) {
+        (0, _) => r#"txn - [["r",1,null]] -> 1"#.to_owned(),
+        (_, false) => r#"txn - [["w",1,1]] -> 1"#.to_owned(),
+        (_, true) => r#"txn - [["w",1,1]] -> fail unavailable"#.to_owned(),
+    });
+    assert_eq!(
+        violated(&stalls),
+        Some("A function never recovered: writing txn")
+    );
+}
+
+#[test]
+fn only_servers_that_stay_down_are_excused() {
+    let killed = |target: &str, is_refused: fn(u64) -> bool| {
+        let kill = format!(
+            r#"
+            4000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","programs":"ended"}}"#
+        );
+        stalls_of(&kill, |i, after| {
+            register(i, (after && is_refused(i)).then_some("unreachable"))
+        })
+    };
+    assert!(killed("n2", |i| i % 3 == 1).is_empty());
+    assert!(killed("n2,n3", |_| true).is_empty());
+    assert_eq!(
+        violated(&killed("n2", |i| i % 3 != 0)),
+        Some("A server never recovered: read at n3")
+    );
+}

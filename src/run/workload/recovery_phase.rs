@@ -1,0 +1,99 @@
+//! The end of a workload: heals the faults while clients go on, and lets them continue for as long as
+//! a unit of progress is stalled and may still recover.
+
+use std::path::Path;
+use std::time::Duration;
+
+use checkers::progress::{self, Window};
+use history::Event;
+use history::clock::Clock;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::run::nemesis::{NemesisReport, NemesisTask};
+
+/// How often the history is checked at most.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Longer than the recorder keeps an event in memory.
+const FLUSH_WITHIN: Duration = Duration::from_millis(30);
+/// A history that ends earlier than this is quiet, not behind. In nanoseconds, like the next.
+const QUIET_AFTER: u64 = 200_000_000;
+/// Lets a unit that stalls at the time limit use up its time to recover.
+const MARGIN: u64 = 1_000_000_000;
+
+/// The nemesis of a run, before and while it heals.
+#[derive(Default)]
+pub(super) struct RecoveryPhase {
+    pub nemesis: Option<NemesisTask>,
+    /// A task of its own, so that healing goes on if the workload is cancelled.
+    healing: Option<JoinHandle<NemesisReport>>,
+    /// The time in which progress was judged, once the phase is complete.
+    pub window: Option<Window>,
+}
+
+impl RecoveryPhase {
+    /// Heals the faults. Returns when no unit is stalled, one is proven to be refused, or
+    /// `within_ns` has passed.
+    pub async fn run(
+        &mut self,
+        path: &Path,
+        within_ns: u64,
+        clock: Clock,
+        sink: &mpsc::UnboundedSender<Event>,
+    ) {
+        let healing = self.start_healing();
+        while !healing.is_finished() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        // It follows the events of the nemesis, so a history that has it shows the healing.
+        let healed_ns = clock.now();
+        let _ = sink.send(Window::new(healed_ns, within_ns).to_event());
+        let deadline_ns = healed_ns + within_ns + MARGIN;
+        tokio::time::sleep(FLUSH_WITHIN).await;
+        loop {
+            let (path, now_ns) = (path.to_owned(), clock.now());
+            let checked = tokio::task::spawn_blocking(move || check(&path, now_ns)).await;
+            let (window, is_decided) = match checked {
+                Ok(Some(checked)) => checked,
+                _ => (Window::new(now_ns, within_ns), false),
+            };
+            if is_decided || now_ns >= deadline_ns {
+                self.window = Some(window);
+                return;
+            }
+            tokio::time::sleep(CHECK_EVERY.max(Duration::from_nanos(clock.now() - now_ns))).await;
+        }
+    }
+
+    /// Heals the faults unless that has happened, and reports on them.
+    pub async fn healed(mut self) -> NemesisReport {
+        let healed = self.start_healing().await;
+        healed.unwrap_or_else(|error| NemesisReport {
+            trouble: Some(error.to_string()),
+            ..NemesisReport::default()
+        })
+    }
+
+    fn start_healing(&mut self) -> &mut JoinHandle<NemesisReport> {
+        let nemesis = self.nemesis.take();
+        self.healing.get_or_insert_with(|| {
+            tokio::spawn(async move {
+                match nemesis {
+                    Some(mut nemesis) => nemesis.heal().await,
+                    None => NemesisReport::default(),
+                }
+            })
+        })
+    }
+}
+
+/// The window up to now, and whether waiting longer would change nothing. `None` if the healing has
+/// not reached the file yet.
+fn check(path: &Path, now_ns: u64) -> Option<(Window, bool)> {
+    let history = history::read_path(path).ok()?.history;
+    let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
+    let window = Window::new(until_ns, Window::of(&history)?.within_ns);
+    let stalls = progress::stalls(&history, window);
+    let is_proven = stalls.iter().any(|stall| stall.violation.is_some());
+    Some((window, stalls.is_empty() || is_proven))
+}
