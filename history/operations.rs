@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Header, ValueRef};
+use crate::{Header, MopKind, Txn, ValueRef};
 
 /// The header parameter with the [`Operations`].
 const OPERATIONS: &str = "operations";
@@ -55,13 +55,10 @@ impl Operation {
 
     /// Whether an invocation with this argument changes the system's stored state.
     pub fn writes(self, argument: ValueRef<'_>) -> bool {
-        let is_read = |step: ValueRef<'_>| {
-            let name = step.as_list().and_then(|mut parts| parts.next());
-            name.and_then(ValueRef::as_str) == Some("r")
-        };
+        let only_reads = |txn: Txn<'_>| txn.mops.iter().all(|mop| mop.kind() == MopKind::Read);
         match self.access {
             Access::Write => true,
-            Access::Transaction => !argument.as_list().is_some_and(|mut all| all.all(is_read)),
+            Access::Transaction => !argument.as_txn().is_some_and(only_reads),
             Access::Read | Access::Resource => false,
         }
     }
