@@ -37,6 +37,10 @@ const EXCLUDED: &[(&str, &str)] = &[
         "cell.faults.repeat",
         "the oracle expects one injection per entry",
     ),
+    (
+        "workloads.watch.compact-every",
+        "conclave does not compact, and etcd 3.4 loses events when it does",
+    ),
     ("faults.suspend", "it needs virtual machines"),
     ("faults.machine-clock", "it needs a machine per node"),
 ];

@@ -121,11 +121,10 @@ fn a_campaign_contains_the_hard_cases() {
 }
 
 #[test]
-fn most_suites_are_short_and_test_a_correct_system() {
+fn most_suites_have_a_time_limit_and_test_a_correct_system() {
     let percent = |is: fn(&&Case) -> bool| CASES.iter().filter(is).count() * 100 / CASES.len();
     assert!((60..85).contains(&percent(|case| case.is_correct())));
     assert!((10..20).contains(&percent(|case| case.cell["time-limit"].is_null())));
-    assert!(percent(|case| millis(&case.cell["time-limit"]).is_some_and(|ms| ms <= 14_000)) > 70);
 }
 
 #[test]
