@@ -1,5 +1,7 @@
 //! `bank`: transfers preserve the total balance.
 
+mod ledger;
+
 use std::borrow::Cow;
 
 use history::{EventRef, History, NONE, ValueRef};
@@ -12,6 +14,7 @@ use crate::params::{Param, Takes};
 use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Situation,
 };
 
 const READS: &[&str] = &["read", "final-read"];
@@ -26,13 +29,16 @@ impl Checker for Bank {
 
     fn promise(&self) -> &'static str {
         "Every read of all accounts sums to the same total despite concurrent transfers; no \
-         balance is missing, or negative unless allowed."
+         balance is missing, or negative unless allowed. At the end of a run, the balances reflect every \
+         acknowledged transfer exactly once."
     }
 
     fn method(&self) -> &'static str {
         "Sums the balances of every `read` that returned a map of accounts or a list of balances \
          (accounts 0, 1, and so on). Under snapshot isolation, each read sees all of a transfer or \
-         none of it. O(n). Source: Jepsen's bank test."
+         none of it. O(n). In a run, the last read through each server after healing must also equal \
+         the opening balances plus all acknowledged transfers and a subset of the indeterminate \
+         ones, which a bounded search looks for. Source: Jepsen's bank test."
     }
 
     fn params(&self) -> &'static [Param] {
@@ -59,11 +65,10 @@ impl Checker for Bank {
     }
 
     fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "transfer",
-            "read",
-            "final-read",
-        ])))
+        Some(
+            Declaration::reading(Functions::Named(&["transfer", "read", "final-read"]))
+                .needing(&[Situation::CaughtUp]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {
@@ -138,7 +143,7 @@ impl Checker for Bank {
                 words::who(read),
                 words::value(read.value())
             ))),
-            _ if found.reads > 0 => Checked::valid(),
+            _ if found.reads > 0 => ledger::check(history).unwrap_or_else(Checked::valid),
             _ if found.tried => {
                 Checked::unknown(Reason::Coverage("no balances were read".to_owned()))
             }

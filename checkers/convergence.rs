@@ -84,7 +84,7 @@ impl Checker for Convergence {
     fn check(&self, history: &History, _budget: &Budget) -> Checked {
         let reads: Vec<Op<'_>> = history
             .ops_of(&["final-read"])
-            .filter(|op| op.is_ok() && op.node().is_some())
+            .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
             .collect();
         let ordered = history
             .header
@@ -190,7 +190,7 @@ fn is_down_on_damaged_data(history: &History, node: &str) -> bool {
             !responded
                 || history
                     .ops_of(&["final-read"])
-                    .all(|read| read.node() != Some(node))
+                    .all(|read| read.node() != Some(node) || read.is_member_read())
         })
 }
 

@@ -1,12 +1,14 @@
 //! `crash`: no server or client process exits unexpectedly.
 
+use std::collections::BTreeMap;
+
 use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::exits::{describe, text, unexplained};
+use crate::exits::{Cause, causes, describe, text, unexplained};
 use crate::host;
-use crate::words::Story;
+use crate::words::{self, Story};
 use crate::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
     Metric, Reason, Scope,
@@ -31,8 +33,12 @@ impl Checker for Crash {
          target nodes, if the exit is one of its `exits` (`signal 9` by default) and is recorded \
          during the fault or within a second of its end. A service that exits again when it is \
          restarted has crashed. A fault that degrades processes explains one exit in the same \
-         way, if it lists `exits`. After a fault damaged a node's data, no exit on that node is a \
-         crash; nor is the `stop` of a removed member, or an exit that the service lists in `restart`. \
+         way, if it lists `exits`. The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, \
+         SIGTRAP, SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a \
+         node's data is damaged, no exit on that node is a crash. A crash signal after a server \
+         accepted wiped or older data, and that fault ended, is `unknown`. The `stop` of a removed member, \
+         and an exit that the service lists in `restart`, are not crashes. Exits that were excused \
+         are stated as blind spots. \
          In a cell without `asserts`, the exit of a client process is a \
          harness failure, not a violation. An exit on a full disk, or by `signal 9` when the host \
          ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
@@ -83,7 +89,7 @@ impl Checker for Crash {
             .map(|event| (event.node().unwrap_or("?"), text(event, "service")))
             .collect();
         let exits = observed().filter(|event| event.f() == "exit").count();
-        let unexplained = unexplained(history);
+        let (causes, unexplained) = (causes(history), unexplained(history));
         let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
             .iter()
             .filter(|&&exit| is_judged(exit))
@@ -93,13 +99,23 @@ impl Checker for Crash {
         } else if let Some(&first) = by_host.first() {
             let why = host::why_ended(history, first).unwrap_or_default();
             Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
+        } else if let Some((exit, _)) = causes
+            .iter()
+            .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
+        {
+            Checked::unknown(Reason::Coverage(format!(
+                "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
+                describe(*exit)
+            )))
         } else if watched.is_empty() {
             let why = "process exits were not monitored";
             Checked::unknown(Reason::NotApplicable(why.to_owned()))
         } else {
             Checked::valid()
         };
-        result
+        excused(history, &causes)
+            .into_iter()
+            .fold(result, Checked::blind_spot)
             .count("watched", watched.len() as u64)
             .count("exits", exits as u64)
             .count("by_faults", (exits - unexplained.len()) as u64)
@@ -116,6 +132,43 @@ impl Checker for Crash {
             .map(|exit| explain(history, exit))
             .collect()
     }
+}
+
+/// One sentence for each kind of exit that no fault brought about, but that is no violation.
+fn excused(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
+    if history.header.rules() < 2 {
+        return Vec::new();
+    }
+    let by_faults = causes.iter().filter_map(|(exit, cause)| match cause {
+        Cause::Excused(fault) => Some((*exit, format!("`{}`", fault.begin.f()))),
+        Cause::Damage => Some((*exit, "damaged data".to_owned())),
+        _ => None,
+    });
+    let allowed = history
+        .events()
+        .filter(|event| event.is_observer() && event.f() == "expected-exit")
+        .filter(|&exit| text(exit, "how") != "exit status 0")
+        .map(|exit| (exit, "`restart`".to_owned()));
+    let mut kinds: BTreeMap<_, (u64, u64)> = BTreeMap::new();
+    for (exit, excuse) in by_faults.chain(allowed) {
+        let kind = (
+            exit.node().unwrap_or("a node"),
+            text(exit, "service"),
+            text(exit, "how"),
+            excuse,
+        );
+        kinds.entry(kind).or_insert((0, exit.time())).0 += 1;
+    }
+    let sentences = kinds
+        .into_iter()
+        .map(|((node, service, how, excuse), (count, first_ns))| {
+            let when = match count {
+                1 => format!("at {}", words::at(first_ns)),
+                _ => format!("{count} times"),
+            };
+            format!("{service} on {node} exited {when} with {how}, excused by {excuse}")
+        });
+    sentences.collect()
 }
 
 /// One sentence for each exit of a client program that no fault explains.
@@ -196,6 +249,52 @@ mod tests {
         assert_eq!(check(&ends).verdict, Verdict::Invalid);
         let exits = ends.replace("\"how\":\"signal 9\"", "\"how\":\"exit status 0\"");
         assert_eq!(check(&exits).verdict, Verdict::Valid);
+    }
+
+    /// The result if `db` exits at a time, with a fault on it from 1 s to 3 s.
+    fn exit_under(begin: &str, end: &str, at_ms: u64, how: &str) -> Checked {
+        check(&format!(
+            r#"0 observer start - {{"service":"db"}} @n1
+            1000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"degraded",{begin}}}
+            3000 nemesis f - {{"id":1,"phase":"end","target":"n1"{end}}}
+            {at_ms} observer exit - {{"service":"db","how":"{how}"}} @n1"#
+        ))
+    }
+
+    #[test]
+    fn only_disk_errors_excuse_a_crash_signal() {
+        let (any, errors) = (r#""exits":["any"]"#, r#""exits":["any","crash"]"#);
+        assert_eq!(
+            exit_under(any, "", 2000, "exit status 1").verdict,
+            Verdict::Valid
+        );
+        for how in ["signal 11", "signal 6", "exit status 139"] {
+            assert_eq!(exit_under(any, "", 2000, how).verdict, Verdict::Invalid);
+            assert_eq!(exit_under(errors, "", 3100, how).verdict, Verdict::Invalid);
+            let excused = exit_under(errors, "", 2000, how);
+            assert_eq!(excused.verdict, Verdict::Valid);
+            assert_eq!(
+                excused.blind_spots().collect::<Vec<_>>(),
+                [format!(
+                    "db on n1 exited at 2.000 s with {how}, excused by `f`"
+                )]
+            );
+        }
+    }
+
+    #[test]
+    fn damage_excuses_a_crash_only_while_it_lasts() {
+        let damage = r#""exits":["signal 9"],"data":"damaged","damaged_ns":1500000000"#;
+        let verdict = |end, at_ms| exit_under(damage, end, at_ms, "signal 11").verdict;
+        let restored = r#","restored_ns":{"n1":2900000000}"#;
+        assert_eq!(verdict(restored, 1200), Verdict::Invalid);
+        assert_eq!(verdict(restored, 2000), Verdict::Valid);
+        assert_eq!(verdict(restored, 9000), Verdict::Invalid);
+        assert_eq!(verdict("", 9000), Verdict::Valid);
+        assert!(matches!(
+            verdict(r#","outdated":true"#, 9000),
+            Verdict::Unknown(_)
+        ));
     }
 
     #[test]

@@ -49,7 +49,8 @@ impl Checker for LogPattern {
          pattern, is `unknown`. Logs of the protected resource (node `vault`) are judged by the \
          forbidden patterns that they were searched for; required patterns apply to the initial \
          servers only. Matches of the system's fatal patterns that a fault explains \
-         (`explained_by_faults`) are only noted. \
+         (`explained_by_faults`) are stated as a blind spot. Only damaged data and disk errors explain a \
+         panic. \
          O(n). Source: Jepsen's `log-file-pattern` checker."
     }
 
@@ -129,6 +130,14 @@ impl Checker for LogPattern {
         let explained = logs
             .iter()
             .filter_map(|log| log.event.value().get("explained_by_faults")?.as_u64());
+        let excused = logs.iter().filter_map(|log| {
+            let line = log.event.value().get("first_explained")?.as_str()?;
+            Some(format!(
+                "a fault excused a fatal error in {} on {}: {line:.120}",
+                log.file, log.node
+            ))
+        });
+        let result = excused.fold(result, Checked::blind_spot);
         let result = match explained.fold(0, u64::saturating_add) {
             0 => result,
             matches => result.note(format!(

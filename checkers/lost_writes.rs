@@ -11,6 +11,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::elements;
 use crate::host;
 use crate::ident::Ident;
+use crate::membership::undisturbed_reads;
 use crate::params::{self, Param};
 use crate::sets::{Removals, Sets, last_of_nodes};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
@@ -41,7 +42,8 @@ impl Checker for LostWrites {
         "Checks only the last `final-read` of each node, which may have been catching up until \
          then. Sets: every acknowledged `add` must appear in every such read invoked later, unless \
          it may have been removed, and every element read must come from an invoked `add`. Without \
-         any `final-read`, the set's last `read` is used. Registers: a `final-read` must return a \
+         any `final-read`, the set's last `read` is used. A server that is read before its removal must \
+         have what was acknowledged before its first such read. Registers: a `final-read` must return a \
          write that was not definitely overwritten, that is, no successful write falls entirely \
          between its completion and the read's invocation. O(n) per node for sets, O(n log n) for \
          registers. Source: Jepsen's set test; SlateDB issue 352, Vault issue 23013."
@@ -161,7 +163,12 @@ fn check(history: &History, only: Option<Anomaly>) -> Checked {
             .count("acknowledged", acknowledged as u64)
             .count("final_reads", 0);
     }
-    check_sets(history, &reads, &mut found);
+    let due = reads.iter().map(|&read| (read, read.invoke.index()));
+    check_sets(
+        history,
+        &departures(history).chain(due).collect::<Vec<_>>(),
+        &mut found,
+    );
     check_registers(history, &reads, &mut found);
     let result = match &found.first {
         None => Checked::valid(),
@@ -182,11 +189,23 @@ fn check(history: &History, only: Option<Anomaly>) -> Checked {
         .count("duplicates", found.duplicates)
 }
 
+/// The last read of each server before its removal, with the marker that it had to catch up to.
+fn departures(history: &History) -> impl Iterator<Item = (Op<'_>, usize)> {
+    let members = undisturbed_reads(history).into_iter();
+    members.filter_map(|member| {
+        let read = member.ops().last()?;
+        (read.f() == "final-read" && read.is_ok()).then_some((read, member.begin.index()))
+    })
+}
+
 /// The successful final reads. Where none is called so, as in histories of Jepsen, the last
 /// read of each set stands for it, if it is known which that is.
 fn final_reads(history: &History) -> Vec<Op<'_>> {
     let ties = Ties::of(&history.header);
-    let named: Vec<Op<'_>> = history.ops_of(&["final-read"]).collect();
+    let named: Vec<Op<'_>> = history
+        .ops_of(&["final-read"])
+        .filter(|op| !op.is_member_read())
+        .collect();
     if !named.is_empty() {
         let says_nothing = |op: &Op<'_>| {
             let nil_is_unknown = params::NIL_READS.word(&history.header) == "unknown";
@@ -265,14 +284,15 @@ impl<'h> Findings<'h> {
     }
 }
 
-fn check_sets<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findings<'h>) {
+/// Each read must have what was acknowledged before the event whose index it is paired with.
+fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut Findings<'h>) {
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
     // In how many reads each element was missing and in how many it should have been, and the
     // number of the last read, from 1, that had it.
     let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.len()];
     let mut seen: Vec<u32> = vec![0; sets.len()];
-    for (number, &read) in (1u32..).zip(reads) {
+    for (number, &(read, marker)) in (1u32..).zip(reads) {
         let key = read.key_id().unwrap_or(NONE);
         let items = read.output().and_then(ValueRef::as_list);
         let Some(items) = items.filter(|_| sets.elements(key).is_some()) else {
@@ -302,7 +322,7 @@ fn check_sets<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findings<'
         for &element in sets.elements(key).unwrap_or(&[]) {
             let element = element as usize;
             let acknowledged = sets[element].acknowledged as usize;
-            if acknowledged > read.invoke.index() {
+            if acknowledged > marker {
                 continue;
             }
             let write = history.event(acknowledged);

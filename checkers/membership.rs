@@ -3,9 +3,10 @@
 //! The header's nodes are the initial members. A nemesis event with `members` replaces them. The
 //! change itself precedes that event, while the nodes that join or leave count as degraded.
 
-use history::{History, ValueRef};
+use history::{History, MemberRead, ValueRef};
 
-use crate::faults::join;
+use crate::faults::{covered, join};
+use crate::host;
 
 /// The header parameter that lists the system's nodes beside its servers.
 pub const ROLE_NODES: &str = "role_nodes";
@@ -23,6 +24,17 @@ pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
 /// Every node that was a member at some time: the header's nodes, then the spares that joined.
 pub fn servers(history: &History) -> Vec<&str> {
     Membership::of(history).servers
+}
+
+/// The reads of departing members that neither a fault nor a host stall kept from catching up.
+pub(crate) fn undisturbed_reads(history: &History) -> Vec<MemberRead<'_>> {
+    let mut reads = MemberRead::all(history);
+    reads.retain(|read| {
+        let (begin, end) = (read.begin.time(), read.end.time());
+        !read.is_disturbed
+            && covered(&host::stalls(history), begin, end) <= end.saturating_sub(begin) / 5
+    });
+    reads
 }
 
 /// The successive configurations of a cluster.

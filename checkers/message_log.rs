@@ -8,6 +8,7 @@
 
 mod consumers;
 mod log;
+mod replicas;
 mod story;
 
 use history::{History, Op, ValueRef};
@@ -16,7 +17,7 @@ use crate::deliveries::DELIVERY;
 use crate::params::{self, Param, Takes};
 use crate::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason,
+    Metric, Reason, Situation,
 };
 
 use log::Logs;
@@ -59,6 +60,8 @@ impl Checker for MessageLog {
          consumer skipped it. A delivered message whose sends all failed is a violation; one with \
          no recorded send is `unknown`. Subscribed consumers may be rebalanced between polls, so \
          they are tracked only within a poll; assigned consumers must resume at their position. \
+         In a run, each server that answers polls must return every log from its first message to \
+         its end marker, and a departing member up to the latest acknowledged message. \
          Offsets may have gaps. Dependency cycles between transactions are not checked. O(n log \
          n). Source: Jepsen's Kafka and Redpanda tests."
     }
@@ -68,15 +71,18 @@ impl Checker for MessageLog {
     }
 
     fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "send",
-            "poll",
-            "txn",
-            "subscribe",
-            "assign",
-            "crash",
-            "debug-topic-partitions",
-        ])))
+        Some(
+            Declaration::reading(Functions::Named(&[
+                "send",
+                "poll",
+                "txn",
+                "subscribe",
+                "assign",
+                "crash",
+                "debug-topic-partitions",
+            ]))
+            .needing(&[Situation::CaughtUp]),
+        )
     }
 
     fn counts(&self) -> &'static [Metric] {
@@ -145,7 +151,7 @@ impl Checker for MessageLog {
         let found = &logs.found;
         let result = match found.anomalies().next() {
             Some(wrong) => Checked::invalid(story::explain(history, &logs, wrong)),
-            None => passed(history, &logs),
+            None => incomplete_replica(history, &logs).unwrap_or_else(|| passed(history, &logs)),
         };
         result
             .count("acknowledged", found.acknowledged)
@@ -164,11 +170,22 @@ impl Checker for MessageLog {
 
     fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
         let logs = analyze(history);
-        let anomalies = logs.found.anomalies();
+        let (anomalies, replica) = (logs.found.anomalies(), incomplete_replica(history, &logs));
         anomalies
             .map(|wrong| story::explain(history, &logs, wrong))
+            .chain(replica.and_then(|checked| checked.counterexample))
             .collect()
     }
+}
+
+/// Only runs replay the logs through each server.
+fn incomplete_replica<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
+    let header = &history.header;
+    let applies =
+        header.is_of_run() && header.rules() >= 2 && DELIVERY.word(header) != "at-most-once";
+    // What no server has is reported as lost, or as unread.
+    (applies && logs.found.lost.count == 0 && logs.found.unread == 0)
+        .then(|| replicas::check(history, logs))?
 }
 
 fn analyze(history: &History) -> Logs<'_> {

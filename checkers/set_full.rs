@@ -256,7 +256,11 @@ impl<'h> Reads<'h> {
             let is_list = op.output().is_some_and(|value| value.as_list().is_some());
             is_list && sets.elements(op.key_id().unwrap_or(NONE)).is_some()
         };
-        let all: Vec<Op<'h>> = history.ops_of(READS).filter(is_read).collect();
+        let all: Vec<Op<'h>> = history
+            .ops_of(READS)
+            .filter(is_read)
+            .filter(|op| !op.is_member_read())
+            .collect();
         let mut reads = Reads {
             seen: vec![Presence::default(); sets.len()],
             of_set: FxHashMap::default(),

@@ -1,10 +1,11 @@
 //! `watch`: a watcher receives every change once and in order, even across interruptions.
 //!
 //! A [`stream::Stream`] holds what one watcher received. [`guarantees`] has one function for each
-//! guarantee, and [`end_marker`] finds watches that fell silent.
+//! guarantee, and [`end_marker`] and [`silence`] find watches that fell silent.
 
 mod end_marker;
 mod guarantees;
+mod silence;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -48,18 +49,22 @@ impl Checker for Watch {
          `committed_revisions` for streams of all keys or the only key, and the `revision` in \
          write responses for that key's streams. Previous values are compared with the stream's \
          own last value. In a run, each event must also match a write (written) and the revisions of \
-         successive writes must increase; the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
+         successive writes must increase; a watch that stays open but falls silent for good is a violation after \
+         `silence_bound_ms` outside faults; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
          tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
          etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529."
     }
 
     fn params(&self) -> &'static [Param] {
-        &[Param {
-            name: "committed_revisions",
-            takes: Takes::Numbers,
-            default: "the revisions in write responses",
-            about: "all revisions that were committed, in order",
-        }]
+        &[
+            Param {
+                name: "committed_revisions",
+                takes: Takes::Numbers,
+                default: "the revisions in write responses",
+                about: "all revisions that were committed, in order",
+            },
+            silence::SILENCE_BOUND,
+        ]
     }
 
     fn declaration(&self) -> Option<Declaration> {
@@ -197,6 +202,11 @@ fn check(history: &History, budget: &Budget) -> (Checked, Vec<Counterexample>) {
         .into_iter()
         .map(|(guarantee, (stream, violation))| explain(history, guarantee, stream, violation))
         .chain(is_run.then(|| writes::reused_revision(history)).flatten())
+        .chain(
+            (is_run && history.header.rules() >= 2)
+                .then(|| silence::silent_watch(history))
+                .flatten(),
+        )
         .collect();
     let mut result = match violations.first() {
         Some(first) => Checked::invalid(first.clone()),

@@ -9,7 +9,7 @@ use params::{Param, Params};
 use serde_json::json;
 
 use crate::deployment::Requirement;
-use crate::effect::{ANY_EXIT, Effect};
+use crate::effect::{ANY_EXIT, CRASH, Effect};
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
@@ -31,29 +31,41 @@ pub(crate) enum Services {
     Running(Effect),
     /// They are paused with their whole node, including its agent.
     Suspended,
-    /// They may exit and log fatal errors. Those that did are restarted after healing.
+    /// They may exit and log fatal errors, but not crash. Those that exited are restarted after
+    /// healing.
+    MayStop,
+    /// Like [`Services::MayStop`], but they get I/O errors and so may also crash.
     MayExit,
-    /// Like [`Services::MayExit`], and other faults may pause or kill them meanwhile.
+    /// Like [`Services::MayStop`], and other faults may pause or kill them meanwhile.
     Stalled,
     /// They are killed before the installation and restarted after healing.
     Down,
     /// They are killed before the installation and restarted on the damaged data once it is
-    /// verified. From then on they may exit; those that did are restarted after healing.
+    /// verified. They may exit or crash while it is damaged; those that did are restarted after
+    /// healing.
     OnDamagedData,
 }
 
 impl Services {
     fn may_exit(self) -> bool {
-        matches!(self, Services::MayExit | Services::Stalled)
+        matches!(
+            self,
+            Services::MayStop | Services::MayExit | Services::Stalled
+        )
     }
 
     pub(crate) fn effect(self) -> Effect {
         match self {
             Services::Running(effect) => effect,
             Services::Suspended => Effect::Frozen,
-            Services::MayExit | Services::Stalled | Services::OnDamagedData => {
-                Effect::Degraded { exits: &[ANY_EXIT] }
-            }
+            Services::MayStop | Services::Stalled => Effect::Degraded { exits: &[ANY_EXIT] },
+            Services::MayExit => Effect::Degraded {
+                exits: &[ANY_EXIT, CRASH],
+            },
+            // The damage, not the fault, excuses their other exits.
+            Services::OnDamagedData => Effect::Degraded {
+                exits: &["signal 9"],
+            },
             Services::Down => Effect::Ended {
                 exits: &["signal 9"],
                 restarted: true,
@@ -230,6 +242,29 @@ impl ActionInjection {
             .map(|(node, _)| system.expect_errors(strike.id(), node, expected));
         try_join_all(nodes).await.map(drop)
     }
+
+    /// Records what healing did to damaged data. Restored data excuses nothing more.
+    async fn end_damage(&self, healed: &Evidence) -> Result<(), String> {
+        let strike = self.strike();
+        let mut restored = serde_json::Map::new();
+        for ((node, _), report) in self
+            .actions
+            .iter()
+            .zip(healed.facts.as_array().into_iter().flatten())
+        {
+            if report["facts"]["restored"] == true {
+                strike
+                    .deployment()?
+                    .expect_errors(strike.id(), node, false)
+                    .await?;
+                restored.insert(node.clone(), strike.now().into());
+            } else if report["facts"]["outdated"] == true {
+                strike.annotate("outdated", true);
+            }
+        }
+        strike.annotate("restored_ns", restored);
+        Ok(())
+    }
 }
 
 #[async_trait]
@@ -256,14 +291,16 @@ impl Injection for ActionInjection {
                 ));
             }
         }
-        if self.services.may_exit() || self.services == Services::OnDamagedData {
+        if self.services.may_exit() {
             self.expect_errors(true).await?;
         }
         if matches!(self.services, Services::Down | Services::OnDamagedData) {
             self.processes.end(SIGKILL, Duration::ZERO).await?;
         }
         if self.services == Services::OnDamagedData {
+            self.expect_errors(true).await?;
             self.strike().mark_damaged();
+            self.strike().annotate("damaged_ns", self.strike().now());
         }
         self.run(Stage::Install).await
     }
@@ -302,6 +339,9 @@ impl Injection for ActionInjection {
             let _ = tokio::time::timeout(START_GRACE, started).await;
         }
         let mut evidence = self.run(Stage::Heal).await?;
+        if self.services == Services::OnDamagedData {
+            self.end_damage(&evidence).await?;
+        }
         if self.services.may_exit() {
             tokio::time::sleep(EXIT_GRACE).await;
             self.expect_errors(false).await?;
@@ -318,6 +358,10 @@ impl Injection for ActionInjection {
     // A service that exits when it is restarted is a finding of the `crash` checker, and does not
     // count against healing.
     async fn verify_healed(&mut self) -> Proof {
+        let mut actions = self.actions.iter();
+        if actions.any(|(_, action)| matches!(action, Ok(Action::Script(_)))) {
+            self.strike().blame_system();
+        }
         self.run(Stage::VerifyHealed).await
     }
 }

@@ -35,6 +35,10 @@ pub trait Deployment: Send + Sync {
     /// Adds a node to the cluster, starts it without data, and waits until it is ready.
     async fn add_member(&self, node: &str) -> Result<(), String>;
 
+    /// Lets a member that is about to be removed catch up, and reads it. `is_disturbed` tells
+    /// whether another fault may keep it from catching up.
+    async fn read_member(&self, _node: &str, _is_disturbed: &(dyn Fn() -> bool + Sync)) {}
+
     /// Removes a node from the cluster, and stops it.
     async fn remove_member(&self, node: &str) -> Result<(), String>;
 

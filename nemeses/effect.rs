@@ -7,8 +7,12 @@
 
 use cluster::LinkPolicy;
 
-/// An exit of any kind, in [`Effect::Ended`].
+/// Any exit but a crash, in [`Effect::Ended`].
 pub const ANY_EXIT: &str = "any";
+
+/// A panic or a crash signal, in [`Effect::Degraded`]. Only faults that make a disk return errors
+/// may declare it.
+pub(crate) const CRASH: &str = "crash";
 
 /// What a fault does to the programs of the nodes, or to the links, that it hits.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -55,6 +59,11 @@ impl Effect {
     /// Whether programs do not run, or links carry nothing.
     pub fn stops(self) -> bool {
         matches!(self, Effect::Frozen | Effect::Ended { .. } | Effect::Cut)
+    }
+
+    /// Whether it excuses a panic or a crash signal of its targets while it lasts.
+    pub fn excuses_crashes(self) -> bool {
+        matches!(self, Effect::Degraded { exits } if exits.contains(&CRASH))
     }
 
     /// Whether the servers that it targets cannot be counted on.

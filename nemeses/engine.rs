@@ -172,23 +172,40 @@ impl Nemesis {
     /// time, also after a [`Nemesis::run`] that was dropped.
     pub async fn heal_all(&self) -> Vec<Unhealed> {
         self.stop.send_replace(true);
-        let mut unhealed = self.run.installed.heal_all().await;
+        let on_refusal = |id, why| {
+            let mut records = self.run.records();
+            let record = records.of(id);
+            (record.blames_system, record.remains) = (true, Some(why));
+        };
+        let mut unhealed = self.run.installed.heal_all(on_refusal).await;
         if unhealed.is_empty() {
             for id in self.run.close() {
                 self.run.end(id);
             }
         }
         unhealed.extend(self.run.remains());
+        let refused = self.refused_heals().into_iter();
         let left: Vec<String> = unhealed
             .iter()
             .map(|left| format!("{}: {}", left.what, left.reason))
+            .chain(refused.map(|(id, why)| format!("fault {id} remains: {why}")))
             .collect();
-        let proof = match unhealed.is_empty() {
+        let proof = match left.is_empty() {
             true => Ok(Evidence::says("no faults remain".to_owned())),
             false => Err(Evidence::says(left.join("; "))),
         };
         self.run.write(None, Step::HealedAll, &proof);
         unhealed
+    }
+
+    /// The faults that remain because the system under test refused to have them healed, each
+    /// with the reason. [`Nemesis::heal_all`] does not list them.
+    pub fn refused_heals(&self) -> Vec<(u64, String)> {
+        let records = self.run.records();
+        let blamed = records.faults.iter().filter(|record| record.blames_system);
+        blamed
+            .filter_map(|record| Some((record.outcome.id, record.remains.clone()?)))
+            .collect()
     }
 
     /// What became of each fault so far.

@@ -327,8 +327,9 @@ impl Installed {
     }
 
     /// Undoes everything that may still be there. Can be called at any time and any number of
-    /// times; where nothing is left it does nothing.
-    pub(crate) async fn heal_all(&self) -> Vec<Unhealed> {
+    /// times; where nothing is left it does nothing. `on_refusal` gets each fault whose own `heal`
+    /// command fails.
+    pub(crate) async fn heal_all(&self, on_refusal: impl Fn(u64, String)) -> Vec<Unhealed> {
         let mut unhealed = Vec::new();
         let mut links = self.links.lock().await;
         let faults = std::mem::take(&mut links.by_fault);
@@ -353,11 +354,16 @@ impl Installed {
         }
         let actions = held(&self.actions).clone();
         for ((fault, node), heal) in actions {
-            if let Err(error) = self.act(&node, heal).await {
-                unhealed.push(Unhealed {
+            let is_script = matches!(heal.action, cluster::actions::Action::Script(_));
+            match self.act(&node, heal).await {
+                Ok(_) => {}
+                Err(error) if is_script && error.refusal().is_some() => {
+                    on_refusal(fault, error.to_string());
+                }
+                Err(error) => unhealed.push(Unhealed {
                     what: format!("fault {fault} remains on {node}"),
                     reason: error.to_string(),
-                });
+                }),
             }
         }
         let owed = self.owed().clone();

@@ -34,7 +34,7 @@ impl Fault for MembershipFault {
     fn evidence(&self) -> &'static str {
         "Runs the system's [membership hooks](systems.md#membership). The `list` hook must report \
          the expected members after injection, before healing and after it. A node always joins \
-         without data. The event field `members` has the members from then on."
+         without data, and is read before it is removed. The event field `members` has the members from then on."
     }
 
     fn params(&self) -> &'static [Param] {
@@ -84,6 +84,7 @@ impl Fault for MembershipFault {
             removes: self.removes,
             adds: self.adds,
             attempted: Vec::new(),
+            has_failed: false,
         })
     }
 }
@@ -100,6 +101,8 @@ struct MembershipInjection {
     adds: bool,
     /// The changes that may have taken effect, in order.
     attempted: Vec<(Change, String)>,
+    /// Whether a change failed, so that an added node may never have started.
+    has_failed: bool,
 }
 
 impl MembershipInjection {
@@ -109,6 +112,9 @@ impl MembershipInjection {
 
     async fn apply(&self, change: Change, node: &str) -> Result<(), String> {
         let (strike, system) = (&self.strike, self.strike.deployment()?);
+        if change == Change::Remove && !self.has_failed {
+            system.read_member(node, &|| strike.is_disturbed()).await;
+        }
         // A joining node enlarges the quorum before it can vote.
         if change == Change::Add && !self.members().iter().any(|member| member == node) {
             strike.run.active().servers.push(node.to_owned());
@@ -167,7 +173,9 @@ impl Injection for MembershipInjection {
         for (change, node) in changes {
             in_use.insert(node.clone());
             self.attempted.push((change, node.clone()));
-            self.apply(change, &node).await?;
+            let done = self.apply(change, &node).await;
+            self.has_failed = done.is_err();
+            done?;
         }
         Ok("the membership was changed".to_owned().into())
     }
@@ -188,6 +196,7 @@ impl Injection for MembershipInjection {
     }
 
     async fn heal(&mut self) -> Proof {
+        self.strike.blame_system();
         let mut in_use = self.strike.run.membership.lock().await;
         for (change, node) in self.attempted.iter().rev() {
             let reverse = match change {

@@ -175,6 +175,7 @@ impl Termination {
             parts.push(match installed.living(node, service).await {
                 Err(error) => Err(of(&error.to_string())),
                 Ok(now) if now.is_empty() && !may_exit => {
+                    self.strike.blame_system();
                     Err(of("exited immediately after starting"))
                 }
                 Ok(now) if any_is_left(before, &now) => Err(of("an old process is still running")),

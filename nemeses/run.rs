@@ -56,6 +56,8 @@ pub(crate) struct Record {
     pub(crate) since_ns: Option<u64>,
     /// Why it was not seen to be gone although its undoing succeeded.
     pub(crate) remains: Option<String>,
+    /// Whether the system under test is at fault if it `remains`.
+    pub(crate) blames_system: bool,
     /// Whether nothing more will come of it.
     pub(crate) over: bool,
 }
@@ -81,6 +83,7 @@ impl Record {
             open: false,
             since_ns: None,
             remains: None,
+            blames_system: false,
             over: false,
         }
     }
@@ -105,6 +108,14 @@ impl Record {
 }
 
 impl Records {
+    /// Whether another fault that is allowed to affect the servers is under way.
+    pub(crate) fn has_other_than(&self, id: u64) -> bool {
+        let mut others = self.faults.iter().filter(|record| record.outcome.id != id);
+        others.any(|record| {
+            record.since_ns.is_some() && !record.over && record.effect != Effect::Transparent
+        })
+    }
+
     /// What is known of a fault; numbers begin with 1.
     pub(crate) fn of(&mut self, id: u64) -> &mut Record {
         &mut self.faults[id as usize - 1]
@@ -248,10 +259,11 @@ impl Run {
         open
     }
 
-    /// Faults that were undone and not seen to be gone.
+    /// Faults that the harness undid, and did not see to be gone.
     pub(crate) fn remains(&self) -> Vec<Unhealed> {
         let records = self.records();
-        let remains = records.faults.iter().filter_map(|record| {
+        let ours = records.faults.iter().filter(|record| !record.blames_system);
+        let remains = ours.filter_map(|record| {
             let FaultOutcome {
                 id,
                 fault,

@@ -121,7 +121,7 @@ impl Fault for InternedFault {
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
         let services = match self.declared.effect {
-            Effect::Degraded { exits: [_, ..] } => Services::MayExit,
+            Effect::Degraded { exits: [_, ..] } => Services::MayStop,
             effect => Services::Running(effect),
         };
         let script = |node: &str| strike.deployment()?.script(strike.id(), node);

@@ -71,6 +71,17 @@ impl Strike {
         self.targets.annotate(self.id, field, value.into());
     }
 
+    /// Whether another fault may keep a server from catching up.
+    pub(crate) fn is_disturbed(&self) -> bool {
+        let has_majority = self.run.active().has_majority();
+        !has_majority || self.run.records().has_other_than(self.id)
+    }
+
+    /// Records that the system under test, not the harness, is at fault if healing fails.
+    pub(crate) fn blame_system(&self) {
+        self.run.records().of(self.id).blames_system = true;
+    }
+
     /// Records that the target nodes lose synced data.
     pub(crate) fn mark_damaged(&self) {
         self.annotate("data", "damaged");

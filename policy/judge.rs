@@ -78,6 +78,7 @@ pub fn judge(
         waive_inapplicable(history, evidence.as_ref(), &mut properties, &mut coverage);
         if let Some(evidence) = &evidence {
             coverage.notes.extend(faults::cut_short(evidence));
+            coverage = crate::member_reads::with_blind_spots(history, coverage);
             leave_open(&mut coverage, unmet(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
@@ -147,9 +148,11 @@ fn unmet(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
     if !properties.iter().any(Property::is_red) {
         unmet.extend(faults::too_short(evidence));
         unmet.extend(scenario::unmet(evidence));
+        unmet.extend(crate::member_reads::unmet(evidence));
     }
     // What crashed stays down, and the crash is already reported.
     if !reports_crash(properties) {
+        unmet.extend(crate::healing::unmet(evidence));
         unmet.extend(recovery::unmet(evidence));
     }
     unmet

@@ -10,7 +10,9 @@ mod evidence;
 mod expect;
 mod faults;
 mod fingerprint;
+mod healing;
 mod judge;
+mod member_reads;
 mod obligations;
 mod observed;
 mod outcome;
@@ -23,6 +25,7 @@ mod tests;
 
 pub use expect::{Expect, ExpectError};
 pub use fingerprint::covers;
+pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};
 pub use obligations::{FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario};
 pub use outcome::{Exit, Outcome};

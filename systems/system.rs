@@ -34,6 +34,7 @@ const LAST_WORDS: &[&str] = &[
     r"\bpanicked at ",
     // Go.
     r"^(panic|fatal error): ",
+    r"^SIG(ABRT|BUS|FPE|ILL|SEGV|SYS|TRAP): ",
     // Java.
     r#"^Exception in thread "main""#,
     r"^# A fatal error has been detected by the Java Runtime",
@@ -320,6 +321,12 @@ impl System {
     /// Regular expressions that no line of a server's log may match.
     pub fn bad_log(&self) -> &[String] {
         &self.bad_log
+    }
+
+    /// Those of [`System::bad_log`] that its definition lists, without the panic and crash messages
+    /// of language runtimes.
+    pub fn own_bad_log(&self) -> &[String] {
+        self.bad_log.get(LAST_WORDS.len()..).unwrap_or_default()
     }
 
     /// Asks for its secrets, once.

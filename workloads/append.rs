@@ -60,7 +60,7 @@ See [transactions](transactions.md).
         transactions::generator("append", params, setup)
     }
 
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(transactions::final_read(params))
+    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(transactions::final_reads("append", params, setup))
     }
 }

@@ -5,8 +5,9 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, each_ok, from_fn, op};
+use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
+use crate::readers::final_reads;
 use crate::transactions::{self, ISOLATION, RATE};
 use crate::{Declaration, Error, Placement, Setup, Workload};
 
@@ -43,7 +44,7 @@ impl Workload for Bank {
 
     fn about(&self) -> &'static str {
         "Transfers money between accounts and reads all balances; detects lost updates and read \
-         skew as a wrong total."
+         skew as a wrong total, and lost or repeated transfers in the final balances."
     }
 
     fn details(&self) -> &'static str {
@@ -52,7 +53,7 @@ impl Workload for Bank {
 | `transfer` | `{"from": "a0", "to": "a1", "amount": 3}` | the same |
 | `read` | null | `{"a0": 17, "a1": 23, ...}` |
 
-See [transactions](transactions.md).
+After healing, the balances are read through every server. See [transactions](transactions.md).
 "#
     }
 
@@ -64,6 +65,7 @@ See [transactions](transactions.md).
         let declaration = Declaration::default()
             .steady(Access::Write, &[TRANSFER])
             .steady(Access::Read, &[READ])
+            .reading_members(|_, _| final_reads::of_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "accounts"]);
         Some(declaration)
     }
@@ -112,8 +114,8 @@ See [transactions](transactions.md).
             .boxed()
     }
 
-    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok([op(READ)], 20, 500_000_000).boxed())
+    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(final_reads::everywhere(&[op(READ)], setup))
     }
 }
 

@@ -5,9 +5,9 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, each_ok, from_fn, op};
+use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
-use crate::readers::keep_reading;
+use crate::readers::{final_reads, keep_reading};
 use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `counter`.
@@ -56,7 +56,7 @@ impl Workload for Counter {
 | `add` | n, from 1 to 9 | n |
 | `read` | null | the sum of what was added |
 
-After healing, the counter is read, with up to twenty attempts.
+After healing, the counter is read, with up to twenty attempts, and then through every server.
 "
     }
 
@@ -69,6 +69,7 @@ After healing, the counter is read, with up to twenty attempts.
             .steady(Access::Write, &[ADD])
             .steady(Access::Read, &[READ])
             .reading(params.ratio("read-ratio"))
+            .reading_members(|_, _| final_reads::of_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "read-ratio"]);
         Some(declaration)
     }
@@ -109,8 +110,8 @@ After healing, the counter is read, with up to twenty attempts.
             .boxed()
     }
 
-    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok([op(READ)], 20, 500_000_000).boxed())
+    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(final_reads::everywhere(&[op(READ)], setup))
     }
 }
 

@@ -1,7 +1,12 @@
 //! What a workload tells the rest of schism about itself, so that the controller, the verdict
 //! policy and the test tools know no workload by name.
 
-use history::{Access, Keys, Operation, Operations};
+use history::{Access, History, Keys, Operation, Operations};
+use params::Params;
+
+use crate::Generator;
+
+type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
 
 /// A workload's functions, its units of progress, and what a suite may derive or vary.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +23,10 @@ pub struct Declaration {
     pub min_ok: Option<u64>,
     /// The parameters that change the load but not what the system must guarantee.
     pub tunable: Vec<&'static str>,
+    /// Makes the reads of a server that is about to be removed, from the workload's parameters and
+    /// the history so far. They run on one thread beside the workload, and all go to that server.
+    /// They end when it has everything that the history acknowledges, or refuses them.
+    pub member_reads: Option<MemberReads>,
 }
 
 impl Declaration {
@@ -45,6 +54,13 @@ impl Declaration {
     #[must_use]
     pub fn reading(mut self, ratio: f64) -> Declaration {
         self.reads_servers = ratio > 0.0;
+        self
+    }
+
+    /// Sets [`member_reads`](Self::member_reads).
+    #[must_use]
+    pub fn reading_members(mut self, reads: MemberReads) -> Declaration {
+        self.member_reads = Some(reads);
         self
     }
 

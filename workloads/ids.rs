@@ -5,8 +5,9 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, each_ok, op};
+use crate::generator::{Generator, op};
 use crate::random::Seed;
+use crate::readers::final_reads;
 use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `ids`.
@@ -44,7 +45,7 @@ impl Workload for Ids {
 |---|---|---|
 | `generate` | null | the id |
 
-After the faults are healed five more ids are generated, so that a late failover is tested too.
+After the faults are healed five more ids are generated, and five through every server, so that a late failover is tested too.
 "
     }
 
@@ -55,6 +56,7 @@ After the faults are healed five more ids are generated, so that a late failover
     fn declaration(&self, _: &Params) -> Option<Declaration> {
         let declaration = Declaration::default()
             .steady(Access::Write, &[GENERATE])
+            .reading_members(|_, _| final_reads::of_member([op(GENERATE)]))
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
     }
@@ -87,8 +89,8 @@ After the faults are healed five more ids are generated, so that a late failover
             .boxed()
     }
 
-    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok((0..5).map(|_| op(GENERATE)), 10, 200_000_000).boxed())
+    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(final_reads::everywhere(&vec![op(GENERATE); 5], setup))
     }
 }
 

@@ -3,6 +3,8 @@
 //! The generator keeps the consumers' positions, so a restarted client or a lost reply cannot look
 //! like a skipped or repeated message.
 
+mod replay;
+
 use std::collections::BTreeMap;
 
 use history::{Access, Keys, Meaning};
@@ -10,9 +12,10 @@ use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Context, Generator, Next, Op, Outcome, Update, each_ok, op, phases};
+use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
 use crate::random::{Random, Seed};
 use crate::{Declaration, Error, Placement, Setup, Workload};
+use replay::Replay;
 
 const SEND: &str = "send";
 const POLL: &str = "poll";
@@ -73,7 +76,7 @@ impl Workload for MessageLog {
 | `poll` | `[["poll", log, offset]]` | `[["poll", {log: [[offset, v], ...]}]]` |
 | `assign` | null | null |
 
-After healing, the message 0 is sent to each log, and one consumer reads all logs from the start. See [messaging](messaging.md).
+After healing, the message 0 is sent to each log, and all logs are read from the start: once through any server, then through every server. See [messaging](messaging.md).
 "#
     }
 
@@ -91,6 +94,7 @@ After healing, the message 0 is sent to each log, and one consumer reads all log
             .steady(Access::Read, &[POLL])
             .occasional(Access::Read, &[ASSIGN])
             .keys(Keys::FirstStep)
+            .reading_members(Replay::of_member)
             .tunable(&["clients", "processes", "rate", "logs"]);
         Some(declaration)
     }
@@ -134,21 +138,19 @@ After healing, the message 0 is sent to each log, and one consumer reads all log
             .boxed()
     }
 
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        let logs = 0..params.int("logs");
-        let markers = logs.clone().map(|log| send(log, END_MARKER));
+    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        let markers = (0..params.int("logs")).map(|log| send(log, END_MARKER));
         let start = [
             each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
-            op(ASSIGN).on_thread(0).boxed(),
+            Replay::anywhere(params).boxed(),
         ];
-        let replays = logs.map(|log| {
-            Replay {
-                log,
-                ..Replay::default()
-            }
-            .boxed()
+        let servers: Vec<usize> = (0..setup.servers.len()).collect();
+        let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
+            let threads = servers.iter().enumerate();
+            any(threads.map(|(thread, &server)| Replay::through(server, thread, params).boxed()))
+                .boxed()
         });
-        Some(phases(start.into_iter().chain(replays)).boxed())
+        Some(phases(start.into_iter().chain(replicas)).boxed())
     }
 }
 
@@ -215,78 +217,5 @@ impl Generator for Traffic {
         if update.outcome == Outcome::Ok && update.f == POLL {
             self.positions[update.thread].advance(update);
         }
-    }
-}
-
-/// Reads one log on thread 0, until a poll after the end marker is empty.
-#[derive(Debug, Clone, Default)]
-struct Replay {
-    log: u64,
-    positions: Positions,
-    saw_marker: bool,
-    is_done: bool,
-    /// Polls that failed or were empty.
-    misses: u64,
-    due: u64,
-}
-
-impl Generator for Replay {
-    fn next(&mut self, context: &Context) -> Next {
-        if self.is_done {
-            Next::Done
-        } else if context.time < self.due {
-            Next::Pending { until: self.due }
-        } else {
-            self.positions.poll(self.log).on_thread(0).next(context)
-        }
-    }
-
-    fn accept(&mut self) {}
-
-    fn update(&mut self, update: &Update<'_>) {
-        if !update.outcome.is_completion() || update.f != POLL {
-            return;
-        }
-        if let Some(messages) = self.positions.advance(update) {
-            self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
-        } else {
-            self.misses += 1;
-            self.due = update.time + PAUSE_NS;
-            self.is_done =
-                self.misses >= ATTEMPTS || self.saw_marker && update.outcome == Outcome::Ok;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::generator::Invocation;
-    use crate::simulate::{Completion, StopReason, simulate};
-
-    /// The offsets that the final consumer requests when it receives these batches, then nothing.
-    fn replay(batches: Vec<Value>) -> Vec<u64> {
-        let mut batches = batches.into_iter();
-        let model = move |_: u64, _: &Invocation| {
-            let batch = batches.next().unwrap_or(json!([]));
-            Completion::after(1_000, Outcome::Ok).value(json!([[POLL, {"log0": batch}]]))
-        };
-        let trace = simulate(Replay::default(), 2, 60_000_000_000, model);
-        assert_eq!(trace.ended, StopReason::Done);
-        trace
-            .invocations()
-            .map(|op| op.value[0][2].as_u64().unwrap())
-            .collect()
-    }
-
-    #[test]
-    fn the_final_consumer_waits_for_the_end_marker() {
-        let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
-        assert_eq!(replay(batches), [0, 5, 5, 7]);
-    }
-
-    #[test]
-    fn the_final_consumer_gives_up_on_an_empty_log() {
-        assert_eq!(replay(Vec::new()), [0; 20]);
     }
 }

@@ -3,6 +3,8 @@
 //! An isolated leader leaves writes waiting. If all its threads waited, nobody would read it, and
 //! its stale reads would go unseen.
 
+pub(crate) mod final_reads;
+
 use std::fmt;
 
 use serde_json::Value;

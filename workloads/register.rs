@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, count};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
-use crate::readers::keep_reading;
+use crate::readers::{final_reads, keep_reading};
 use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `register`.
@@ -121,6 +121,9 @@ check serializable reads too. The suite `consistency` has examples.
             .steady(Access::Read, &[READ, READ_SERIALIZABLE])
             .keys(Keys::Key)
             .reading(params.ratio("read-ratio"))
+            .reading_members(|params, _| {
+                final_reads::of_member((0..params.int("keys")).map(|key| op(READ).key(key)))
+            })
             .tunable(&[
                 "clients",
                 "processes",

@@ -1,12 +1,15 @@
 //! `set`: adds elements, then reads the final set from every server.
 
-use history::{Access, Meaning};
+use std::collections::BTreeSet;
+
+use history::{Access, History, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, each_ok, from_fn, op};
+use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
 use crate::random::Seed;
+use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 use crate::{Declaration, Error, Placement, Setup, Workload};
 
 /// The workload `set`.
@@ -59,6 +62,7 @@ After healing, every server is read, with up to twenty attempts.
         let declaration = Declaration::default()
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
+            .reading_members(CatchUp::of)
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
     }
@@ -106,11 +110,59 @@ After healing, every server is read, with up to twenty attempts.
     }
 }
 
+/// Reads a departing member until it has every element that was acknowledged at first.
+#[derive(Debug, Clone)]
+struct CatchUp {
+    acknowledged: BTreeSet<u64>,
+    is_done: bool,
+    failures: u64,
+    due_ns: u64,
+}
+
+impl CatchUp {
+    fn of(_: &Params, history: &History) -> Box<dyn Generator> {
+        let adds = history.ops_of(&[ADD]).filter(|add| add.is_ok());
+        CatchUp {
+            acknowledged: adds.filter_map(|add| add.input().as_u64()).collect(),
+            is_done: false,
+            failures: 0,
+            due_ns: 0,
+        }
+        .boxed()
+    }
+}
+
+impl Generator for CatchUp {
+    fn next(&mut self, context: &Context) -> Next {
+        if self.is_done {
+            Next::Done
+        } else if context.time < self.due_ns {
+            Next::Pending { until: self.due_ns }
+        } else {
+            op(FINAL_READ).next(context)
+        }
+    }
+
+    fn accept(&mut self) {}
+
+    fn update(&mut self, update: &Update<'_>) {
+        if update.outcome == Outcome::Ok {
+            let elements = update.value.as_array().into_iter().flatten();
+            self.is_done = self
+                .acknowledged
+                .is_subset(&elements.filter_map(Value::as_u64).collect());
+        } else if update.outcome.is_completion() {
+            self.failures += 1;
+            self.is_done = self.failures >= ATTEMPTS;
+        }
+        self.due_ns = update.time + PAUSE_NS;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::simulate::{StopReason, imperfect, perfect, simulate};
-    use std::collections::BTreeSet;
 
     const S: u64 = 1_000_000_000;
 

@@ -5,18 +5,21 @@
 
 use std::ops::Range;
 
-use history::Access;
+use history::{Access, History};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, each_ok, op};
+use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, op};
 use crate::random::{Random, Seed};
-use crate::readers::KeepReading;
+use crate::readers::{KeepReading, final_reads};
 use crate::{Declaration, Setup};
 
 pub(crate) const TXN: &str = "txn";
 const READ: &str = "r";
+
+/// The first key that may be a marker. No workload gets this far.
+const MARKER_KEYS: u64 = 1_000_000_000;
 
 /// The share of transactions that read the whole group.
 const GROUP_READS: f64 = 0.3;
@@ -76,6 +79,7 @@ pub(crate) fn declaration() -> Declaration {
     Declaration::default()
         .steady(Access::Transaction, &[TXN])
         .reading(GROUP_READS)
+        .reading_members(member_reads)
         .tunable(&["clients", "processes", "rate", "keys", "max-length"])
 }
 
@@ -119,14 +123,71 @@ fn writes(steps: &Value) -> bool {
     steps.any(|step| step[0] != READ)
 }
 
-/// Reads the oldest keys, whose values must have survived every fault.
-pub(crate) fn final_read(params: &Params) -> Box<dyn Generator> {
-    each_ok(
-        [op(TXN).value(reads(0..params.int("keys")))],
-        20,
-        500_000_000,
-    )
+/// Writes a marker to a new key. Then reads it, and the oldest keys, whose values must have survived
+/// every fault.
+pub(crate) fn final_reads(
+    write: &'static str,
+    params: &Params,
+    setup: &Setup,
+) -> Box<dyn Generator> {
+    MarkedReads {
+        write,
+        size: params.int("keys"),
+        setup: setup.clone(),
+        reads: None,
+    }
     .boxed()
+}
+
+/// The oldest keys, and those of the latest committed write.
+fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
+    let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
+    let latest = committed.map(|txn| txn.input().to_json()).find(writes);
+    let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
+    final_reads::of_member([0, key].map(|key| read_group(key, params.int("keys"))))
+}
+
+/// Reads the group of `size` keys that this one belongs to.
+fn read_group(key: u64, size: u64) -> Op {
+    let first = key / size * size;
+    op(TXN).value(reads(first..first + size))
+}
+
+#[derive(Debug, Clone)]
+struct MarkedReads {
+    write: &'static str,
+    size: u64,
+    setup: Setup,
+    /// `None` until the marker was written.
+    reads: Option<Box<dyn Generator>>,
+}
+
+impl Generator for MarkedReads {
+    fn next(&mut self, context: &Context) -> Next {
+        if let Some(reads) = &mut self.reads {
+            return reads.next(context);
+        }
+        // Final reads may be repeated, at least 200 ms later, and a write must be unique.
+        let key = MARKER_KEYS + context.time / 200_000_000 * self.size;
+        let marker = op(TXN).value(json!([[self.write, key, 1]]));
+        marker.on_thread(0).next(context)
+    }
+
+    fn accept(&mut self) {
+        if let Some(reads) = &mut self.reads {
+            reads.accept();
+        }
+    }
+
+    fn update(&mut self, update: &Update<'_>) {
+        if let Some(reads) = &mut self.reads {
+            reads.update(update);
+        } else if update.outcome.is_completion() {
+            let keys = [0, update.value[0][1].as_u64().unwrap_or(0)];
+            let groups = keys.map(|key| read_group(key, self.size));
+            self.reads = Some(final_reads::everywhere(&groups, &self.setup));
+        }
+    }
 }
 
 fn reads(keys: Range<u64>) -> Vec<Value> {

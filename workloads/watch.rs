@@ -1,5 +1,6 @@
 //! `watch`: writes and deletes keys while watchers follow the changes.
 
+mod departure;
 mod end_marker;
 mod watchers;
 
@@ -65,7 +66,7 @@ const PARAMS: &[Param] = &[
     Param {
         name: "reconnect-every",
         kind: interval("1s"),
-        about: "mean time after which a watcher moves to the next server; with 0s it stays until its watch ends",
+        about: "mean time after which a watcher catches up and moves to the next server; with 0s it stays until its watch ends",
     },
     Param {
         name: "rewind",
@@ -124,8 +125,10 @@ There is one watcher for each server, at least three and at most half of the thr
 threads write, and `route` applies to them only. After any error but `empty`, a watcher resumes on
 the next server. conclave supports only `write`, `watch` and `poll`. An attached etcd is never compacted.
 
+Before a watcher leaves an open watch, it waits for the latest acknowledged write.
+
 After healing, the value 0 is written. Each open watch, and a new one on each server, is polled until it
-delivers that write. One that makes no progress for 10 s makes the run inconclusive.
+delivers that write. One that makes no progress for 10 s is given up: see the [checker](checkers/watch.md).
 "#
     }
 
@@ -156,6 +159,7 @@ delivers that write. One that makes no progress for 10 s makes the run inconclus
             .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
             .occasional(Access::Write, &[COMPACT])
             .keys(Keys::Key)
+            .reading_members(departure::reads)
             .tunable(&[
                 "clients",
                 "processes",
@@ -313,6 +317,13 @@ mod tests {
                 [(10, 0), (from, 1)]
             );
         }
+    }
+
+    #[test]
+    fn a_watch_is_not_replaced_before_it_has_caught_up() {
+        let empty = Completion::after(1_000_000, Outcome::Fail).error("empty");
+        assert_eq!(watches("1s", &empty), [(10, 0)]);
+        assert_eq!(watches("1s", &ok(json!([{"progress": 9}]))), [(10, 0)]);
     }
 
     #[test]

@@ -65,7 +65,7 @@ With `writes-per-key = 1` and several keys, `long-fork` is checked too. See [tra
         transactions::generator("w", params, setup)
     }
 
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(transactions::final_read(params))
+    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        Some(transactions::final_reads("w", params, setup))
     }
 }

@@ -1,6 +1,6 @@
 //! Finds watches that fell silent: after healing, a run writes the value 0 and polls until each open
-//! watch has delivered it. No guarantee bounds the delay of an event, so a watch that does not
-//! deliver it leaves the verdict open.
+//! watch has delivered it. A watch that does not deliver it leaves the verdict open, unless
+//! its silence exceeds the bound of [`super::silence`].
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ pub(super) fn undelivered(history: &History) -> Option<String> {
 }
 
 /// The highest revision among the events and progress notifications of a poll.
-fn last_revision(poll: Op<'_>) -> Option<i128> {
+pub(super) fn last_revision(poll: Op<'_>) -> Option<i128> {
     let messages = poll.output()?.as_list()?;
     let of_messages = messages.filter_map(|message| match message.get("events") {
         Some(events) => integer_at(events.as_list()?.last()?, "revision"),
@@ -66,7 +66,7 @@ fn last_revision(poll: Op<'_>) -> Option<i128> {
     of_messages.max()
 }
 
-fn ends_watch(poll: Op<'_>) -> bool {
+pub(super) fn ends_watch(poll: Op<'_>) -> bool {
     match poll.outcome() {
         Outcome::Ok => {
             let messages = poll.output().and_then(|output| output.as_list());

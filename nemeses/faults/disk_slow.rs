@@ -16,8 +16,8 @@ pub(super) static FAULT: ActionFault = ActionFault {
         services have written to that directory. The number of their calls that were affected is \
         reported, and may be zero. Directory operations and the writeback of mapped pages are \
         not delayed. A waiting call is dropped if its process is killed, and completes early if \
-        it is paused or its clock is patched. Services may exit, and are restarted after \
-        healing. Needs /dev/fuse (local, docker or ssh backend): the data directory becomes a \
+        it is paused or its clock is patched. Services may exit, but not crash, and are restarted \
+        after healing. Needs /dev/fuse (local, docker or ssh backend): the data directory becomes a \
         mount point, without extended attributes.",
     params: &[
         disk::OPERATIONS,

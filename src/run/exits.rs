@@ -53,7 +53,7 @@ impl ExitsState {
 }
 
 impl Exits {
-    /// The exits of a removed member are recorded as `stop`, which is no crash.
+    /// The exits of a removed member are recorded as `stop`, unless they are crash signals.
     pub fn set_removed(&self, node: &str, removed: bool) {
         let Ok(mut state) = self.0.lock() else { return };
         match removed {
@@ -69,7 +69,7 @@ impl Exits {
 
     fn note(&self, ended: ExitRecord, pid: i32) {
         let Ok(mut state) = self.0.lock() else { return };
-        if state.removed.contains(&ended.node) {
+        if state.removed.contains(&ended.node) && !history::is_crash_signal(&ended.how) {
             state.record("stop", &ended);
         } else if self
             .supervisor()

@@ -16,7 +16,7 @@ pub struct FaultEvents {
     pub victims: BTreeMap<u64, Vec<(String, String)>>,
     /// Further fields of the events of each fault.
     pub fields: BTreeMap<u64, Map<String, Value>>,
-    /// The nodes that lost synced data.
+    /// The nodes that lost synced data, and did not get it back.
     pub damaged: BTreeSet<String>,
     /// The `end` events of faults whose victims stay down. They are recorded last.
     pub deferred: Vec<Event>,
@@ -42,9 +42,10 @@ impl FaultEvents {
         for (field, content) in self.fields.get(&event.id).into_iter().flatten() {
             value[field] = content.clone();
         }
-        if value["data"] == "damaged" {
+        if value["data"] == "damaged" && event.phase == Phase::End {
+            let nodes = victims.iter().map(|(node, _)| node.clone());
             self.damaged
-                .extend(victims.iter().map(|(node, _)| node.clone()));
+                .extend(nodes.filter(|node| value["restored_ns"].get(node).is_none()));
         }
         let recorded = Event::new(0, Process::nemesis(), Kind::Info, event.fault, value);
         if event.phase == Phase::Begin

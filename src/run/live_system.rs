@@ -1,6 +1,7 @@
 //! The system under test while faults act on it: restarts and reconfigures its services, and renders
 //! its user-defined faults. Membership changes are in `live_system/membership.rs`.
 
+mod member_reads;
 mod membership;
 
 use std::collections::BTreeMap;
@@ -24,10 +25,11 @@ use super::clients::Launchers;
 use super::deploy::{self, Layout, NodeDefinition, Observers};
 use super::error::StageError;
 use super::exits::Exits;
-use super::logs::expected::ExpectedErrors;
+use super::logs::expected::{Excuse, ExpectedErrors};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
 use crate::suite::Cell;
+pub use member_reads::Recording;
 
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
@@ -40,6 +42,8 @@ pub struct LiveSystem {
     pub expected_errors: ExpectedErrors,
     /// The faults of the run, once they are fitted to the granted lease.
     pub plan: OnceLock<Vec<PlannedFault>>,
+    /// The history, for reading members before their removal.
+    pub recording: OnceLock<Recording>,
     cell: Cell,
     nodes: BTreeMap<String, Node>,
     executable: String,
@@ -82,6 +86,7 @@ impl LiveSystem {
         let system = LiveSystem {
             expected_errors: ExpectedErrors::default(),
             plan: OnceLock::new(),
+            recording: OnceLock::new(),
             cell: cell.clone(),
             nodes: cluster
                 .nodes()
@@ -316,8 +321,13 @@ impl Deployment for LiveSystem {
     }
 
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {
+        let planned = self.fault(fault)?;
+        let excuse = match planned.fault.damages_data() || planned.effect().excuses_crashes() {
+            true => Excuse::Panics,
+            false => Excuse::FatalErrors,
+        };
         self.expected_errors
-            .set(&self.nodes[node], Some(fault), expected)
+            .set(&self.nodes[node], Some(fault), expected.then_some(excuse))
             .await
             .map_err(text)
     }
@@ -343,6 +353,10 @@ impl Deployment for LiveSystem {
 
     async fn add_member(&self, node: &str) -> Result<(), String> {
         self.join(node).await
+    }
+
+    async fn read_member(&self, node: &str, is_disturbed: &(dyn Fn() -> bool + Sync)) {
+        self.read_departing(node, is_disturbed).await;
     }
 
     async fn remove_member(&self, node: &str) -> Result<(), String> {

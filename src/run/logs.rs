@@ -16,6 +16,7 @@ use cluster::{Cluster, Error, Node};
 use history::{Event, Header};
 use regex::bytes::RegexSet;
 use serde_json::{Value, json};
+use systems::System;
 use tokio::sync::mpsc;
 
 use super::deploy::{self, Layout};
@@ -23,6 +24,7 @@ use super::error::StageError;
 use super::exits::observed;
 use super::live_system::LiveSystem;
 use crate::suite::VAULT;
+use expected::Excuse;
 
 /// How long reading one log may take.
 const READ_WITHIN: Duration = Duration::from_secs(20);
@@ -81,10 +83,12 @@ pub async fn look(
         let files = node.find(".log").await.map_err(StageError::node(node))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
             let expected = system.expected_errors.ranges(node.name(), &file);
-            let fatal = system.definition(node.name()).bad_log();
-            let read =
-                tokio::time::timeout(READ_WITHIN, read(node, &file, patterns, fatal, &expected))
-                    .await;
+            let definition = system.definition(node.name());
+            let read = tokio::time::timeout(
+                READ_WITHIN,
+                read(node, &file, patterns, definition, &expected),
+            )
+            .await;
             match read {
                 Ok(Ok(log)) => {
                     // The recorder outlives this.
@@ -104,13 +108,14 @@ pub async fn look(
     trouble
 }
 
-/// Scans one log. Within the `expected` byte ranges, matches of the `fatal` patterns are only counted.
+/// Scans one log. Within the `expected` byte ranges, the excused matches of the system's
+/// patterns are recorded separately.
 async fn read<'p>(
     node: &Node,
     file: &str,
     patterns: &'p Patterns,
-    fatal: &'p [String],
-    expected: &[Range<u64>],
+    system: &'p System,
+    expected: &[(Range<u64>, Excuse)],
 ) -> Result<Log<'p>, Error> {
     let mut log = Log::new(patterns);
     let mut offset = 0;
@@ -120,14 +125,17 @@ async fn read<'p>(
             log.end();
             return Ok(log);
         }
-        let bounds = expected.iter().flat_map(|range| [range.start, range.end]);
+        let bounds = expected
+            .iter()
+            .flat_map(|(range, _)| [range.start, range.end]);
         if let Some(next) = bounds.filter(|&bound| bound > offset).min() {
             piece.truncate((next - offset) as usize);
         }
-        log.excused = if expected.iter().any(|range| range.contains(&offset)) {
-            fatal
-        } else {
-            &[]
+        let current = expected.iter().filter(|(range, _)| range.contains(&offset));
+        log.excused = match current.map(|(_, excuse)| excuse).max() {
+            Some(Excuse::Panics) => system.bad_log(),
+            Some(Excuse::FatalErrors) => system.own_bad_log(),
+            None => &[],
         };
         offset += piece.len() as u64;
         log.take(&piece);
@@ -140,6 +148,7 @@ struct Log<'p> {
     /// The patterns whose matches a fault explains at this place in the log.
     excused: &'p [String],
     excused_matches: u64,
+    first_excused: Option<String>,
     lines: u64,
     found: Vec<Option<PatternMatches>>,
     /// The beginning of a line of which the rest has not been read.
@@ -186,6 +195,7 @@ impl<'p> Log<'p> {
             patterns,
             excused: &[],
             excused_matches: 0,
+            first_excused: None,
             lines: 0,
             found: patterns.texts.iter().map(|_| None).collect(),
             begun: Vec::new(),
@@ -254,6 +264,7 @@ impl<'p> Log<'p> {
         for pattern in &self.patterns.set.matches_at(line, from) {
             if self.excused.contains(&self.patterns.texts[pattern]) {
                 self.excused_matches += 1;
+                self.first_excused.get_or_insert_with(|| clipped(line));
                 continue;
             }
             let found = self.found[pattern].get_or_insert_default();
@@ -285,7 +296,8 @@ impl<'p> Log<'p> {
             "looked_for": self.patterns.texts,
             "found": found.collect::<Vec<_>>(),
         });
-        if self.excused_matches > 0 {
+        if let Some(line) = &self.first_excused {
+            value["first_explained"] = line.as_str().into();
             value["explained_by_faults"] = self.excused_matches.into();
         }
         value
@@ -375,6 +387,7 @@ mod tests {
                 &[
                     "panic: runtime error: index out of range [3] with length 3",
                     "fatal error: concurrent map writes",
+                    "SIGSEGV: segmentation violation",
                     "2026-12-17 05:59:46.057939 C | etcdmain: walpb: crc mismatch",
                     r#"{"level":"fatal","ts":"2026-12-17T05:59:46.057Z","msg":"discovery failed"}"#,
                     "2026-12-17 05:59:46.057939 W | etcdserver: alarm CORRUPT raised by peer 8e9e05c5",

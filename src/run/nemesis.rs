@@ -15,6 +15,7 @@ use nemeses::{
     ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
     Targets,
 };
+use policy::{Observation, RefusedHeal};
 use report::result::FaultOutcome;
 use tokio::sync::{mpsc, oneshot};
 
@@ -22,7 +23,7 @@ use super::deploy;
 use super::error::StageError;
 use super::fault_events::FaultEvents;
 use super::holders::HolderBoard;
-use super::live_system::LiveSystem;
+use super::live_system::{LiveSystem, Recording};
 use super::observe::LeaderBoard;
 use super::observed::ObservedLog;
 use super::state::RunState;
@@ -57,6 +58,9 @@ pub struct Setup<'a> {
     pub events: CellEvents,
 }
 
+/// The faults whose healing the system refused, each with the reason.
+type Refusals = Vec<(u64, String)>;
+
 /// A handle to the running nemesis.
 pub struct NemesisTask {
     time_limit: Arc<AtomicU64>,
@@ -64,7 +68,7 @@ pub struct NemesisTask {
     elastic: Option<Arc<Nemesis>>,
     fault_events: Arc<Mutex<FaultEvents>>,
     stop: Option<oneshot::Sender<()>>,
-    task: Option<tokio::task::JoinHandle<NemesisOutcome>>,
+    task: Option<tokio::task::JoinHandle<(NemesisOutcome, Refusals)>>,
 }
 
 /// The fault outcomes and errors of the nemesis after healing.
@@ -96,6 +100,11 @@ impl NemesisTask {
             move || clock.now()
         });
         setup.system.plan.get_or_init(|| plan.faults().to_vec());
+        let history = setup.ledger.with_file_name("history.jsonl");
+        setup
+            .system
+            .recording
+            .get_or_init(|| Recording::new(history, setup.state.clone()));
         let run_clock = setup.clock;
         let access = OnCluster::new(setup.cluster, setup.system.clone(), &clock);
         let mut processes = setup.programs;
@@ -110,7 +119,9 @@ impl NemesisTask {
             holder: setup.state.holders,
             application: setup.application,
         };
+        let (refusals, supervisor) = (setup.sink.clone(), setup.system.supervisor().clone());
         let (sink, events) = (setup.sink, setup.events);
+        supervisor.workload_started();
         let nemesis = Nemesis::new(
             plan,
             cell.effective_timing(),
@@ -121,6 +132,9 @@ impl NemesisTask {
             Box::new(move |event: &NemesisEvent| {
                 tracing::info!(cell = planned.id, phase = ?event.phase, "fault {} {}", event.fault, event.target);
                 let begins = event.phase == Phase::Begin;
+                if let Some(since_ns) = event.since_ns {
+                    supervisor.fault_started(run_clock.instant(since_ns).into());
+                }
                 events.emit(CellEvent::Fault {
                     id: event.id,
                     what: begins.then(|| format!("{} {}", event.fault, event.target)),
@@ -147,12 +161,17 @@ impl NemesisTask {
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
-            nemesis
+            let outcome = nemesis
                 .run_until(async {
                     // A sender that is gone says the same as one that sends.
                     let _ = stopped.await;
                 })
-                .await
+                .await;
+            let refused = nemesis.refused_heals();
+            for (id, reason) in refused.clone() {
+                let _ = refusals.send(RefusedHeal::new(id, reason).to_event());
+            }
+            (outcome, refused)
         });
         Ok(NemesisTask {
             time_limit,
@@ -193,7 +212,7 @@ impl NemesisTask {
                 .unwrap_or_else(PoisonError::into_inner),
         );
         match joined {
-            Ok(finished) => healed(finished, events),
+            Ok((finished, refused)) => healed(finished, &refused, events),
             Err(why) => NemesisReport {
                 events,
                 outcomes: Vec::new(),
@@ -203,7 +222,7 @@ impl NemesisTask {
     }
 }
 
-fn healed(finished: NemesisOutcome, events: FaultEvents) -> NemesisReport {
+fn healed(finished: NemesisOutcome, refused: &Refusals, events: FaultEvents) -> NemesisReport {
     let mut trouble: Vec<String> = finished
         .unhealed
         .iter()
@@ -215,7 +234,12 @@ fn healed(finished: NemesisOutcome, events: FaultEvents) -> NemesisReport {
             .map(|error| format!("faults.jsonl: {error}")),
     );
     let outcomes: Vec<FaultOutcome> = finished.outcomes.into_iter().map(outcome).collect();
-    for fault in outcomes.iter().filter(|fault| !fault.healed) {
+    let is_ours = |fault: &&FaultOutcome| refused.iter().all(|(id, _)| *id != fault.id);
+    for fault in outcomes
+        .iter()
+        .filter(|fault| !fault.healed)
+        .filter(is_ours)
+    {
         trouble.push(format!(
             "fault {} was not healed: {}",
             fault.id, fault.evidence

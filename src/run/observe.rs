@@ -109,6 +109,18 @@ impl Observer {
         self.talk.can(STATUS)
     }
 
+    /// Performs an operation of the workload.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn ask(
+        &mut self,
+        request: &Request<'_>,
+        within: Duration,
+    ) -> Result<Response, CallError> {
+        self.talk.ask(request, within).await
+    }
+
     /// Whether clients can use the server.
     ///
     /// # Errors

@@ -18,6 +18,8 @@ pub struct RunState {
     pub occurrences: Occurrences,
     /// The holder of each lock.
     pub holders: HolderBoard,
+    /// Notified when the invocation of a process outside the driver has been recorded.
+    pub named_invocation: Arc<tokio::sync::Notify>,
     /// Absent in workloads without locks, whose operations are not inspected.
     locks: Option<Arc<LockWorkload>>,
 }
@@ -64,6 +66,9 @@ impl RunState {
     pub fn observe(&self, event: &Event) {
         if let Process::Number(process) = event.process {
             return self.observe_client(process, event);
+        }
+        if event.kind == Kind::Invoke {
+            self.named_invocation.notify_waiters();
         }
         if event.kind != Kind::Info || event.process != Process::observer() {
             return;

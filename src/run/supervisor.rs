@@ -1,5 +1,7 @@
 //! Starts services, runs their `after-start` hooks, and restarts them after an expected exit.
 
+mod crash_loops;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,13 +12,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::deploy;
+use crash_loops::{ExitLog, ExpectedExit};
 
 /// The pause between two attempts of a hook.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A service that exits at once is restarted at this interval.
 const RESTART_EVERY: Duration = Duration::from_millis(500);
 /// This many expected exits of a service are worth a note.
-const LOOP_EXITS: u64 = 3;
+const LOOP_EXITS: usize = 3;
 /// The time limit of one attempt of `after-start`.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
 /// How long a restart waits for `after-start`, which may need another fault to be healed first.
@@ -50,7 +53,9 @@ struct State {
     starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// Why a service is not yet fully started.
     pending: BTreeMap<Key, String>,
-    expected_exits: BTreeMap<Key, u64>,
+    /// When each service was last started.
+    started: BTreeMap<Key, Instant>,
+    expected: ExitLog,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
     tasks: JoinSet<()>,
@@ -95,13 +100,36 @@ impl Supervisor {
         Some(format!("{service} on {node}: {why}"))
     }
 
+    /// Notes that the system has started, and the workload begins.
+    pub fn workload_started(&self) {
+        self.state().expected.workload_start = Some(Instant::now());
+    }
+
+    /// Notes the earliest effect of a fault.
+    pub fn fault_started(&self, since: Instant) {
+        let first = &mut self.state().expected.first_fault;
+        *first = Some(first.map_or(since, |first| first.min(since)));
+    }
+
+    /// Why a service outside the `down` nodes may be in a crash loop, if there is one.
+    pub fn crash_loop(&self, down: &[String]) -> Option<String> {
+        let (state, now) = (self.state(), Instant::now());
+        let mut restartable = state.started.iter().filter(|(key, _)| {
+            let policy = state.policies.get(*key);
+            !down.contains(&key.0) && policy.is_some_and(|policy| !policy.expected_exits.is_empty())
+        });
+        restartable.find_map(|((node, service), started)| {
+            state.expected.instability((node, service), *started, now)
+        })
+    }
+
     /// One sentence for each service that may be in a restart loop.
     pub fn restart_loops(&self) -> Vec<String> {
-        let state = self.state();
-        let looping = state
-            .expected_exits
-            .iter()
-            .filter(|(_, count)| **count >= LOOP_EXITS);
+        let mut counts: BTreeMap<Key, usize> = BTreeMap::new();
+        for exit in &self.state().expected.exits {
+            *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
+        }
+        let looping = counts.iter().filter(|(_, count)| **count >= LOOP_EXITS);
         looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", deploy::log_of(service))).collect()
     }
 
@@ -132,7 +160,18 @@ impl Supervisor {
             return false;
         };
         let node = policy.node.clone();
-        *state.expected_exits.entry(key.clone()).or_default() += 1;
+        let at = Instant::now();
+        let uptime = state
+            .started
+            .get(&key)
+            .map_or(Duration::ZERO, |started| at - *started);
+        state.expected.exits.push(ExpectedExit {
+            node: key.0.clone(),
+            service: key.1.clone(),
+            how: how.to_owned(),
+            at,
+            uptime,
+        });
         while state.tasks.try_join_next().is_some() {}
         state.tasks.spawn(self.clone().revive(key, node, pid));
         true
@@ -168,6 +207,7 @@ impl Supervisor {
         let policy = policy
             .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
         let spec = deploy::shell(&policy.name, &policy.script, policy.system.secrets());
+        self.state().started.insert(key.clone(), Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));
         if let Some(script) = policy.after_start.clone() {

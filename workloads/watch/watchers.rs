@@ -37,6 +37,10 @@ struct Watcher {
     f: &'static str,
     due_ns: u64,
     reconnect_at_ns: u64,
+    /// The revision that its watch must reach before it is replaced; set when that is due.
+    marker: Option<u64>,
+    /// The revision up to which its watch owes nothing.
+    reached: u64,
     server: usize,
     /// The first revision that it has not received.
     cursor: u64,
@@ -52,6 +56,8 @@ impl Watchers {
             f: WATCH,
             due_ns: 0,
             reconnect_at_ns: u64::MAX,
+            marker: None,
+            reached: 0,
             server,
             cursor: 0,
             from: 0,
@@ -97,8 +103,15 @@ impl Watchers {
         let watcher = &mut self.watchers[update.thread];
         let polled = Polled::of(update);
         watcher.cursor = watcher.cursor.max(polled.revision.saturating_add(1));
+        watcher.reached = watcher.reached.max(polled.revision);
+        if update.time >= watcher.reconnect_at_ns {
+            watcher.marker.get_or_insert(self.last_write);
+        }
+        let is_finished = watcher
+            .marker
+            .is_some_and(|marker| watcher.reached >= marker);
         // A new process needs a new watch: the checker follows one stream per process.
-        if !polled.is_open || update.time >= watcher.reconnect_at_ns {
+        if !polled.is_open || is_finished {
             self.resume(update, polled.oldest);
         } else {
             self.poll(update.thread, update.time + POLL_AFTER_NS);
@@ -172,6 +185,10 @@ impl Generator for Watchers {
                 self.compacted_at_ns = update.time;
             }
             (COMPACT, Outcome::Fail) => {}
+            (WATCH | MULTI_WATCH, Outcome::Invoked) => {
+                watcher.marker = None;
+                watcher.reached = update.value["from"].as_u64().unwrap_or(0).saturating_sub(1);
+            }
             (WATCH | MULTI_WATCH, Outcome::Ok) => {
                 let mean_ns = self.params.duration_ns("reconnect-every");
                 if mean_ns > 0 {

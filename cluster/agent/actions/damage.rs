@@ -131,12 +131,25 @@ impl Primitive for Damage {
                 Stage::Install => data?.damage(&damage, copies, random),
                 Stage::Verify => data?.verify(&damage, copies),
                 _ => {
-                    let summary = match &copies.undamaged {
-                        Some(undamaged) => data?.heal(undamaged, &services)?,
-                        None => "the data was not changed",
+                    let (summary, restored) = match &copies.undamaged {
+                        Some(undamaged) => match data?.heal(undamaged, &services)? {
+                            true => (
+                                "restored the undamaged data, because a service had exited",
+                                true,
+                            ),
+                            false => (
+                                "the services are running, so their data was left as it is",
+                                false,
+                            ),
+                        },
+                        None => ("the data was not changed", true),
                     };
                     backups.remove(&fault);
-                    Ok(summary.to_owned().into())
+                    let outdated = matches!(damage, Damage::Wipe | Damage::Rollback);
+                    Ok(ActionReport {
+                        summary: summary.to_owned(),
+                        facts: json!({ "restored": restored, "outdated": outdated }),
+                    })
                 }
             }
         })
@@ -254,7 +267,8 @@ impl Data {
     }
 
     /// Restores the data if a service has exited, unless another one still uses the directory.
-    fn heal(&self, undamaged: &Snapshot, services: &[Service]) -> Result<&'static str, Refusal> {
+    /// Returns whether it did.
+    fn heal(&self, undamaged: &Snapshot, services: &[Service]) -> Result<bool, Refusal> {
         let trees: Vec<_> = services
             .iter()
             .map(Service::look)
@@ -264,7 +278,7 @@ impl Data {
             .flatten()
             .any(|process| self.is_open_in(process.pid));
         if in_use || !trees.iter().any(Vec::is_empty) {
-            return Ok("the services are running, so their data was left as it is");
+            return Ok(false);
         }
         undamaged
             .restore(&self.dir)
@@ -275,7 +289,7 @@ impl Data {
             .first()
         {
             Some(path) => Err(not_verified(format!("{} was not restored", path.display()))),
-            None => Ok("restored the undamaged data, because a service had exited"),
+            None => Ok(true),
         }
     }
 

@@ -74,7 +74,8 @@ pub(super) async fn wait_for_port(
     }
 }
 
-/// Waits until every server that is not `down` for good is ready, and a leader is known.
+/// Waits until every server that is not `down` for good is ready, a leader is known, and no service
+/// is in a crash loop.
 ///
 /// # Errors
 /// Which server is not, when the cell's time for it is over.
@@ -112,6 +113,10 @@ pub async fn settle(
         }
         why = "no leader is known".to_owned();
         while leaders.lacks_leader(down) {
+            tokio::time::sleep(POLL).await;
+        }
+        while let Some(unstable) = exits.supervisor().crash_loop(&absent) {
+            why = unstable;
             tokio::time::sleep(POLL).await;
         }
     };

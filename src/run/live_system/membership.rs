@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{LiveSystem, text};
 use crate::run::deploy;
+use crate::run::logs::expected::Excuse;
 
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
@@ -156,11 +157,15 @@ impl LiveSystem {
         names
     }
 
-    /// A removed server may exit by itself, with a fatal error.
+    /// A removed server may exit by itself, with a fatal error, but must not crash.
     async fn set_removed(&self, node: &str, removed: bool) -> Result<(), String> {
         self.exits.set_removed(node, removed);
         self.expected_errors
-            .set(&self.nodes[node], None, removed)
+            .set(
+                &self.nodes[node],
+                None,
+                removed.then_some(Excuse::FatalErrors),
+            )
             .await
             .map_err(text)
     }

@@ -9,6 +9,15 @@ use cluster::{Error, Node};
 /// The length of each log of a node at one moment.
 type Lengths = BTreeMap<String, u64>;
 
+/// Which log lines a fault explains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Excuse {
+    /// Those that match the system's own `bad-log`.
+    FatalErrors,
+    /// Also the panic and crash messages of language runtimes.
+    Panics,
+}
+
 /// The periods of a run in which errors were expected.
 #[derive(Debug, Default)]
 pub struct ExpectedErrors(Mutex<Vec<Period>>);
@@ -18,22 +27,29 @@ struct Period {
     node: String,
     /// The fault's number; `None` for the removal of a member.
     cause: Option<u64>,
+    excuse: Excuse,
     from: Lengths,
     until: Option<Lengths>,
 }
 
 impl ExpectedErrors {
-    /// Starts or ends a period.
+    /// Starts a period with this excuse, or ends it with `None`.
     ///
     /// # Errors
     /// If the node is gone.
-    pub async fn set(&self, node: &Node, cause: Option<u64>, expected: bool) -> Result<(), Error> {
+    pub async fn set(
+        &self,
+        node: &Node,
+        cause: Option<u64>,
+        excuse: Option<Excuse>,
+    ) -> Result<(), Error> {
         let now: Lengths = node.sizes(".log").await?.into_iter().collect();
         let mut periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if expected {
+        if let Some(excuse) = excuse {
             periods.push(Period {
                 node: node.name().to_owned(),
                 cause,
+                excuse,
                 from: now,
                 until: None,
             });
@@ -47,11 +63,14 @@ impl ExpectedErrors {
     }
 
     /// The byte ranges of one log.
-    pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<Range<u64>> {
+    pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<(Range<u64>, Excuse)> {
         let length = |lengths: &Lengths| lengths.get(file).copied().unwrap_or(0);
         let periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let here = periods.iter().filter(|period| period.node == node);
-        here.map(|period| length(&period.from)..period.until.as_ref().map_or(u64::MAX, length))
-            .collect()
+        here.map(|period| {
+            let end = period.until.as_ref().map_or(u64::MAX, length);
+            (length(&period.from)..end, period.excuse)
+        })
+        .collect()
     }
 }

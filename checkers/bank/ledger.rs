@@ -1,0 +1,295 @@
+//! Compares the balances at the end of a run with the transfers that were acknowledged.
+//!
+//! A lost or repeated transfer preserves the total. But once the workload has stopped, each balance
+//! must be the opening balance plus all acknowledged transfers and some of the indeterminate ones.
+//! Earlier reads are not compared, because snapshot isolation allows them to be stale.
+
+use std::collections::BTreeMap;
+
+use history::{EventRef, History, Kind, MemberRead, Op, Outcome};
+use rustc_hash::FxHashSet;
+
+use crate::ident::integer_at;
+use crate::membership::undisturbed_reads;
+use crate::words::{self, Story};
+use crate::{Checked, Reason, host};
+
+/// How many partial sums the search may visit.
+const STEPS_MAX: usize = 2_000_000;
+/// With this many indeterminate transfers, a few lost ones are likely to go unnoticed.
+const MASKING_MIN: usize = 16;
+/// How far a departing member may lag, in nanoseconds.
+const LAG_MAX_NS: u64 = 5_000_000_000;
+
+/// Accounts are numbered by their place in the header.
+#[derive(Clone, Copy)]
+struct Transfer {
+    from: usize,
+    to: usize,
+    amount: i128,
+}
+
+struct Ledger<'h> {
+    history: &'h History,
+    accounts: Vec<&'h str>,
+    opening: i128,
+}
+
+/// The verdict on the balances at the end; `None` unless a run recorded the history to its end.
+pub(super) fn check(history: &History) -> Option<Checked> {
+    let header = &history.header;
+    if header.rules() < 2 {
+        return None;
+    }
+    let accounts = header.params.get("accounts")?.as_array()?.iter();
+    let ledger = Ledger {
+        history,
+        accounts: accounts.filter_map(|name| name.as_str()).collect(),
+        opening: header.param_u64("opening_balance")?.into(),
+    };
+    let mut events = history.events();
+    let stopped = events.rfind(|event| event.is_observer() && event.f() == "asked")?;
+    Some(ledger.check(stopped))
+}
+
+impl<'h> Ledger<'h> {
+    fn check(&self, stopped: EventRef<'h>) -> Checked {
+        let reads = self
+            .history
+            .ops_of(&["read"])
+            .filter(|op| op.is_ok() && op.invoke.index() > stopped.index() && !op.is_member_read());
+        // Each server may have been catching up until its last read.
+        let last: BTreeMap<Option<&str>, Op<'h>> = reads.map(|op| (op.node(), op)).collect();
+        if last.is_empty() {
+            let why = "the balances were not read after healing, so transfers may have been lost";
+            return Checked::unknown(Reason::Coverage(why.to_owned()));
+        }
+        let wrong: Vec<Checked> = last.values().filter_map(|&read| self.audit(read)).collect();
+        let may_lag = wrong.len() < last.len();
+        match wrong.into_iter().next() {
+            Some(wrong) if may_lag => return host::unless_nodes_lagged(self.history, wrong),
+            Some(wrong) => return wrong,
+            None => {}
+        }
+        if let Some(member) = self.inconsistent_member() {
+            return Checked::unknown(Reason::Coverage(format!(
+                "before its removal, {member} returned balances that match no recent state: it lost transfers, or lags by more than {}",
+                params::format_ns(LAG_MAX_NS)
+            )));
+        }
+        let transfers = self.history.ops_of(&["transfer"]);
+        match transfers.filter(|op| op.outcome() == Outcome::Info).count() {
+            ..MASKING_MIN => Checked::valid(),
+            count => Checked::valid().blind_spot(format!(
+                "{count} transfers have an unknown outcome, which may hide a few lost ones"
+            )),
+        }
+    }
+
+    fn transfer(&self, op: Op<'_>) -> Option<Transfer> {
+        let account = |field| {
+            let name = op.input().get(field)?.as_str()?;
+            self.accounts.iter().position(|&known| known == name)
+        };
+        Some(Transfer {
+            from: account("from")?,
+            to: account("to")?,
+            amount: integer_at(op.input(), "amount")?,
+        })
+    }
+
+    fn balances(&self, read: Op<'_>) -> Option<Vec<i128>> {
+        let accounts = self.accounts.iter();
+        accounts
+            .map(|name| integer_at(read.output()?, name))
+            .collect()
+    }
+
+    /// The violation that a read after the last transfer shows, if any.
+    fn audit(&self, read: Op<'h>) -> Option<Checked> {
+        let (found, answer) = (self.balances(read)?, read.completion?);
+        let mut expected = vec![self.opening; found.len()];
+        let (mut acknowledged, mut last, mut uncertain) = (0, None, Vec::new());
+        let transfers = self.history.ops_of(&["transfer"]);
+        for op in transfers.filter(|op| op.outcome() != Outcome::Fail) {
+            let transfer = self.transfer(op)?;
+            match op.completion {
+                Some(ok) if op.is_ok() && ok.index() < read.invoke.index() => {
+                    expected[transfer.from] -= transfer.amount;
+                    expected[transfer.to] += transfer.amount;
+                    (acknowledged, last) = (acknowledged + 1, Some(ok));
+                }
+                _ => uncertain.push(transfer),
+            }
+        }
+        let difference = found.iter().zip(&expected).map(|(a, b)| a - b).collect();
+        let count = uncertain.len();
+        if may_sum_to(uncertain, difference) {
+            return None;
+        }
+        let list = |balances: &[i128]| {
+            let named = self.accounts.iter().zip(balances);
+            let named: Vec<String> = named.map(|(name, sum)| format!("{name} = {sum}")).collect();
+            named.join(", ")
+        };
+        let mut story = Story::default();
+        if let Some(last) = last {
+            let note = format!(
+                "the last of {acknowledged} acknowledged transfers leaves {}",
+                list(&expected)
+            );
+            story.add(last, note);
+        }
+        let (who, server) = (words::who(answer), read.node().unwrap_or("any server"));
+        story.add(
+            answer,
+            format!("{who} reads {} through {server}", list(&found)),
+        );
+        story.add_faults(self.history, 0..answer.index());
+        Some(Checked::invalid(story.finish(format!(
+            "Lost or repeated transfers: the final balances read through {server} do not follow from \
+             the {acknowledged} acknowledged transfers and any of the {count} indeterminate ones"
+        ))))
+    }
+
+    /// A member whose balances, before its removal, were possible at no recent time.
+    fn inconsistent_member(&self) -> Option<&'h str> {
+        let mut members = undisturbed_reads(self.history).into_iter();
+        let is_inconsistent = |member: &MemberRead<'h>| {
+            let read = member.ops().filter(|op| op.is_ok()).last();
+            read.and_then(|read| self.was_recent(read)) == Some(false)
+        };
+        members.find(is_inconsistent).map(|member| member.node)
+    }
+
+    /// Whether each balance of a read was within its bounds at one moment shortly before it.
+    fn was_recent(&self, read: Op<'h>) -> Option<bool> {
+        let (found, answer) = (self.balances(read)?, read.completion?);
+        let mut bounds = vec![(self.opening, self.opening); found.len()];
+        let fits = |bounds: &[(i128, i128)]| {
+            let mut both = bounds.iter().zip(&found);
+            both.all(|((low, high), balance)| (low..=high).contains(&balance))
+        };
+        let mut events = Vec::new();
+        let transfers = self.history.ops_of(&["transfer"]);
+        for op in transfers.filter(|op| op.outcome() != Outcome::Fail) {
+            let transfer = self.transfer(op)?;
+            let ok = op.completion.filter(|_| op.is_ok());
+            events.extend(
+                ok.into_iter()
+                    .chain([op.invoke])
+                    .map(|event| (event, transfer)),
+            );
+        }
+        events.retain(|(event, _)| event.index() < answer.index());
+        events.sort_unstable_by_key(|(event, _)| event.index());
+        for (event, Transfer { from, to, amount }) in events {
+            if event.time() + LAG_MAX_NS >= read.start() && fits(&bounds) {
+                return Some(true);
+            }
+            if event.kind() == Kind::Invoke {
+                bounds[from].0 -= amount;
+                bounds[to].1 += amount;
+            } else {
+                bounds[from].1 -= amount;
+                bounds[to].0 += amount;
+            }
+        }
+        Some(fits(&bounds))
+    }
+}
+
+/// Whether some of the transfers change the balances by `difference`. True if the search gives up.
+fn may_sum_to(mut transfers: Vec<Transfer>, difference: Vec<i128>) -> bool {
+    // This settles one account after another, which keeps the set of partial sums small.
+    transfers.sort_unstable_by_key(|transfer| transfer.from.min(transfer.to));
+    let mut bounds = vec![(0, 0); difference.len()];
+    for transfer in &transfers {
+        bounds[transfer.from].0 -= transfer.amount;
+        bounds[transfer.to].1 += transfer.amount;
+    }
+    let is_in = |rest: &[i128], bounds: &[(i128, i128)]| {
+        let mut both = rest.iter().zip(bounds);
+        both.all(|(rest, (low, high))| (low..=high).contains(&rest))
+    };
+    let mut rests = FxHashSet::from_iter([difference]);
+    rests.retain(|rest| is_in(rest, &bounds));
+    let mut steps = 0;
+    for Transfer { from, to, amount } in transfers {
+        steps += rests.len() * bounds.len();
+        if steps > STEPS_MAX {
+            return true;
+        }
+        bounds[from].0 += amount;
+        bounds[to].1 -= amount;
+        let applied = rests.iter().cloned().map(|mut rest| {
+            rest[from] += amount;
+            rest[to] -= amount;
+            rest
+        });
+        rests.extend(applied.collect::<Vec<_>>());
+        rests.retain(|rest| is_in(rest, &bounds));
+    }
+    !rests.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{Verdict, script};
+
+    fn verdict(reads: &str) -> Verdict {
+        let text = format!(
+            r#"param accounts ["a","b"]
+            param opening_balance 10
+            0-1 A transfer - {{"from":"a","to":"b","amount":3}} -> null
+            2-3 B transfer - {{"from":"a","to":"b","amount":2}} -> info timeout
+            4-5 A transfer - {{"from":"b","to":"a","amount":1}} -> fail mismatch
+            6-7 A read - null -> {{"a":10,"b":10}} @n1
+            8 observer asked - {{"until_ns":8000000}}
+            {reads}"#
+        );
+        check(&script::history("bank", &text)).unwrap().verdict
+    }
+
+    #[test]
+    fn final_balances_follow_from_the_transfers() {
+        let read = |a: u64| format!(r#"9-10 A read - null -> {{"a":{a},"b":{}}} @n1"#, 20 - a);
+        for a in 0..=20 {
+            assert_eq!(verdict(&read(a)) == Verdict::Valid, a == 5 || a == 7, "{a}");
+        }
+        assert!(matches!(verdict(""), Verdict::Unknown(_)));
+    }
+
+    #[test]
+    fn only_the_last_read_of_each_server_counts() {
+        let reads = r#"9-10 A read - null -> {"a":10,"b":10} @n1
+            11-12 A read - null -> {"a":7,"b":13} @n2"#;
+        assert_eq!(verdict(reads), Verdict::Invalid);
+        assert_eq!(verdict(&reads.replace("n2", "n1")), Verdict::Valid);
+    }
+
+    proptest! {
+        #[test]
+        fn the_search_agrees_with_brute_force(
+            transfers in prop::collection::vec((0..3usize, 1..3usize, 1..4i128), 0..7),
+            a in -4..5i128,
+            b in -4..5i128,
+        ) {
+            let transfer = |(from, step, amount)| Transfer { from, to: (from + step) % 3, amount };
+            let transfers: Vec<Transfer> = transfers.into_iter().map(transfer).collect();
+            let difference = vec![a, b, -a - b];
+            let is_possible = (0..1 << transfers.len()).any(|subset: usize| {
+                let mut sum = vec![0; 3];
+                for (_, one) in transfers.iter().enumerate().filter(|(at, _)| subset >> at & 1 == 1) {
+                    sum[one.from] -= one.amount;
+                    sum[one.to] += one.amount;
+                }
+                sum == difference
+            });
+            prop_assert_eq!(may_sum_to(transfers, difference), is_possible);
+        }
+    }
+}

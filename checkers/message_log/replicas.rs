@@ -1,0 +1,168 @@
+//! Checks that each server has all messages, in a run that replays the logs through every server.
+//!
+//! A replay begins with an `assign` that names its server, and polls each log from offset 0.
+
+use std::collections::BTreeMap;
+
+use history::{EventRef, History, Op};
+
+use super::log::Logs;
+use super::{Part, came, parts};
+use crate::faults::covered;
+use crate::membership::undisturbed_reads;
+use crate::words::{self, Story};
+use crate::{Checked, Reason, host};
+
+/// A server that returns nothing new for this long has stopped catching up.
+const STUCK_NS: u64 = 3_000_000_000;
+
+/// One server's answers about one log.
+#[derive(Clone, Copy)]
+struct Replay<'h> {
+    /// Messages acknowledged before this event are due.
+    marker: EventRef<'h>,
+    /// The first offset that it returned, and the poll.
+    first: Option<(u64, Op<'h>)>,
+    /// The offset after the last that it returned.
+    next: u64,
+    /// When it last returned a message, or was first polled.
+    active_ns: u64,
+    last: Op<'h>,
+}
+
+/// The first server that lacks an acknowledged message; `None` if none does.
+pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
+    // Each server may have been catching up until its last replay.
+    let mut finals: BTreeMap<&str, Vec<Op<'h>>> = BTreeMap::new();
+    for op in history
+        .ops_of(&["assign", "poll"])
+        .filter(|op| !op.is_member_read())
+    {
+        match (op.f(), op.node()) {
+            ("assign", Some(node)) => drop(finals.insert(node, vec![op])),
+            (_, Some(node)) => finals
+                .get_mut(node)
+                .into_iter()
+                .for_each(|ops| ops.push(op)),
+            _ => {}
+        }
+    }
+    let finals = finals
+        .into_iter()
+        .map(|(node, ops)| (node, ops[0].invoke, ops));
+    let members = undisturbed_reads(history).into_iter();
+    let members = members.map(|read| (read.node, read.begin, read.ops().collect()));
+    let mut results = Vec::new();
+    for (node, marker, ops) in members.chain(finals) {
+        for (log, replay) in replays(marker, &ops) {
+            results.extend(replay.check(logs, node, log));
+        }
+    }
+    results
+        .into_iter()
+        .min_by_key(|result| result.counterexample.is_none())
+}
+
+fn replays<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay<'h>> {
+    let mut replays = BTreeMap::new();
+    for &op in ops.iter().filter(|op| op.is_ok() && op.f() == "poll") {
+        let request = op.input().as_list().and_then(|mut parts| parts.next());
+        let Some(log) = request.and_then(|part| part.as_list()?.nth(1)?.as_str()) else {
+            continue;
+        };
+        let replay = replays.entry(log).or_insert(Replay {
+            marker,
+            first: None,
+            next: 0,
+            active_ns: op.start(),
+            last: op,
+        });
+        replay.last = op;
+        for part in parts(op) {
+            let Part::Poll(answer) = part else { continue };
+            let messages = came(answer).filter(|(name, _)| *name == log);
+            for offset in messages
+                .flat_map(|(_, messages)| messages)
+                .filter_map(|(offset, _)| offset)
+            {
+                replay.first.get_or_insert((offset, op));
+                (replay.next, replay.active_ns) = (offset.saturating_add(1), op.start());
+            }
+        }
+    }
+    replays
+}
+
+impl<'h> Replay<'h> {
+    fn check(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Checked> {
+        let history = self.marker.history();
+        let order = &logs.order[logs.names.iter().position(|name| name == log)?];
+        let mut due = order.iter().filter_map(|&(offset, message)| {
+            let message = logs.messages[message as usize];
+            let send = message.send.filter(|send| send.is_ok())?.completion?;
+            // A message that was sent again has its later offsets from later sends.
+            (message.offset == Some(offset) && send.index() < self.marker.index()).then_some((
+                offset,
+                message.value,
+                send,
+            ))
+        });
+        let skipped = |offset| self.first.filter(|(first, _)| offset < *first);
+        let (offset, value, send) =
+            due.find(|&(offset, ..)| skipped(offset).is_some() || offset >= self.next)?;
+        let value = words::value(value);
+        let (poll, answer) = match skipped(offset) {
+            Some((first, poll)) => (poll, format!("begins {log} at offset {first}")),
+            None => {
+                let idle_ns = self.last.start().saturating_sub(self.active_ns);
+                let stalled_ns = covered(&host::stalls(history), self.active_ns, self.last.start());
+                if idle_ns < STUCK_NS || stalled_ns > idle_ns / 5 {
+                    return Some(Checked::unknown(Reason::Coverage(format!(
+                        "{node} was not read up to offset {offset} of {log}: see its logs, or raise `settle`"
+                    ))));
+                }
+                (
+                    self.last,
+                    format!("still returns nothing from offset {} on", self.next),
+                )
+            }
+        };
+        let mut story = Story::default();
+        story.add(
+            send,
+            format!("{value} is acknowledged at offset {offset} of {log}"),
+        );
+        story.add(poll.completion?, format!("{node} {answer}"));
+        story.add_faults_within(history);
+        Some(Checked::invalid(story.finish(format!(
+            "Incomplete replica: {node} lacks the acknowledged message {value} at offset {offset} of {log}"
+        ))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Verdict, script};
+
+    /// The verdict if n2 returns these messages, and nothing more until `last_ms`.
+    fn verdict(messages: &str, last_ms: u64) -> Option<Verdict> {
+        let text = format!(
+            r#"0-1 A send - [["send","x",7]] -> [["send","x",[1,7]]]
+            2-3 A send - [["send","x",8]] -> [["send","x",[2,8]]]
+            4-5 B assign - null -> null @n2
+            6-7 B poll - [["poll","x",0]] -> [["poll",{{"x":{messages}}}]] @n2
+            {last_ms}-{last_ms} B poll - [["poll","x",2]] -> [["poll",{{"x":[]}}]] @n2"#
+        );
+        let history = script::history("message-log", &text);
+        check(&history, &Logs::of(&history)).map(|checked| checked.verdict)
+    }
+
+    #[test]
+    fn a_server_must_have_the_whole_log() {
+        assert_eq!(verdict("[[1,7],[2,8]]", 9_000), None);
+        assert_eq!(verdict("[[2,8]]", 10), Some(Verdict::Invalid));
+        assert_eq!(verdict("[[1,7]]", 9_000), Some(Verdict::Invalid));
+        assert!(matches!(verdict("[[1,7]]", 10), Some(Verdict::Unknown(_))));
+    }
+}

@@ -1,0 +1,169 @@
+//! Finds watches that stayed open but stopped delivering, although no fault was in their way.
+
+use std::collections::BTreeMap;
+
+use history::{EventRef, History, Op};
+
+use super::end_marker::{ends_watch, last_revision};
+use crate::damaged_nodes::DamagedNodes;
+use crate::faults::{Effect, Spans, covered, faults, join};
+use crate::ident::integer_at;
+use crate::params::{Param, Takes};
+use crate::words::{self, Story};
+use crate::{Counterexample, host};
+
+pub(super) const SILENCE_BOUND: Param = Param {
+    name: "silence_bound_ms",
+    takes: Takes::Count,
+    default: "8000",
+    about: "how long, outside faults, an open watch of a run may deliver nothing before it never delivers again",
+};
+const DEFAULT_BOUND_MS: u64 = 8_000;
+
+/// One watch, as of its latest poll.
+struct Watch<'h> {
+    open: Op<'h>,
+    /// The first revision that it has not delivered.
+    next: i128,
+    /// When it was opened, or last delivered something.
+    active_ns: u64,
+    /// Its latest poll, if that was empty.
+    empty: Option<Op<'h>>,
+}
+
+/// The first watch that was silent for longer than the bound, and never delivered again.
+pub(super) fn silent_watch(history: &History) -> Option<Counterexample> {
+    // A watch may still deliver while the workload runs.
+    history
+        .events()
+        .rfind(|event| event.is_observer() && event.f() == "asked")?;
+    let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
+    let bound_ns = bound_ms
+        .unwrap_or(DEFAULT_BOUND_MS)
+        .saturating_mul(1_000_000);
+    let commits: BTreeMap<i128, EventRef<'_>> = history
+        .ops_of(&["write"])
+        .filter_map(|op| Some((integer_at(op.output()?, "revision")?, op.completion?)))
+        .collect();
+    let (excused, damaged) = (excused(history), DamagedNodes::of(history));
+    watches(history).into_iter().find_map(|watch| {
+        let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
+        let from_ns = watch.active_ns.max(commit.time());
+        let silent_ns =
+            poll.start().checked_sub(from_ns)? - covered(&excused, from_ns, poll.start());
+        let node = watch.open.node().unwrap_or("its server");
+        if silent_ns <= bound_ns || damaged.since(node).is_some() || was_cut_off(history, &watch) {
+            return None;
+        }
+        let (mut story, who) = (Story::default(), words::who(poll.invoke));
+        story.add(watch.open.invoke, format!("{who} opens a watch on {node}"));
+        story.add(*commit, format!("revision {revision} is acknowledged"));
+        story.add(
+            poll.completion?,
+            format!("the watch of {who} is still open, and has not delivered it"),
+        );
+        story.add_faults_within(history);
+        Some(story.finish(format!(
+            "Silent watch: the watch of {who} on {node} stayed open but never delivered revision \
+             {revision}, in {} without a fault",
+            params::format_ns(silent_ns - silent_ns % 100_000_000)
+        )))
+    })
+}
+
+fn watches(history: &History) -> Vec<Watch<'_>> {
+    let mut all: Vec<Watch<'_>> = Vec::new();
+    let mut open: BTreeMap<u32, usize> = BTreeMap::new();
+    for op in history.ops_of(&["watch", "multi-watch", "poll"]) {
+        if op.f() != "poll" {
+            open.remove(&op.process_id());
+            if let Some(next) = integer_at(op.input(), "from").filter(|_| op.is_ok()) {
+                open.insert(op.process_id(), all.len());
+                all.push(Watch {
+                    open: op,
+                    next,
+                    active_ns: op.end().unwrap_or(op.start()),
+                    empty: None,
+                });
+            }
+        } else if let Some(&at) = open.get(&op.process_id()) {
+            let watch = &mut all[at];
+            match last_revision(op).filter(|&revision| revision >= watch.next) {
+                Some(revision) => {
+                    watch.next = revision.saturating_add(1);
+                    (watch.active_ns, watch.empty) = (op.end().unwrap_or(op.start()), None);
+                }
+                None if !ends_watch(op) => watch.empty = Some(op),
+                None => {}
+            }
+            if ends_watch(op) {
+                open.remove(&op.process_id());
+            }
+        }
+    }
+    all
+}
+
+/// Faults and host stalls. After a network fault, TCP may back off for as long as the fault lasted.
+fn excused(history: &History) -> Spans {
+    let mut spans = host::stalls(history);
+    for fault in faults(history)
+        .iter()
+        .filter(|fault| !fault.is_transparent())
+    {
+        let (begin, end) = (fault.begin_time(), fault.end_time());
+        let is_on_links =
+            (fault.harms()).any(|harm| matches!(harm, Effect::Cut(..) | Effect::Impaired(..)));
+        let backoff = end.saturating_sub(begin) * u64::from(is_on_links);
+        spans.push((begin, end.saturating_add(backoff)));
+    }
+    join(spans)
+}
+
+/// Whether the watcher's own links failed, so that it may have missed the end of its connection.
+fn was_cut_off(history: &History, watch: &Watch<'_>) -> bool {
+    let Some((client, _)) = crate::node_of_process(history, watch.open.invoke.process()) else {
+        return false;
+    };
+    let mut faults = faults(history).into_iter();
+    faults.any(|fault| fault.end_time() >= watch.active_ns && fault.involves(client))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script;
+
+    const SILENT: &str = r#"
+        0-1 W watch - {"from":5} -> null @n1
+        2-3 A write k 1 -> {"revision":5}
+        4-5 W poll - null -> [{"events":[{"revision":5}]}]
+        1000-1001 A write k 2 -> {"revision":6}
+        9500-9501 W poll - null -> fail empty
+        9600 observer asked - {}"#;
+
+    fn is_silent(text: &str) -> bool {
+        silent_watch(&script::history("watch", text)).is_some()
+    }
+
+    #[test]
+    fn a_watch_must_deliver_within_the_bound_or_later() {
+        assert!(is_silent(SILENT));
+        assert!(!is_silent(&SILENT.replace("1000-1001", "2000-2001")));
+        assert!(!is_silent(&format!("param silence_bound_ms 9000{SILENT}")));
+        let late = r#"9700-9701 W poll - null -> [{"progress":6}]"#;
+        assert!(!is_silent(&format!("{SILENT}\n{late}")));
+    }
+
+    #[test]
+    fn faults_do_not_count_toward_the_bound() {
+        let with = |effect: &str| {
+            is_silent(&format!(
+                r#"{SILENT}
+                2000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"{effect}"}}
+                4000 nemesis f - {{"id":1,"phase":"end","target":"n1"}}"#
+            ))
+        };
+        assert!(with("running") && !with("frozen"));
+    }
+}

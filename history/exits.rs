@@ -1,0 +1,11 @@
+//! Interprets the `how` of the observer events that record the exit of a process.
+
+/// SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV and SIGSYS.
+const CRASH_SIGNALS: &[u32] = &[4, 5, 6, 7, 8, 11, 31];
+
+/// Whether an exit is a crash signal, or the status by which a shell reports one.
+pub fn is_crash_signal(how: &str) -> bool {
+    let number = |prefix| how.strip_prefix(prefix)?.parse::<u32>().ok();
+    let signal = number("signal ").or_else(|| number("exit status ")?.checked_sub(128));
+    signal.is_some_and(|signal| CRASH_SIGNALS.contains(&signal))
+}

@@ -1,0 +1,38 @@
+//! Obligation: the system lets every fault be healed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Observation;
+use crate::evidence::Evidence;
+
+/// A fault that remains because the system under test refused to have it healed, for example a
+/// removed member that it does not take back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RefusedHeal {
+    /// The fault's number in the plan.
+    pub id: u64,
+    /// What the nemesis saw.
+    pub reason: String,
+}
+
+impl RefusedHeal {
+    /// The refusal to heal the fault with this number.
+    pub fn new(id: u64, reason: String) -> RefusedHeal {
+        RefusedHeal { id, reason }
+    }
+}
+
+impl Observation for RefusedHeal {
+    const FUNCTION: &'static str = "refused-heal";
+}
+
+pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
+    let describe = |RefusedHeal { id, reason }| {
+        format!("the system did not recover from fault {id} ({reason}): see its logs")
+    };
+    match RefusedHeal::read(evidence.history) {
+        Ok(refusals) => refusals.into_iter().map(describe).collect(),
+        Err(error) => vec![format!("a `refused-heal` event is malformed: {error}")],
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads a server before it is removed, so that what it lost does not leave with it.
+//!
+//! The workload's clients know only the initial members. So its reads are sent through the client
+//! on the server's own node, and recorded like those of any other process.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use history::{Event, History, Kind, MEMBER_READ, Process};
+use nemeses::Deployment;
+use serde_json::{Value, json};
+use tokio::time::{sleep, sleep_until};
+use workloads::generator::{Generator, Invocation, Outcome, Update};
+use workloads::{Driver, Step};
+
+use super::{LiveSystem, SharedObserver};
+use crate::run::client_session::{Request, Response};
+use crate::run::exits::observed;
+use crate::run::state::RunState;
+
+/// How long to wait for the recorder to write the history.
+const FLUSH_POLL: Duration = Duration::from_millis(25);
+/// How long to wait for a reply beyond an operation's own time limit.
+const ANSWER_SLACK: Duration = Duration::from_millis(500);
+
+/// Access to the history that is being recorded.
+pub struct Recording {
+    path: PathBuf,
+    state: RunState,
+    /// The number of the latest reading process.
+    process: AtomicU64,
+}
+
+impl Recording {
+    /// The history in this file, whose recorder feeds `state`.
+    pub fn new(path: PathBuf, state: RunState) -> Recording {
+        Recording {
+            path,
+            state,
+            process: AtomicU64::new(0),
+        }
+    }
+
+    fn next_process(&self) -> Process {
+        let number = self.process.fetch_add(1, Ordering::Relaxed) + 1;
+        Process::Name(format!("reader-{number}"))
+    }
+
+    /// The history, once it ends in a marker that was recorded at `since_ns` or later.
+    async fn marked_history(&self, since_ns: u64) -> Option<History> {
+        loop {
+            sleep(FLUSH_POLL).await;
+            let path = self.path.clone();
+            let read = tokio::task::spawn_blocking(move || history::read_path(&path));
+            let history = read.await.ok()?.ok()?.history;
+            let is_marked = (history.events().rev())
+                .take_while(|event| event.time() >= since_ns)
+                .any(|event| event.f() == MEMBER_READ);
+            if is_marked {
+                return Some(history);
+            }
+        }
+    }
+}
+
+impl LiveSystem {
+    /// Lets a member catch up, for at most `settle`, and reads it.
+    pub(super) async fn read_departing(
+        &self,
+        node: &str,
+        is_disturbed: &(dyn Fn() -> bool + Sync),
+    ) {
+        let (workload, params) = (self.cell.workload, &self.cell.workload_params);
+        let observer = self.state().observers.get(node).cloned();
+        let reads = workload
+            .declaration(params)
+            .and_then(|declared| declared.member_reads);
+        let (Some(observer), Some(reads), Some(recording)) =
+            (observer, reads, self.recording.get())
+        else {
+            return;
+        };
+        let mark = |value| drop(self.sink.send(observed(MEMBER_READ, node, value)));
+        let since_ns = self.clock.now();
+        mark(json!({ "phase": "begin" }));
+        let (mut complete, mut disturbed) = (false, is_disturbed());
+        // A plan may remove a member because it is unreachable. That must not wait.
+        if !disturbed || self.spares().iter().any(|spare| spare == node) {
+            let settle = Duration::from_nanos(self.cell.settle);
+            let history = tokio::time::timeout(settle, recording.marked_history(since_ns));
+            if let Ok(Some(history)) = history.await {
+                let generator = reads(params, &history);
+                drop(history);
+                let reader = Reader {
+                    system: self,
+                    recording,
+                    node,
+                    observer,
+                };
+                let watch_faults = || disturbed |= is_disturbed();
+                complete = reader.drive(generator, watch_faults).await;
+            }
+        }
+        mark(json!({ "phase": "end", "complete": complete, "disturbed": disturbed }));
+    }
+}
+
+/// Sends operations to one server.
+struct Reader<'a> {
+    system: &'a LiveSystem,
+    recording: &'a Recording,
+    node: &'a str,
+    observer: SharedObserver,
+}
+
+impl Reader<'_> {
+    /// Runs a generator on one thread. Returns whether it finished within `settle`.
+    async fn drive(&self, generator: Box<dyn Generator>, mut after_each: impl FnMut()) -> bool {
+        let LiveSystem {
+            clock, cell, sink, ..
+        } = self.system;
+        let deadline_ns = clock.now() + cell.settle;
+        let (mut driver, mut process) = (Driver::new(generator, 1), self.recording.next_process());
+        loop {
+            match driver.step(clock.now()) {
+                Step::Done => return true,
+                _ if clock.now() >= deadline_ns => return false,
+                Step::Wait(until_ns) => {
+                    sleep_until(clock.instant(until_ns.min(deadline_ns)).into()).await;
+                }
+                Step::Invoke(op) => {
+                    let (outcome, done) = self.perform(&op, &process).await;
+                    driver.report(&Update {
+                        time: clock.now(),
+                        thread: op.thread,
+                        f: op.f,
+                        key: &op.key,
+                        value: &done.value,
+                        error: done.error.as_deref(),
+                        outcome,
+                    });
+                    if outcome == Outcome::Info {
+                        process = self.recording.next_process();
+                    }
+                    // The recorder outlives the nemesis, but for a run that is being torn down.
+                    let _ = sink.send(done);
+                    after_each();
+                }
+            }
+        }
+    }
+
+    /// Records an invocation, performs it, and returns its completion.
+    async fn perform(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
+        let (LiveSystem { cell, sink, .. }, node) = (self.system, self.node);
+        let event = |kind, value: Value| {
+            let mut event = Event::new(0, process.clone(), kind, op.f, value).with_node(node);
+            event.key = (!op.key.is_null()).then(|| op.key.clone());
+            event
+        };
+        let invoked = self.recording.state.named_invocation.notified();
+        if sink.send(event(Kind::Invoke, op.value.clone())).is_ok() {
+            invoked.await;
+        }
+        let timeout = Duration::from_nanos(cell.op_timeout);
+        let placement = cell.workload.placement(&cell.workload_params);
+        let request = Request {
+            // A client may derive an identity from its thread.
+            thread: placement.threads() as u64,
+            node: Some(node),
+            f: op.f,
+            key: op.key.clone(),
+            value: op.value.clone(),
+            timeout,
+        };
+        let response = self
+            .observer
+            .lock()
+            .await
+            .ask(&request, timeout + ANSWER_SLACK)
+            .await;
+        let (outcome, kind, error) = match response {
+            Ok(Response::Ok(value)) => return (Outcome::Ok, event(Kind::Ok, value)),
+            Ok(Response::Fail(error)) => (Outcome::Fail, Kind::Fail, error),
+            Ok(Response::Info(error)) => (Outcome::Info, Kind::Info, error),
+            Err(error) => (Outcome::Info, Kind::Info, error.to_string()),
+        };
+        let mut failed = event(kind, op.value.clone());
+        failed.error = Some(error);
+        (outcome, failed)
+    }
+}

@@ -1,0 +1,135 @@
+//! Decides from the exits that `restart` allows whether a service has recovered.
+//!
+//! Some services exit all the time by design: a job that is done, a standby that did not get the
+//! lock. Exits of a kind that was routine before the first fault are therefore ignored.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// How long a service must run after a start to count as recovered, if it has exited before.
+const STABLE_MIN: Duration = Duration::from_secs(2);
+/// The same, if it has only been restarted by a fault.
+const STARTED_MIN: Duration = Duration::from_millis(500);
+/// A service that runs for longer than this between its exits is not in a crash loop.
+const UPTIME_MAX: Duration = Duration::from_secs(5);
+const SUCCESS: &str = "exit status 0";
+
+/// An exit that `restart` allows.
+pub(super) struct ExpectedExit {
+    pub(super) node: String,
+    pub(super) service: String,
+    pub(super) how: String,
+    pub(super) at: Instant,
+    /// How long the process had run.
+    pub(super) uptime: Duration,
+}
+
+/// The expected exits of a run, in order.
+#[derive(Default)]
+pub(super) struct ExitLog {
+    pub(super) exits: Vec<ExpectedExit>,
+    pub(super) workload_start: Option<Instant>,
+    pub(super) first_fault: Option<Instant>,
+}
+
+impl ExitLog {
+    /// Why a service that was last started at `started` has not yet shown that it stays up.
+    pub(super) fn instability(
+        &self,
+        (node, service): (&str, &str),
+        started: Instant,
+        now: Instant,
+    ) -> Option<String> {
+        let first_fault = self.first_fault?;
+        let own = self
+            .exits
+            .iter()
+            .filter(|exit| exit.node == node && exit.service == service && exit.at >= first_fault);
+        let own: Vec<&ExpectedExit> = own.collect();
+        let Some(last) = own.last() else {
+            return (started >= first_fault && now < started + STARTED_MIN)
+                .then(|| format!("{service} on {node} has only just been restarted"));
+        };
+        if self.is_routine(last, first_fault) {
+            return None;
+        }
+        let stable = match own.len() > 1 && last.uptime <= UPTIME_MAX {
+            true => STABLE_MIN + last.uptime,
+            false => STABLE_MIN,
+        };
+        (now < started.max(last.at) + stable).then(|| {
+            format!(
+                "{service} on {node} is in a crash loop: it exited {} times since the first fault, last with {}",
+                own.len(),
+                last.how
+            )
+        })
+    }
+
+    fn is_routine(&self, exit: &ExpectedExit, first_fault: Instant) -> bool {
+        let earlier = self.exits.iter().filter(|other| {
+            other.at < first_fault && other.service == exit.service && other.how == exit.how
+        });
+        let earlier: Vec<&ExpectedExit> = earlier.collect();
+        if exit.how == SUCCESS {
+            return !earlier.is_empty() || exit.uptime > STARTED_MIN;
+        }
+        // Exits while the system started say nothing about its steady state.
+        earlier.len() > 1 && earlier.last().map(|other| other.at) >= self.workload_start
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether `app` on n1 has recovered at 20 s. The workload starts at 2 s and the first fault
+    /// at 5 s. Each process runs for `uptime_ms`, and the last one is still running.
+    fn has_recovered(how: &str, uptime_ms: u64, exits: &[(&str, u64)]) -> bool {
+        let zero = Instant::now();
+        let at = |ms| zero + Duration::from_millis(ms);
+        let exit = |&(node, ms): &(&str, u64)| ExpectedExit {
+            node: node.to_owned(),
+            service: "app".to_owned(),
+            how: how.to_owned(),
+            at: at(ms),
+            uptime: Duration::from_millis(uptime_ms),
+        };
+        let log = ExitLog {
+            exits: exits.iter().map(exit).collect(),
+            workload_start: Some(at(2_000)),
+            first_fault: Some(at(5_000)),
+        };
+        let started = at(exits[exits.len() - 1].1);
+        log.instability(("n1", "app"), started, at(20_000))
+            .is_none()
+    }
+
+    #[test]
+    fn a_service_must_outlive_its_previous_runs() {
+        let failure = "exit status 1";
+        assert!(has_recovered(failure, 50, &[("n1", 9_000), ("n1", 9_500)]));
+        assert!(!has_recovered(
+            failure,
+            50,
+            &[("n1", 19_000), ("n1", 19_500)]
+        ));
+        assert!(!has_recovered(
+            failure,
+            4_000,
+            &[("n1", 13_000), ("n1", 17_000)]
+        ));
+    }
+
+    #[test]
+    fn routine_exits_are_no_crash_loop() {
+        let failure = "exit status 1";
+        let standby = [("n2", 3_000), ("n2", 4_000), ("n1", 19_500)];
+        assert!(has_recovered(failure, 50, &standby));
+        let startup = [("n1", 500), ("n1", 1_000), ("n1", 19_500)];
+        assert!(!has_recovered(failure, 50, &startup));
+        assert!(has_recovered(SUCCESS, 3_000, &[("n1", 19_500)]));
+        assert!(!has_recovered(SUCCESS, 50, &[("n1", 19_500)]));
+    }
+}

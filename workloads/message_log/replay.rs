@@ -1,0 +1,190 @@
+//! Reads the logs from their start: at the end of a run, and before a member is removed.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use history::History;
+use params::Params;
+
+use super::{ASSIGN, ATTEMPTS, END_MARKER, PAUSE_NS, POLL, Positions, SEND, log_name};
+use crate::generator::{Context, Generator, Next, Outcome, Update, op};
+use crate::readers::final_reads;
+
+/// Where the replay of a log ends.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum End {
+    /// At an empty poll after the end marker, so that late messages are read too.
+    AfterMarker,
+    Marker,
+    Offset(u64),
+}
+
+/// One consumer that reads logs, one after another.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Replay {
+    thread: usize,
+    server: Option<usize>,
+    logs: VecDeque<(u64, End)>,
+    /// How many polls in a row may fail, and how many may bring nothing.
+    failures_max: u64,
+    misses_max: u64,
+    is_assigned: bool,
+    positions: Positions,
+    saw_marker: bool,
+    failures: u64,
+    misses: u64,
+    due: u64,
+}
+
+impl Replay {
+    /// Through a server of the client's choice.
+    pub(super) fn anywhere(params: &Params) -> Replay {
+        Replay {
+            logs: (0..params.int("logs"))
+                .map(|log| (log, End::AfterMarker))
+                .collect(),
+            failures_max: ATTEMPTS,
+            misses_max: ATTEMPTS,
+            ..Replay::default()
+        }
+    }
+
+    /// Through one server, which may refuse because it is a follower.
+    pub(super) fn through(server: usize, thread: usize, params: &Params) -> Replay {
+        Replay {
+            thread,
+            server: Some(server),
+            logs: (0..params.int("logs"))
+                .map(|log| (log, End::Marker))
+                .collect(),
+            failures_max: final_reads::ATTEMPTS,
+            misses_max: ATTEMPTS,
+            ..Replay::default()
+        }
+    }
+
+    /// Up to the latest acknowledged messages.
+    pub(super) fn of_member(params: &Params, history: &History) -> Box<dyn Generator> {
+        let mut ends: BTreeMap<&str, u64> = BTreeMap::new();
+        let sent = history.ops_of(&[SEND]).filter_map(|send| {
+            let mut part = send.output()?.as_list()?.next()?.as_list()?;
+            Some((
+                part.nth(1)?.as_str()?,
+                part.next()?.as_list()?.next()?.as_u64()?,
+            ))
+        });
+        for (log, offset) in sent {
+            let end = ends.entry(log).or_default();
+            *end = offset.max(*end);
+        }
+        let end = |log| Some((log, End::Offset(*ends.get(log_name(log).as_str())?)));
+        Replay {
+            logs: (0..params.int("logs")).filter_map(end).collect(),
+            failures_max: final_reads::ATTEMPTS,
+            misses_max: u64::MAX,
+            ..Replay::default()
+        }
+        .boxed()
+    }
+}
+
+impl Generator for Replay {
+    fn next(&mut self, context: &Context) -> Next {
+        let Some(&(log, _)) = self.logs.front() else {
+            return Next::Done;
+        };
+        if context.time < self.due {
+            return Next::Pending { until: self.due };
+        }
+        let op = match self.is_assigned {
+            true => self.positions.poll(log),
+            false => op(ASSIGN),
+        };
+        let op = self
+            .server
+            .into_iter()
+            .fold(op, |op, server| op.on_server(server));
+        op.on_thread(self.thread).next(context)
+    }
+
+    fn accept(&mut self) {}
+
+    fn update(&mut self, update: &Update<'_>) {
+        if !update.outcome.is_completion() || update.thread != self.thread {
+            return;
+        }
+        self.is_assigned |= update.f == ASSIGN;
+        let (Some(&(_, end)), POLL) = (self.logs.front(), update.f) else {
+            return;
+        };
+        let is_ok = update.outcome == Outcome::Ok;
+        self.failures = if is_ok { 0 } else { self.failures + 1 };
+        let is_done = if let Some(messages) = self.positions.advance(update) {
+            self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
+            self.misses = 0;
+            match end {
+                End::AfterMarker => false,
+                End::Marker => self.saw_marker,
+                End::Offset(end) => messages
+                    .iter()
+                    .any(|message| message[0].as_u64() >= Some(end)),
+            }
+        } else {
+            self.misses += 1;
+            self.saw_marker && is_ok
+        };
+        if is_done {
+            self.logs.pop_front();
+            (self.saw_marker, self.misses) = (false, 0);
+        } else if self.failures >= self.failures_max || self.misses >= self.misses_max {
+            self.logs.clear();
+        } else if self.misses > 0 {
+            self.due = update.time + PAUSE_NS;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::generator::Invocation;
+    use crate::simulate::{Completion, StopReason, simulate};
+
+    fn params() -> Params {
+        Params::resolve(super::super::PARAMS, [("logs".to_owned(), json!(1))]).unwrap()
+    }
+
+    /// The offsets that a consumer requests when it receives these batches, then nothing.
+    fn offsets(replay: Replay, batches: Vec<Value>) -> Vec<u64> {
+        let (server, mut batches) = (replay.server, batches.into_iter());
+        let model = move |_: u64, op: &Invocation| {
+            assert_eq!(op.server, server);
+            let batch = (op.f == POLL).then(|| batches.next()).flatten();
+            let value = json!([[POLL, {"log0": batch.unwrap_or(json!([]))}]]);
+            Completion::after(1_000, Outcome::Ok).value(value)
+        };
+        let trace = simulate(replay, 2, 60_000_000_000, model);
+        assert_eq!(trace.ended, StopReason::Done);
+        let polls = trace.invocations().filter_map(|op| op.value[0][2].as_u64());
+        polls.collect()
+    }
+
+    #[test]
+    fn the_final_consumers_wait_for_the_end_marker() {
+        let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
+        assert_eq!(
+            offsets(Replay::anywhere(&params()), batches.clone()),
+            [0, 5, 5, 7]
+        );
+        assert_eq!(
+            offsets(Replay::through(2, 1, &params()), batches),
+            [0, 5, 5]
+        );
+    }
+
+    #[test]
+    fn the_final_consumer_gives_up_on_an_empty_log() {
+        assert_eq!(offsets(Replay::anywhere(&params()), Vec::new()), [0; 20]);
+    }
+}
