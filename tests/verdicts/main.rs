@@ -50,7 +50,7 @@ const REASONS: &[(&str, &str)] = &[
         "inconclusive/time-limit-before-the-lease-ends",
         "raise or remove `time-limit`",
     ),
-    ("inconclusive/watch-falls-silent", "never delivered"),
+    ("violation/watch-falls-silent", "Silent watch"),
     ("violation/watch-has-wrong-values", "Unwritten event"),
     ("violation/watch-reuses-revisions", "Reused revision"),
 ];

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a service must run after a start to count as recovered, if it has exited before.
-const STABLE_MIN: Duration = Duration::from_secs(2);
-/// The same, if it has only been restarted by a fault.
-const STARTED_MIN: Duration = Duration::from_millis(500);
+/// How long a restarted service must run, beyond its previous uptime, to count as recovered.
+const STABLE_MIN: Duration = Duration::from_secs(3);
+/// A process that succeeds after running this long has done some work.
+const WORK_MIN: Duration = Duration::from_secs(1);
 /// A service that runs for longer than this between its exits is not in a crash loop.
-const UPTIME_MAX: Duration = Duration::from_secs(5);
+const UPTIME_MAX: Duration = Duration::from_secs(4);
 const SUCCESS: &str = "exit status 0";
 
 /// An exit that `restart` allows.
@@ -48,13 +48,14 @@ impl ExitLog {
             .filter(|exit| exit.node == node && exit.service == service && exit.at >= first_fault);
         let own: Vec<&ExpectedExit> = own.collect();
         let Some(last) = own.last() else {
-            return (started >= first_fault && now < started + STARTED_MIN)
+            return (started >= first_fault && now < started + STABLE_MIN)
                 .then(|| format!("{service} on {node} has only just been restarted"));
         };
         if self.is_routine(last, first_fault) {
             return None;
         }
-        let stable = match own.len() > 1 && last.uptime <= UPTIME_MAX {
+        let was_restarted = last.at >= first_fault + last.uptime;
+        let stable = match was_restarted && last.uptime <= UPTIME_MAX {
             true => STABLE_MIN + last.uptime,
             false => STABLE_MIN,
         };
@@ -73,7 +74,7 @@ impl ExitLog {
         });
         let earlier: Vec<&ExpectedExit> = earlier.collect();
         if exit.how == SUCCESS {
-            return !earlier.is_empty() || exit.uptime > STARTED_MIN;
+            return !earlier.is_empty() || exit.uptime > WORK_MIN;
         }
         // Exits while the system started say nothing about its steady state.
         earlier.len() > 1 && earlier.last().map(|other| other.at) >= self.workload_start
