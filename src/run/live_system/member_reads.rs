@@ -65,7 +65,7 @@ impl Recording {
 }
 
 impl LiveSystem {
-    /// Lets a member catch up, for at most `settle`, and reads it.
+    /// Lets a member catch up, and reads it.
     pub(super) async fn read_departing(
         &self,
         node: &str,
@@ -115,12 +115,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Runs a generator on one thread. Returns whether it finished within `settle`.
+    /// Runs a generator on one thread. Returns whether it finished in time.
     async fn drive(&self, generator: Box<dyn Generator>, mut after_each: impl FnMut()) -> bool {
         let LiveSystem {
             clock, cell, sink, ..
         } = self.system;
-        let deadline_ns = clock.now() + cell.settle;
+        // Replaying a longer run takes longer.
+        let deadline_ns = clock.now() + cell.settle + clock.now() / 4;
         let (mut driver, mut process) = (Driver::new(generator, 1), self.recording.next_process());
         loop {
             match driver.step(clock.now()) {
