@@ -186,11 +186,14 @@ pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checke
     let end = HostTimeline::of(history).end.unwrap_or(0);
     let may_lag = |told: &Counterexample| {
         let shown = told.rows.iter().map(|row| history.event(row.event));
-        let reads = shown.filter(|event| event.f() == "final-read");
+        let reads = shown.filter(|event| matches!(event.f(), "final-read" | "read"));
         let invoked = reads.map(|read| read.partner().unwrap_or(read).time().min(read.time()));
         let read_ns = invoked.min().unwrap_or(0);
         let needed_ns = AFTERMATH.max(read_ns.saturating_sub(end) / 5 * 4);
-        let mut late = troubles(history).filter(|trouble| trouble.until >= end);
+        let mut late = troubles(history).filter(|trouble| {
+            // A departing member is read while the workload runs.
+            trouble.until >= end && (read_ns >= end || history.header.rules() < 2)
+        });
         late.any(|trouble| match trouble.why {
             "waited" => false,
             "stopped" | "suspended" | "starved" => {

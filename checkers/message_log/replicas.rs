@@ -38,7 +38,7 @@ pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked
         .ops_of(&["assign", "poll"])
         .filter(|op| !op.is_member_read())
     {
-        match (op.f(), op.node()) {
+        match (op.f(), op.invoke.node()) {
             ("assign", Some(node)) => drop(finals.insert(node, vec![op])),
             (_, Some(node)) => finals
                 .get_mut(node)
