@@ -144,6 +144,12 @@ pub trait Targets: Send + Sync {
         None
     }
 
+    /// How long a node that was just paused must run before it is paused again, so that the pause
+    /// falls where [`Targets::holder_at_write`] aimed it. `None` if the pause stays.
+    async fn advance_pause(&self, _node: &str) -> Option<std::time::Duration> {
+        None
+    }
+
     /// Reports the processes, by node and name, that a fault is about to hit.
     fn chosen(&self, _fault: u64, _processes: &[(String, String)]) {}
 

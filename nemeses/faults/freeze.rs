@@ -1,6 +1,8 @@
 //! Process pause: a process tree stops, keeps its connections and memory, and resumes later. Models
 //! a garbage collector or hypervisor pause.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use cluster::{FreezeMethod, ProcessState};
 use futures_util::future::join_all;
@@ -72,21 +74,17 @@ impl Injection for FreezeInjection {
     }
 
     async fn install(&mut self) -> Proof {
-        let installed = self.strike.installed();
-        let frozen = self.strike.processes().iter().map(async |(node, process)| {
-            let frozen = installed.freeze(node, process).await;
-            let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
-            Ok((frozen.method, facts(node, process, &frozen.processes)))
-        });
-        let frozen: Vec<Result<_, String>> = join_all(frozen).await;
-        if let Some((method, _)) = frozen.iter().flatten().next() {
-            self.method = *method;
+        loop {
+            let paused = self.pause().await?;
+            let Some(step) = self.next_step().await else {
+                return Ok(paused);
+            };
+            self.heal().await?;
+            let until_ns = self.strike.now() + step.as_nanos() as u64;
+            if !step.is_zero() && self.strike.wait_until(Some(until_ns)).await {
+                return self.pause().await;
+            }
         }
-        let method = self.method;
-        fold(
-            frozen.into_iter().map(|one| one.map(|(_, facts)| facts)),
-            |done| format!("{} paused, {method:?}", count(done)),
-        )
     }
 
     async fn verify(&mut self) -> Proof {
@@ -139,6 +137,31 @@ impl Injection for FreezeInjection {
 }
 
 impl FreezeInjection {
+    async fn pause(&mut self) -> Proof {
+        let installed = self.strike.installed();
+        let frozen = self.strike.processes().iter().map(async |(node, process)| {
+            let frozen = installed.freeze(node, process).await;
+            let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
+            Ok((frozen.method, facts(node, process, &frozen.processes)))
+        });
+        let frozen: Vec<Result<_, String>> = join_all(frozen).await;
+        if let Some((method, _)) = frozen.iter().flatten().next() {
+            self.method = *method;
+        }
+        let method = self.method;
+        fold(
+            frozen.into_iter().map(|one| one.map(|(_, facts)| facts)),
+            |done| format!("{} paused, {method:?}", count(done)),
+        )
+    }
+
+    /// How long a single paused node must run to get closer to where its pause is aimed.
+    async fn next_step(&self) -> Option<Duration> {
+        let nodes = self.strike.nodes();
+        let node = nodes.first().filter(|_| nodes.len() == 1)?;
+        self.strike.targets.advance_pause(node).await
+    }
+
     /// Checks the states of all processes.
     async fn look(&self, check: impl Fn(&[ProcessState]) -> Result<&'static str, String>) -> Proof {
         let installed = self.strike.installed();

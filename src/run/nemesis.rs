@@ -295,9 +295,19 @@ impl Targets for LiveTargets {
 
     async fn holder_at_write(&self, effect: Effect) -> Option<String> {
         match &self.application {
-            Some(application) => application.next_active_holder().await,
+            Some(application) => {
+                application.next_active_holder().await?;
+                if effect == Effect::Frozen {
+                    application.approach_renewal().await;
+                }
+                application.holder()
+            }
             None => self.holder.at_next_write(effect).await,
         }
+    }
+
+    async fn advance_pause(&self, node: &str) -> Option<std::time::Duration> {
+        self.application.as_ref()?.advance_pause(node).await
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {

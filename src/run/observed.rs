@@ -3,6 +3,7 @@
 //! Events arrive late and carry their own times, so they bypass the recorder. They are kept in
 //! memory, where the nemesis finds the holder, and merged into the history when the run ends.
 
+mod aim;
 mod departures;
 mod grants;
 mod line;

@@ -1,5 +1,6 @@
 //! The operations observed so far, and who holds the lock according to them.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -7,9 +8,11 @@ use std::time::Duration;
 use history::Kind;
 use history::clock::Clock;
 use nemeses::TriggerEvent;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::POLL;
+use super::aim::Aim;
 use super::line::{Function, Operation};
 use crate::run::error::StageError;
 use crate::run::state::RunState;
@@ -23,6 +26,8 @@ pub struct ObservedLog {
     clock: Clock,
     pub(super) sources: usize,
     state: Arc<Mutex<State>>,
+    /// Makes the sources look at their files now.
+    pub(super) refresh: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -37,6 +42,9 @@ pub(super) struct State {
     pub clock_error_ns: u64,
     /// Whether a followed file has had any content.
     pub has_input: bool,
+    /// For each followed file, by node, a time up to which it has been read.
+    pub read_until_ns: BTreeMap<String, i64>,
+    pub aim: Aim,
     pub error: Option<String>,
     /// Whether grants have tokens; `None` before the first.
     has_tokens: Option<bool>,
@@ -53,6 +61,7 @@ impl ObservedLog {
         ObservedLog {
             clock: Clock::start(),
             sources,
+            refresh: Arc::default(),
             state: Arc::new(Mutex::new(State {
                 nodes,
                 ..State::default()
@@ -84,6 +93,17 @@ impl ObservedLog {
             sleep(POLL / 4).await;
         }
         self.holder()
+    }
+
+    /// Waits until the followed files have been read, and then `delay` for commands to convert them.
+    pub(super) async fn catch_up(&self, delay: Duration) {
+        let (since_ns, deadline) = (self.now_ns(), Instant::now() + 10 * POLL);
+        let is_behind = || self.state().read_until_ns.values().any(|&ns| ns < since_ns);
+        while is_behind() && Instant::now() < deadline {
+            self.refresh.notify_waiters();
+            sleep(Duration::from_millis(1)).await;
+        }
+        sleep(delay).await;
     }
 
     /// The first lease that was reported.
@@ -180,6 +200,11 @@ impl State {
             && (op.f == Function::Acquire || (op.f.is_work() && self.has_tokens.is_none()));
         if claims {
             (self.claim, self.is_released) = (Some(self.operations.len()), false);
+        }
+        if claims && (op.f == Function::Acquire || !is_holder) {
+            self.aim.start_hold(op);
+        } else if is_holder {
+            self.aim.follow(op);
         }
         self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
         if op.f.is_work() {

@@ -8,7 +8,7 @@ use systems::hooks::EventSource;
 use systems::lines::Lines;
 use systems::secrets::Secrets;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::line::{self, Origin};
 use super::{ObservedLog, POLL};
@@ -184,7 +184,7 @@ impl FollowedFile {
     /// The next complete lines; `None` when the run is over and all have been read.
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         loop {
-            let is_stopped = *self.stop.borrow();
+            let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
             let sizes = self
                 .node
                 .sizes(&self.path)
@@ -204,7 +204,9 @@ impl FollowedFile {
                 return Ok(None);
             }
             if size == self.offset {
-                sleep(2 * POLL).await;
+                let node = self.node.name().to_owned();
+                self.log.state().read_until_ns.insert(node, asked_ns);
+                let _ = timeout(2 * POLL, self.log.refresh.notified()).await;
                 continue;
             }
             let bytes = self

@@ -1,0 +1,213 @@
+//! Moves the pause of an observed holder between a renewal and its next write.
+//!
+//! That window may be shorter than the delay of an event, so a pause cannot react to the renewal.
+//! Instead the holder is paused shortly before its next renewal is due, and then resumed for about
+//! a millisecond at a time, until its events show that it has renewed and not written yet.
+//!
+//! An application may read its inputs only after the renewal, so the pause first tries to get further
+//! into the window, and settles for less each time that this lets a write through.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::line::{Function, Operation};
+use super::{ObservedLog, POLL};
+
+const MS: i64 = 1_000_000;
+/// The bounds on the time in which a pause looks for the window.
+const SEARCH_NS: (i64, i64) = (3000 * MS, 12_000 * MS);
+/// How many writes it may miss within those bounds.
+const ATTEMPTS: i64 = 8;
+/// How long a source may take to report what a paused holder did: usually, and at most.
+const SOURCE_DELAY: (Duration, Duration) = (Duration::from_millis(3), Duration::from_millis(100));
+
+/// When the current holder renews and writes. Times are those of the log's clock.
+#[derive(Default)]
+struct Rhythm {
+    /// The end of its grant or latest renewal.
+    renewed_ns: Option<i64>,
+    /// The lease of its grant.
+    lease_ns: i64,
+    /// The times between its latest renewals, newest first.
+    gaps_ns: [Option<i64>; 4],
+    /// Renewals since its latest write.
+    renewals: i64,
+    /// How many renewals preceded its latest writes, newest first.
+    renewals_per_write: [i64; 2],
+    /// The shortest time from a renewal to the next write.
+    window_ns: Option<i64>,
+}
+
+impl Rhythm {
+    fn follow(&mut self, op: &Operation) {
+        if op.f == Function::Renew {
+            self.gaps_ns.rotate_right(1);
+            self.gaps_ns[0] = self.renewed_ns.map(|ns| op.end_ns - ns);
+            self.renewed_ns = Some(op.end_ns);
+            self.renewals += 1;
+        } else if op.f.is_work() && self.renewals > 0 {
+            let window_ns = self.renewed_ns.map(|ns| (op.begin_ns - ns).max(0));
+            self.window_ns = self.window_ns.into_iter().chain(window_ns).min();
+            self.renewals_per_write = [
+                std::mem::take(&mut self.renewals),
+                self.renewals_per_write[0],
+            ];
+        }
+    }
+
+    fn renewals_per_write(&self) -> i64 {
+        self.renewals_per_write.into_iter().fold(1, i64::max)
+    }
+
+    fn is_write_next(&self) -> bool {
+        self.renewals >= self.renewals_per_write()
+    }
+
+    fn longest_gap_ns(&self) -> Option<i64> {
+        self.gaps_ns.into_iter().flatten().max()
+    }
+
+    /// How long the holder may run without passing the window; `None` before its first renewal.
+    fn step(&self, now_ns: i64) -> Option<Duration> {
+        let shortest_ns = self.gaps_ns.into_iter().flatten().min()?;
+        let elapsed_ns = now_ns - self.renewed_ns?;
+        let early_ns = shortest_ns - shortest_ns / 20 - 20 * MS - elapsed_ns;
+        // A holder that is late with its renewal needs more processor time than short steps give it.
+        let late_ns = elapsed_ns - self.longest_gap_ns()? - 200 * MS;
+        Some(Duration::from_nanos(
+            early_ns.max(late_ns / 10).max(0).unsigned_abs(),
+        ))
+    }
+}
+
+/// What is known for aiming pauses.
+#[derive(Default)]
+pub(super) struct Aim {
+    rhythm: Rhythm,
+    /// The node whose pause is being moved, and until when.
+    search: Option<(String, i64)>,
+    /// The steps into the window that remain to be tried, one per write, longest last.
+    depths_ns: Vec<i64>,
+    /// The renewal after which the latest of them was taken.
+    entered_ns: Option<i64>,
+    /// The node that is paused in the window, and since when.
+    placed: Option<(String, i64)>,
+    /// Whether the previous pause was in the window and deposed its holder.
+    has_hit: bool,
+}
+
+impl Aim {
+    /// Takes the operation with which a node became the holder.
+    pub fn start_hold(&mut self, op: &Operation) {
+        self.has_hit |= self.placed.take().is_some_and(|(node, _)| node != op.by);
+        let lease_ms = op.ttl_ms.unwrap_or(0).min(60_000);
+        self.rhythm = Rhythm {
+            renewed_ns: (op.f == Function::Acquire).then_some(op.end_ns),
+            lease_ns: lease_ms.cast_signed() * MS,
+            ..Rhythm::default()
+        };
+    }
+
+    /// The step further into the window, if the holder has just reached it and one remains.
+    fn enter_window(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
+        if !self.rhythm.is_write_next() || self.entered_ns == self.rhythm.renewed_ns {
+            return None;
+        }
+        let depth_ns = self.depths_ns.pop()?;
+        self.entered_ns = self.rhythm.renewed_ns;
+        self.search = Some((node.to_owned(), until_ns));
+        Some(Duration::from_nanos(depth_ns.unsigned_abs()))
+    }
+
+    /// Takes a successful operation of the holder.
+    pub fn follow(&mut self, op: &Operation) {
+        self.placed.take_if(|(_, since_ns)| op.end_ns > *since_ns);
+        self.rhythm.follow(op);
+    }
+}
+
+impl ObservedLog {
+    /// Waits until the holder is about to renew, and prepares [`ObservedLog::advance_pause`]. After a
+    /// pause in the window, the next one is not moved, so that it tests a late renewal.
+    pub async fn approach_renewal(&self) {
+        self.state().aim.search = None;
+        if std::mem::take(&mut self.state().aim.has_hit) {
+            return;
+        }
+        let first_renewal_by_ns = {
+            let rhythm = &self.state().aim.rhythm;
+            rhythm.renewed_ns.unwrap_or(0) + rhythm.lease_ns * 3 / 4
+        };
+        let step = || self.state().aim.rhythm.step(self.now_ns());
+        while step().is_none() && self.now_ns() < first_renewal_by_ns {
+            sleep(POLL).await;
+        }
+        let Some(step) = step() else { return };
+        sleep(step.min(Duration::from_nanos(SEARCH_NS.1.unsigned_abs()))).await;
+        let holder = self.holder();
+        let aim = &mut self.state().aim;
+        let cycle_ns = aim.rhythm.longest_gap_ns().unwrap_or(0) * aim.rhythm.renewals_per_write();
+        let until_ns = self.now_ns() + (ATTEMPTS * cycle_ns).clamp(SEARCH_NS.0, SEARCH_NS.1);
+        aim.depths_ns = vec![0, aim.rhythm.window_ns.unwrap_or(0) / 3];
+        aim.search = holder.map(|node| (node, until_ns));
+    }
+
+    /// How long a paused node must run before it is paused again; `None` if the pause stays.
+    pub async fn advance_pause(&self, node: &str) -> Option<Duration> {
+        let (_, until_ns) = self
+            .state()
+            .aim
+            .search
+            .take_if(|(aimed, _)| aimed == node)?;
+        self.catch_up(SOURCE_DELAY.0).await;
+        if let Some(step) = self.state().aim.enter_window(node, until_ns) {
+            return Some(step);
+        }
+        if self.state().aim.rhythm.is_write_next() {
+            self.catch_up(SOURCE_DELAY.1).await;
+        }
+        self.holder().filter(|holder| holder == node)?;
+        let (aim, now_ns) = (&mut self.state().aim, self.now_ns());
+        if aim.rhythm.is_write_next() {
+            aim.placed = Some((node.to_owned(), now_ns));
+            return None;
+        }
+        let step = aim.rhythm.step(now_ns)?;
+        if now_ns + step.as_nanos() as i64 >= until_ns {
+            return None;
+        }
+        aim.search = Some((node.to_owned(), until_ns));
+        Some(step)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::line::tests::parsed;
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_last_renewal_before_a_write() {
+        let mut aim = Aim::default();
+        let op = |f: &str, ms: i64| {
+            let line = format!(r#"{{"f":"{f}","time":{}}}"#, 100.0 + ms as f64 / 1000.0);
+            parsed(&line, false).unwrap().unwrap()
+        };
+        aim.start_hold(&op("acquire", 0));
+        assert_eq!(aim.rhythm.step(0), None);
+        for (f, ms) in [("renew", 1000), ("renew", 2000), ("put", 2010)] {
+            aim.follow(&op(f, ms));
+        }
+        let step_ms = |now_ms| aim.rhythm.step(now_ms * MS).unwrap().as_millis();
+        assert_eq!([2030, 2990, 3100, 3300].map(step_ms), [900, 0, 0, 10]);
+        for (f, ms, is_window) in [
+            ("renew", 3000, false),
+            ("renew", 4000, true),
+            ("put", 4010, false),
+        ] {
+            aim.follow(&op(f, ms));
+            assert_eq!(aim.rhythm.is_write_next(), is_window, "{f} at {ms}");
+        }
+    }
+}
