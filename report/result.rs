@@ -134,9 +134,10 @@ impl RunResult {
 
     /// The notes that ask for a change of the suite.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
-        self.coverage
-            .notes
-            .iter()
+        let properties = self.properties.iter();
+        properties
+            .flat_map(|property| &property.checked.notes)
+            .chain(&self.coverage.notes)
             .filter(|note| note.starts_with("warning: "))
     }
 
