@@ -149,7 +149,11 @@ impl ObservedLog {
         let aim = &mut self.state().aim;
         let cycle_ns = aim.rhythm.longest_gap_ns().unwrap_or(0) * aim.rhythm.renewals_per_write();
         let until_ns = self.now_ns() + (ATTEMPTS * cycle_ns).clamp(SEARCH_NS.0, SEARCH_NS.1);
-        aim.depths_ns = vec![0, aim.rhythm.window_ns.unwrap_or(0) / 3];
+        // A holder that reports its own events cannot show that such a step has let a write through.
+        aim.depths_ns = match self.sources {
+            1 => vec![0, aim.rhythm.window_ns.unwrap_or(0) / 3],
+            _ => Vec::new(),
+        };
         aim.search = holder.map(|node| (node, until_ns));
     }
 
