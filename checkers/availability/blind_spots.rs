@@ -35,7 +35,7 @@ pub(super) fn state(mut result: Checked, measured: &Measured<'_, '_>, gaps: &Gap
             span(measured.guessed_ns)
         ));
     }
-    if let Some(gap) = measured.ungrouped_gap {
+    if let Some(gap) = measured.ungrouped_gap.filter(|gap| gap.length > 0) {
         let failing = span(gap.length);
         result = result.blind_spot(format_args!(
             "writes whose replies name no `group` were not checked per group; some kept failing \

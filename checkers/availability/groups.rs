@@ -156,9 +156,7 @@ impl<'h> Groups<'h> {
         let lacks = |group: &Group<'h>| {
             let voters = self.electorate_of(group, topology);
             let can_lead = |node: &&str| voters.is_up(node) && voters.reaches_quorum(node);
-            !voters.has_meshed_majority()
-                || voters.needs_damaged_members()
-                || !group.replicas.iter().any(can_lead)
+            voters.needs_damaged_members() || !group.replicas.iter().any(can_lead)
         };
         match name.and_then(|name| self.0.get(&Some(name))) {
             Some(group) => lacks(group),
