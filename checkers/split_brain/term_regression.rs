@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History};
+use history::{EventRef, History, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Counterexample;
@@ -184,6 +184,15 @@ impl<'h> Search<'h> {
     /// The members that may vote in the group of a response.
     fn voters(&self, membership: &Membership<'h>, view: &View<'h>) -> BTreeSet<&'h str> {
         let (members, group) = (membership.at(view.asked), view.event.key_id());
+        let reports = self.before(view, view.event).chain([view]);
+        let declared = reports.filter_map(|report| {
+            let voters = report.event.value().get("voters")?.as_list()?;
+            Some((report.term, voters))
+        });
+        // An outdated leader may report outdated voters.
+        if let Some((_, voters)) = declared.max_by_key(|(term, _)| *term) {
+            return voters.filter_map(ValueRef::as_str).collect();
+        }
         if group.is_none() && !members.is_empty() {
             return members.iter().copied().collect();
         }

@@ -279,6 +279,14 @@ fn a_majority_must_not_follow_an_earlier_leader_in_its_old_term() {
     assert_eq!(with(&format!("nodes n1 n2 n3 n4\n{all}"), follows), "valid");
     assert_eq!(with(&all, ("n3", later.clone(), N1)), "valid");
     assert_eq!(with(&all, ("n3", later, N2_IN_2)), "valid");
+    let learner = r#"{"leader":"n1","term":1,"voters":["n1","n2"]}"#;
+    let polls = [
+        ("n1", 0..300, learner),
+        ("n2", 500..900, N2_IN_2),
+        ("n1", 5000..6000, learner),
+        ("n3", 5000..6000, learner),
+    ];
+    assert_eq!(verdict(&all, &polls), "valid");
     let late = r#"{"leader":"n1","term":1,"asked_ns":200000000}"#;
     assert_eq!(with(&all, ("n3", 5000..5100, late)), "valid");
 }
