@@ -86,6 +86,7 @@ pub use crash::client_crashes;
 pub use hints::mapping_hint;
 pub use membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use readings::run;
+pub use split_brain::rivals::rival_leaders_limit;
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
     Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Exhausted,

@@ -60,6 +60,22 @@ impl Run {
         )
         .await;
         self.interrupted |= driver.driven().cancelled;
+        if self.ended_by.is_none() && !self.interrupted {
+            driver.idle(self.outlast_rivals(cluster.leaders)).await;
+        }
+    }
+
+    /// Keeps observing while two nodes claim to lead, until one yields or they have persisted.
+    async fn outlast_rivals(&self, leaders: &LeaderBoard) {
+        let limit_ns = checkers::rival_leaders_limit(self.cell.system_timing().election_timeout);
+        let clock = Clock::start();
+        // The margin makes up for polling intervals and short host stalls.
+        while leaders.has_rivals()
+            && clock.now() < limit_ns + limit_ns / 10
+            && !*self.cancel.borrow()
+        {
+            tokio::time::sleep(CATCH_UP).await;
+        }
     }
 
     async fn recover(&self, cluster: &Recovering<'_>) -> Recovery {

@@ -1,6 +1,6 @@
 //! The current leader of each consensus group, for targets, triggers and recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nemeses::ConsensusGroup;
@@ -69,6 +69,18 @@ impl LeaderBoard {
     pub fn lacks_leader(&self, down: &[String]) -> bool {
         self.lock().values().any(|group| {
             group.expects_leader() && group.leader().is_none_or(|leader| down.contains(&leader))
+        })
+    }
+
+    /// Whether two nodes claim to lead one group, with no terms to order them.
+    pub fn has_rivals(&self) -> bool {
+        self.lock().values().any(|group| {
+            let mut terms = BTreeSet::new();
+            let mut views = group.by_node.iter();
+            views.any(|(node, view)| {
+                view.as_ref()
+                    .is_some_and(|(leader, term)| leader == node && !terms.insert(term))
+            })
         })
     }
 
