@@ -344,6 +344,11 @@ impl Injection for ActionInjection {
         }
         if self.services.may_exit() {
             tokio::time::sleep(EXIT_GRACE).await;
+            if matches!(self.actions.first(), Some((_, Ok(Action::Disk(_)))))
+                && self.services == Services::MayExit
+            {
+                crate::disk::stop_unready(self.strike()).await?;
+            }
             self.expect_errors(false).await?;
         }
         if self.services == Services::Stalled {

@@ -1,9 +1,18 @@
-//! What the declarations of disk faults share.
+//! What disk faults share.
+
+use std::time::Duration;
 
 use cluster::actions::disk::Operations;
+use futures_util::future::join_all;
 use params::{Param, ParamKind, Params};
 
 use crate::deployment::Requirement;
+use crate::faults::restart::SIGTERM;
+use crate::processes::Termination;
+use crate::strike::Strike;
+
+/// How long a server may take to become ready again by itself, and then to shut down.
+const GRACE: Duration = Duration::from_secs(5);
 
 pub(crate) const REQUIREMENTS: &[Requirement] = &[Requirement::DataDir, Requirement::Servers];
 
@@ -20,4 +29,26 @@ pub(crate) fn operations(params: &Params) -> Operations {
         "read" => Operations::Read,
         _ => Operations::All,
     }
+}
+
+/// Stops the servers that keep running but stay unready after I/O errors, so that healing restarts
+/// them, as an operator would. The fault's `end` event lists them as `unready`.
+pub(crate) async fn stop_unready(strike: &Strike) -> Result<(), String> {
+    let system = strike.deployment()?;
+    let waits = strike.nodes().into_iter().map(async |node| {
+        // The wait ends early if a service has exited.
+        let waited = tokio::time::timeout(GRACE, system.wait_ready(node)).await;
+        waited.is_err().then(|| node.to_owned())
+    });
+    let unready: Vec<String> = join_all(waits).await.into_iter().flatten().collect();
+    if unready.is_empty() {
+        return Ok(());
+    }
+    let mut narrowed = strike.clone();
+    let processes = &mut narrowed.hit.processes;
+    processes.retain(|(node, _)| unready.contains(node));
+    strike.annotate("unready", unready);
+    // A service that ignores the signal is killed, and its restart reports any other failure.
+    let _ = Termination::new(narrowed, true).end(SIGTERM, GRACE).await;
+    Ok(())
 }

@@ -19,7 +19,7 @@ mod remove_member;
 mod reorder;
 mod replace_member;
 mod reset;
-mod restart;
+pub(crate) mod restart;
 mod rollback;
 mod rolling_restart;
 mod slow;

@@ -14,7 +14,8 @@ pub(super) static FAULT: ActionFault = ActionFault {
         written to that directory. The number of their calls that were affected is reported, and \
         may be zero. The directory reports no free space; new files fail, as do writes beyond a \
         file's length and allocated space. Removing files frees nothing. The host's disk is not \
-        filled. Services may exit, and are restarted after healing. Needs /dev/fuse (local, \
+        filled. Services may exit, and are restarted after healing. So is a \
+        server that is not ready 6 s after healing; the verdict states that as a blind spot. Needs /dev/fuse (local, \
         docker or ssh backend): the data directory becomes a mount point, without extended \
         attributes.",
     params: &[Param {

@@ -23,7 +23,7 @@ const GRACE: Param = Param {
     about: "shutdown timeout; after it the service is killed and the fault is unverified",
 };
 
-pub(super) const SIGTERM: i32 = 15;
+pub(crate) const SIGTERM: i32 = 15;
 
 /// How a program ends that was asked to: it does not handle the signal, or it closes down and says
 /// that all is well, or that it was interrupted, in the ways of shells and of the JVM. A program

@@ -13,6 +13,7 @@ use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
 use super::{LiveSystem, text};
+use crate::preflight::actions::prepare;
 use crate::run::deploy;
 use crate::run::logs::expected::Excuse;
 
@@ -69,7 +70,13 @@ impl LiveSystem {
             self.watch(name, Arc::new(starting.await.map_err(text)?.into()))
                 .await;
         }
-        self.wait_ready(name).await.map(drop)
+        self.wait_ready(name).await?;
+        let actions = self.cell.actions().into_iter();
+        for action in actions.filter_map(|(_, action)| action.at_readiness()) {
+            let prepared = prepare(node, &action, self.cell.system.data_dir()).await;
+            prepared.map_err(text)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn leave(&self, name: &str) -> Result<(), String> {
