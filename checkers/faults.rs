@@ -11,6 +11,7 @@ use history::{History, RecordedFault, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::actors::Actors;
+use crate::availability::ELECTION_TIMEOUT;
 use crate::membership::servers;
 
 /// Names of faults that freeze programs, in histories that do not say what a fault does.
@@ -69,6 +70,22 @@ impl<'h> Deref for Fault<'h> {
 }
 
 impl<'h> Fault<'h> {
+    /// When its effect was over; `u64::MAX` if it never was. An instant fault is over after one
+    /// election timeout at the latest.
+    pub(crate) fn end_time(&self) -> u64 {
+        let instant = self
+            .begin
+            .value()
+            .get("instant")
+            .and_then(ValueRef::as_bool);
+        let header = &self.begin.history().header;
+        let reaction = header
+            .param_ms(ELECTION_TIMEOUT)
+            .filter(|_| instant == Some(true));
+        let over = reaction.map_or(u64::MAX, |ns| self.begin.time().saturating_add(ns));
+        self.recorded.end_time().min(over)
+    }
+
     /// Whether it may have ended the programs of this node, verified or not.
     pub(crate) fn may_end(&self, node: &str) -> bool {
         self.programs() == ProcessEffect::Ended && self.targets().contains(&node)

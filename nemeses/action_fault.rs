@@ -155,6 +155,10 @@ impl Fault for ActionFault {
         self.lead(params) + EXIT_GRACE * u32::from(self.services.may_exit())
     }
 
+    fn is_instant(&self, params: &Params) -> bool {
+        matches!(self.action(params), Some(Action::Reset(reset)) if reset.every.is_none())
+    }
+
     fn stops_agent(&self) -> bool {
         self.services == Services::Suspended
     }

@@ -76,6 +76,12 @@ pub trait Fault: Send + Sync {
         false
     }
 
+    /// Whether it acts once, at its start, however long it lasts. It then excuses only the time that
+    /// the system needs to react.
+    fn is_instant(&self, _params: &Params) -> bool {
+        false
+    }
+
     /// Whether the agents of its target nodes do not respond while it lasts.
     fn stops_agent(&self) -> bool {
         false

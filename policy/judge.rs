@@ -5,7 +5,7 @@ use chrono::NaiveDate;
 use history::History;
 
 use crate::evidence::Evidence;
-use crate::{Expect, Known, Outcome, Property, Stage, faults, recovery, scenario};
+use crate::{Expect, Known, Outcome, Property, Stage, faults, progress, recovery, scenario};
 
 /// The header parameter that is `true` when the cell lists no `asserts` of its own.
 pub const ASSERTS_ALL: &str = "asserts_all";
@@ -79,6 +79,8 @@ pub fn judge(
         if let Some(evidence) = &evidence {
             coverage.notes.extend(faults::cut_short(evidence));
             coverage = crate::member_reads::with_blind_spots(history, coverage);
+            let idle = progress::blind_spots(evidence).into_iter();
+            coverage = idle.fold(coverage, Checked::blind_spot);
             leave_open(&mut coverage, unmet(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
@@ -134,9 +136,8 @@ fn waive_inapplicable(
             None => has_default_asserts(history),
         };
         if is_optional && let Some(why) = property.not_applicable() {
-            coverage
-                .notes
-                .push(format!("{} was not checked: {why}", property.name));
+            let what = format!("{} was not checked: {why}", property.name);
+            *coverage = coverage.clone().blind_spot(what);
             property.asserted = false;
         }
     }
@@ -148,12 +149,14 @@ fn unmet(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
     if !properties.iter().any(Property::is_red) {
         unmet.extend(faults::too_short(evidence));
         unmet.extend(scenario::unmet(evidence));
+        unmet.extend(progress::idle_faults(evidence));
         unmet.extend(crate::member_reads::unmet(evidence));
     }
     // What crashed stays down, and the crash is already reported.
     if !reports_crash(properties) {
         unmet.extend(crate::healing::unmet(evidence));
         unmet.extend(recovery::unmet(evidence));
+        unmet.extend(progress::stalled(evidence, properties));
     }
     unmet
 }

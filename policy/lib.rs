@@ -16,6 +16,7 @@ mod member_reads;
 mod obligations;
 mod observed;
 mod outcome;
+mod progress;
 mod property;
 mod recovery;
 mod scenario;

@@ -4,6 +4,7 @@ mod leaders;
 
 use std::collections::BTreeMap;
 
+use checkers::progress::Window;
 use history::{History, Meaning, Op};
 use params::format_ns;
 
@@ -31,6 +32,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
             "the system served no request at the end of the run: see its logs, or raise `settle`"
                 .to_owned(),
         ),
+        Some(Recovery::Ready) if Window::of(evidence.history).is_some() => None,
         Some(Recovery::Ready) => updates_stopped(evidence),
     };
     servers
@@ -86,7 +88,8 @@ fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
     recent.any(|op| asks_system(op) && (op.is_ok() || is_held(op)))
 }
 
-/// A system or resource that answers reads, but has stopped accepting updates.
+/// A system or resource that answers reads, but has stopped accepting updates. It is the rule for
+/// runs of schism 0.1, which did not record their units of progress.
 fn updates_stopped(evidence: &Evidence<'_>) -> Option<String> {
     let since_ns = last_change_ns(evidence);
     let is_update = |op: &Op<'_>| {

@@ -291,3 +291,89 @@ fn both_kinds_of_violation_are_listed() {
     assert_eq!(all.len(), 2);
     assert!(all[1].summary.starts_with("No leader known"));
 }
+
+#[test]
+fn a_suspended_bound_is_stated_and_hides_no_long_outage() {
+    let checked = |outage: Range<u64>, slow: Range<u64>| {
+        let slow = fault(slow, "slow", "n1-n2,n1-n3");
+        let refused = writes(outage, 1, "fail unavailable @n1");
+        check(&format!(
+            "{RUN}\n{}{refused}{slow}",
+            status(0, "n1 n1 n1", 1)
+        ))
+    };
+    let brief = checked(2000..5000, 1000..6000);
+    assert_eq!(brief.verdict, Verdict::Valid);
+    assert_eq!(brief.counted("suspended_gap"), Some(2751));
+    assert_eq!(brief.blind_spots().count(), 1);
+    let verdict = checked(1100..10_500, 1000..10_900).verdict;
+    assert!(matches!(verdict, Verdict::Unknown(Reason::Coverage(_))));
+    let verdict = checked(2000..5000, 1000..19_000).verdict;
+    assert!(matches!(
+        verdict,
+        Verdict::Unknown(Reason::NotApplicable(_))
+    ));
+}
+
+#[test]
+fn an_instant_fault_excuses_one_election_timeout() {
+    let reset = |instant: bool| {
+        format!(
+            r#"1000 nemesis reset - {{"id":1,"phase":"begin","target":"n1","programs":"degraded","instant":{instant}}}
+            9000 nemesis reset - {{"id":1,"phase":"end"}}"#
+        )
+    };
+    let refused = |until| writes(1000..until, 1, "fail unavailable @n1");
+    assert!(is_outage(&[&refused(5000), &reset(true)]));
+    assert!(!is_outage(&[&refused(3500), &reset(true)]));
+    assert!(!is_outage(&[&refused(5000), &reset(false)]));
+}
+
+/// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.
+fn shards(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checked {
+    let mut text = RUN.replace("nodes n1 n2 n3", "nodes n1 n2 n3 n4 n5");
+    for at in (100..20_000).step_by(200) {
+        let is_down = (2000..12_000).contains(&at);
+        for (node, group, leader) in [
+            (1, "a", "n1"),
+            (3, "a", "n1"),
+            (2, "b", "n2"),
+            (4, "b", "n2"),
+        ] {
+            let leader = (!is_down || group == "a").then_some(leader);
+            let mut value = serde_json::json!({"leader": leader});
+            if let Some(voters) = voters {
+                value["voters"] = serde_json::json!(voters);
+            }
+            text += &format!("\n{at} observer leader {group} {value} @n{node}");
+        }
+        let of_b = if is_down { "fail unavailable" } else { "1" };
+        for (at, group, ending) in [(at + 10, "a", "1"), (at + 20, "b", of_b)] {
+            text += &format!("\n{at}-{} {} write - 1 -> {ending}", at + 1, at * 3);
+            if names_groups {
+                text += &format!("\n{} observer group {group}", at + 1);
+            }
+        }
+    }
+    check(&format!("{text}\n{}", fault(2000..11_900, "kill", killed)))
+}
+
+#[test]
+fn each_group_must_serve_while_its_voters_have_a_majority() {
+    let voters = Some(["n1", "n2", "n5"]);
+    let outage = shards("n2", voters, true)
+        .counterexample
+        .expect("an outage");
+    assert!(
+        outage
+            .summary
+            .starts_with("One group completed no write: b")
+    );
+    assert_eq!(shards("n2,n5", voters, true).verdict, Verdict::Valid);
+    assert_eq!(shards("n2,n4", voters, true).verdict, Verdict::Valid);
+    let unnamed = shards("n2", voters, false).verdict;
+    assert!(matches!(unnamed, Verdict::Unknown(Reason::Coverage(_))));
+    let guessed = shards("n2", None, true);
+    assert_ne!(guessed.verdict, Verdict::Invalid);
+    assert!(guessed.blind_spots().any(|spot| spot.contains("`voters`")));
+}

@@ -26,7 +26,7 @@ impl<'h> Topology<'h> {
             if fault.begin.value().get("members").is_some() {
                 changes.push((fault.begin.time(), false, None));
             }
-            changes.extend(fault.end.map(|end| (end.time(), true, Some(fault))));
+            changes.extend(fault.end.map(|_| (fault.end_time(), true, Some(fault))));
         }
         changes.sort_by_key(|&(time, heals, _)| (time, heals));
         let mut current = Topology {

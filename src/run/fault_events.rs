@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::service_and_program;
 use history::{Event, Kind, Process};
-use nemeses::{Effect, NemesisEvent, Phase};
+use nemeses::{Effect, NemesisEvent, Phase, PlannedFault};
 use serde_json::{Map, Value, json};
 
 use crate::suite::VAULT;
@@ -27,6 +27,18 @@ pub struct FaultEvents {
 }
 
 impl FaultEvents {
+    /// The translator for the faults of a plan.
+    pub fn of(plan: &[PlannedFault]) -> FaultEvents {
+        let instant = (1..)
+            .zip(plan)
+            .filter(|(_, planned)| planned.fault.is_instant(&planned.params));
+        let field = || Map::from_iter([("instant".to_owned(), json!(true))]);
+        FaultEvents {
+            fields: instant.map(|(id, _)| (id, field())).collect(),
+            ..FaultEvents::default()
+        }
+    }
+
     /// The event to record now; `None` if it is deferred.
     pub fn translate(&mut self, event: &NemesisEvent) -> Option<Event> {
         let victims = self.victims.get(&event.id).map_or(&[][..], Vec::as_slice);

@@ -109,7 +109,7 @@ impl NemesisTask {
         let access = OnCluster::new(setup.cluster, setup.system.clone(), &clock);
         let mut processes = setup.programs;
         processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
-        let fault_events = Arc::new(Mutex::new(FaultEvents::default()));
+        let fault_events = Arc::new(Mutex::new(FaultEvents::of(plan.faults())));
         let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
         let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
         let targets = LiveTargets {

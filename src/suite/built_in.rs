@@ -56,6 +56,10 @@ pub static SUITES: &[(&str, &str)] = &[
     ("vm", include_str!("../../suites/vm.toml")),
     ("redis", include_str!("../../suites/redis.toml")),
     (
+        "redis-cluster",
+        include_str!("../../suites/redis-cluster.toml"),
+    ),
+    (
         "redis-sentinel",
         include_str!("../../suites/redis-sentinel.toml"),
     ),

@@ -1,0 +1,166 @@
+//! Obligations: clients sent new requests late in the faults, and every unit of the workload made
+//! progress after them.
+
+use checkers::progress::{self, Window};
+use history::{Operations, RecordedFault, ValueRef};
+use params::format_ns;
+
+use crate::Property;
+use crate::evidence::Evidence;
+
+/// A system that declares no election timeout is assumed to need this long to react to a fault.
+const REACTION_NS: u64 = 1_000_000_000;
+/// More stalled units than this are only counted.
+const NAMED_MAX: usize = 2;
+
+/// The units that did not recover, unless a violation reports or explains them.
+pub(crate) fn stalled(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
+    let history = evidence.history;
+    let mut stalls = progress::stalls(history, Window::of(history)?);
+    let violated = || properties.iter().filter(|property| property.is_violated());
+    // A stuck lock or a lost wake-up silences the workload, but does not make requests fail.
+    stalls.retain(|stall| stall.is_refused || violated().next().is_none());
+    if stalls.is_empty() || violated().any(|property| property.name == "availability") {
+        return None;
+    }
+    let named = stalls.iter().take(NAMED_MAX);
+    let mut named: Vec<String> = named.map(|stall| stall.description.clone()).collect();
+    if stalls.len() > NAMED_MAX {
+        named.push(format!("{} more", stalls.len() - NAMED_MAX));
+    }
+    Some(format!(
+        "the workload did not recover ({}): see the logs, or raise `settle`",
+        named.join("; ")
+    ))
+}
+
+/// The faults that the system had time to react to and could serve through, each with whether a
+/// request was sent in its second half.
+fn late_requests<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
+    let history = evidence.history;
+    if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
+        return Vec::new();
+    }
+    let reaction_ns = evidence
+        .obligations
+        .election_ns
+        .unwrap_or(0)
+        .max(REACTION_NS * 9 / 10);
+    let starts: Vec<u64> = history.ops().map(|op| op.start()).collect();
+    let judge = |fault: &RecordedFault<'h>| {
+        let (from, to) = (
+            fault.begin.time(),
+            fault.end_time().min(evidence.stopped_ns),
+        );
+        let majority = fault
+            .end?
+            .value()
+            .get("majority")
+            .and_then(ValueRef::as_bool);
+        let lasted_ns = to.checked_sub(from).filter(|&ns| ns > reaction_ns)?;
+        let next = starts.partition_point(|&start| start < from + lasted_ns / 2);
+        let is_tested = starts.get(next).is_some_and(|&start| start < to);
+        (fault.held() && majority != Some(false)).then_some((*fault, is_tested))
+    };
+    evidence.faults.iter().filter_map(judge).collect()
+}
+
+/// Why no fault was tested, if none had a late request.
+pub(crate) fn idle_faults(evidence: &Evidence<'_>) -> Option<String> {
+    let faults = late_requests(evidence);
+    let (first, _) = faults
+        .first()
+        .filter(|_| !faults.iter().any(|fault| fault.1))?;
+    let lasted_ns = first.end_time().min(evidence.stopped_ns) - first.begin.time();
+    Some(format!(
+        "{}: use an `op-timeout` below {}, more `processes` or a higher `rate`",
+        describe_idle(first),
+        format_ns((lasted_ns / 2).next_multiple_of(100_000_000))
+    ))
+}
+
+/// The faults without a late request, if others had one.
+pub(crate) fn blind_spots(evidence: &Evidence<'_>) -> Vec<String> {
+    let faults = late_requests(evidence);
+    let is_any_tested = faults.iter().any(|fault| fault.1);
+    let idle = faults.iter().filter(|fault| is_any_tested && !fault.1);
+    idle.map(|(fault, _)| describe_idle(fault)).collect()
+}
+
+fn describe_idle(fault: &RecordedFault<'_>) -> String {
+    format!(
+        "no request was sent in the second half of fault {} ({})",
+        fault.id().unwrap_or(0),
+        fault.begin.f()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use history::{Event, Header, HistoryBuilder, Kind, Process};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{Obligations, Observation};
+
+    const MS: u64 = 1_000_000;
+
+    /// The unmet obligations of a run of 20 s with a partition from 2 s to 6 s. `reply` gives the
+    /// outcome of the write that is due at a time, if one is sent.
+    fn unmet(reply: impl Fn(u64) -> Option<Kind>) -> [Option<String>; 2] {
+        let mut events = Vec::new();
+        for ms in (0..20_000).step_by(100) {
+            let event = |kind| Event::new(ms * MS, Process::Number(ms), kind, "write", Value::Null);
+            events.extend(
+                reply(ms)
+                    .into_iter()
+                    .flat_map(|kind| [event(Kind::Invoke), event(kind)]),
+            );
+        }
+        for (ms, phase) in [(2000, "begin"), (6000, "end")] {
+            let value = json!({"id": 1, "phase": phase, "target": "n1-n2", "links": "cut"});
+            events.push(Event::new(
+                ms * MS,
+                Process::nemesis(),
+                Kind::Info,
+                "cut",
+                value,
+            ));
+        }
+        let asked = json!({"until_ns": 20_000 * MS});
+        events.push(Event::new(
+            0,
+            Process::observer(),
+            Kind::Info,
+            "asked",
+            asked,
+        ));
+        events.push(Obligations::default().to_event());
+        events.push(Window::new(20_000 * MS, 10_000 * MS).to_event());
+        events.sort_by_key(|event| event.time);
+        let mut header = Header::new("test", &[]);
+        header.nodes = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
+        let declared =
+            json!({"keys": "none", "functions": {"write": {"access": "write", "steady": true}}});
+        header.params.insert("operations".to_owned(), declared);
+        let mut builder = HistoryBuilder::new(header);
+        for event in &events {
+            builder.push(event).unwrap();
+        }
+        let history = builder.finish();
+        let evidence = Evidence::read(&history).unwrap().unwrap();
+        [idle_faults(&evidence), stalled(&evidence, &[])]
+    }
+
+    #[test]
+    fn a_pass_needs_late_requests_and_progress_after_the_faults() {
+        assert_eq!(unmet(|_| Some(Kind::Ok)), [None, None]);
+        let [idle, stalled] = unmet(|ms| (!(2200..6100).contains(&ms)).then_some(Kind::Ok));
+        assert!(idle.unwrap().contains("second half of fault 1"));
+        assert_eq!(stalled, None);
+        let [_, refused] = unmet(|ms| Some(if ms < 8000 { Kind::Ok } else { Kind::Fail }));
+        assert!(refused.unwrap().contains("write failed for the last"));
+        let [_, silent] = unmet(|ms| (ms < 8000).then_some(Kind::Ok));
+        assert!(silent.unwrap().contains("write has not succeeded since"));
+    }
+}
