@@ -2,8 +2,9 @@
 
 use history::Meaning;
 use params::{Param, Params};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::transactions::{self, PARAMS, TXN};
 use crate::{Declaration, Error, Generator, Placement, Setup, Workload, clients};
 
@@ -34,6 +35,12 @@ See [transactions](transactions.md).
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
         Some(transactions::declaration())
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let steps = transactions::client_steps("append", 3, json!([]), json!([1, 2]));
+        let update = |number| call(TXN, json!([["append", 1, number]]));
+        Some(ClientChecks::new(steps, update).preparing_updates())
     }
 
     fn params(&self) -> &'static [Param] {

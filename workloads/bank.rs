@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, Request, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
@@ -68,6 +69,22 @@ After healing, the balances are read through every server. See [transactions](tr
             .reading_members(|_, _| final_reads::of_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "accounts"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        fn transfer(amount: u64) -> Request {
+            call(
+                TRANSFER,
+                json!({"from": "a0", "to": "a1", "amount": amount}),
+            )
+        }
+        let balances = json!({"a0": 17, "a1": 23, "a2": 20, "a3": 20, "a4": 20});
+        let steps = vec![
+            transfer(3).by(2).succeeds("transfer"),
+            transfer(18).fails("an overdraft"),
+            call(READ, Value::Null).returns("read", [balances]),
+        ];
+        Some(ClientChecks::new(steps, |_| transfer(1)).preparing_updates())
     }
 
     fn params(&self) -> &'static [Param] {

@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
@@ -72,6 +73,15 @@ After healing, the counter is read, with up to twenty attempts, and then through
             .reading_members(|_, _| final_reads::of_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "read-ratio"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let steps = vec![
+            call(ADD, 2).by(2).succeeds("add"),
+            call(ADD, 3).by(3).succeeds("add by another thread"),
+            call(READ, Value::Null).returns("read of the sum", [json!(5)]),
+        ];
+        Some(ClientChecks::new(steps, |number| call(ADD, number)))
     }
 
     fn params(&self) -> &'static [Param] {

@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call, leases, one_of};
 use crate::clients::{self, ROUTE_ANY};
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
@@ -107,6 +108,36 @@ The [client protocol](client-protocol.md#election-queues) specifies both functio
             .occasional(Access::Read, &[WAIT])
             .tunable(&["processes", "writes-per-hold"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        use leases::{LONG_TTL_MS, granted, granted_later, release, renew};
+        let enter = || {
+            call(
+                "acquire",
+                json!({"ttl_ms": LONG_TTL_MS, "watch": "predecessor"}),
+            )
+        };
+        let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
+        Some(leases::checks(vec![
+            enter().check("acquire", granted),
+            enter().by(2).fails("enter the queue"),
+            enter().by(3).fails("enter behind another candidate"),
+            wait(100)
+                .by(2)
+                .returns("wait while the leader stays", [Value::Null]),
+            renew().check("renew", granted),
+            release().check("release", granted),
+            wait(2000)
+                .by(2)
+                .check("the successor wakes up", |woken, results| {
+                    one_of(woken, &[json!({"token": results.of("acquire")["token"]})])
+                }),
+            wait(100)
+                .by(3)
+                .returns("the other candidate does not", [Value::Null]),
+            enter().by(2).check("the successor leads", granted_later),
+        ]))
     }
 
     fn params(&self) -> &'static [Param] {

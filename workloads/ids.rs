@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call, require};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, op};
 use crate::random::Seed;
@@ -59,6 +60,17 @@ After the faults are healed five more ids are generated, and five through every 
             .reading_members(|_, _| final_reads::of_member([op(GENERATE)]))
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let generate = || call(GENERATE, Value::Null);
+        let steps = vec![
+            generate().check("generate", |id, _| require(!id.is_null(), "an id")),
+            generate().check("generate again", |id, results| {
+                require(!id.is_null() && id != results.of("generate"), "another id")
+            }),
+        ];
+        Some(ClientChecks::new(steps, |_| call(GENERATE, Value::Null)))
     }
 
     fn params(&self) -> &'static [Param] {

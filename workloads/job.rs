@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, leases};
 use crate::clients::{self, CLIENTS, ROUTE_ANY};
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, op};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL, UNTIL_HANDOVER};
@@ -105,6 +106,10 @@ the same firing. With `catch-up = false`, firings are skipped until a dead holde
             .steady(Access::Resource, &["run"])
             .tunable(&["every"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        Some(leases::one_lock())
     }
 
     fn params(&self) -> &'static [Param] {

@@ -5,6 +5,7 @@
 //! in [`generator`], a runner polls a [`Driver`], and [`simulate`] tests workloads without a
 //! cluster.
 
+pub mod client_checks;
 pub mod docs;
 pub mod driver;
 pub mod generator;
@@ -108,6 +109,11 @@ pub trait Workload: Sync {
     /// Which of its functions read and write, its units of progress, and what a suite may derive
     /// or vary. Every registered workload has one.
     fn declaration(&self, _params: &Params) -> Option<Declaration> {
+        None
+    }
+
+    /// How `schism client-test` tries a client's functions. Every workload of [`driven`] has checks.
+    fn client_checks(&self) -> Option<client_checks::ClientChecks> {
         None
     }
 

@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, Params};
 use serde_json::{Map, Value};
 
+use crate::client_checks::{ClientChecks, leases};
 use crate::generator::Generator;
 use crate::holder::{self, Holders};
 use crate::{Declaration, Error, Placement, Setup, Vault, Workload, clients, declaration};
@@ -36,6 +37,10 @@ impl Workload for Lock {
             .steady(Access::Resource, &["put"])
             .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        Some(leases::one_lock())
     }
 
     fn params(&self) -> &'static [Param] {

@@ -11,6 +11,7 @@ use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, Request, Results, call, one_of};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
 use crate::random::{Random, Seed};
@@ -97,6 +98,37 @@ After healing, the message 0 is sent to each log, and all logs are read from the
             .reading_members(Replay::of_member)
             .tunable(&["clients", "processes", "rate", "logs"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        fn send(message: u64) -> Request {
+            call(SEND, json!([[SEND, "log0", message]]))
+        }
+        fn sent(results: &Results) -> [Value; 2] {
+            [("send", 7), ("send again", 8)].map(|(step, v)| json!([results.of(step)[0][2][0], v]))
+        }
+        // A poll may return only the first of the remaining messages.
+        let polled_from = |first: usize| {
+            move |polled: &Value, results: &Results| {
+                let sent = sent(results);
+                let batches = [&sent[first..], &sent[first..=first]];
+                one_of(
+                    polled,
+                    &batches.map(|batch| json!([[POLL, {"log0": batch}]])),
+                )
+            }
+        };
+        let poll = || call(POLL, json!([[POLL, "log0", 0]]));
+        let steps = vec![
+            send(7).by(2).succeeds("send"),
+            send(8).by(2).succeeds("send again"),
+            call(ASSIGN, Value::Null).succeeds("assign"),
+            poll().check("poll from the start", polled_from(0)),
+            poll()
+                .check("poll from an offset", polled_from(1))
+                .with_argument(|results| json!([[POLL, "log0", sent(results)[1][0]]])),
+        ];
+        Some(ClientChecks::new(steps, send).preparing_updates())
     }
 
     fn params(&self) -> &'static [Param] {

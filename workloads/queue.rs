@@ -4,6 +4,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
@@ -80,6 +81,17 @@ Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. 
             .waiting_up_to(2 * params.duration_ns("redeliver-after"))
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let steps = vec![
+            call(ENQUEUE, 1).by(2).succeeds("enqueue"),
+            call(DEQUEUE, Value::Null).returns("dequeue", [json!(1)]),
+            call(ENQUEUE, 2).by(2).succeeds("enqueue again"),
+            call(ENQUEUE, 3).succeeds("enqueue by another thread"),
+            call(DRAIN, Value::Null).returns("drain", [json!([2, 3]), json!([3, 2])]),
+        ];
+        Some(ClientChecks::new(steps, |number| call(ENQUEUE, number)).preparing_updates())
     }
 
     fn params(&self) -> &'static [Param] {

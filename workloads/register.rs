@@ -4,6 +4,7 @@ use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, count};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
@@ -133,6 +134,24 @@ check serializable reads too. The suite `consistency` has examples.
                 "cas-ratio",
             ]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let read = || call(READ, Value::Null);
+        let steps = vec![
+            read().returns("read of an unwritten key", [Value::Null]),
+            call("write", 1).succeeds("write"),
+            read().by(2).returns("read by another thread", [json!(1)]),
+            call("cas", [1, 2]).by(2).succeeds("cas"),
+            call("cas", [1, 3]).by(2).fails("cas that does not match"),
+            read()
+                .returns("read after cas", [json!(2)])
+                .requiring("cas"),
+            read()
+                .key("y")
+                .returns("read of another key", [Value::Null]),
+        ];
+        Some(ClientChecks::new(steps, |number| call("write", number)).reading_back(READ))
     }
 
     fn params(&self) -> &'static [Param] {

@@ -6,6 +6,7 @@ use history::{Access, History, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
 use crate::random::Seed;
@@ -65,6 +66,15 @@ After healing, every server is read, with up to twenty attempts.
             .reading_members(CatchUp::of)
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let steps = vec![
+            call(ADD, 1).succeeds("add"),
+            call(ADD, 2).by(2).succeeds("add by another thread"),
+            call(FINAL_READ, Value::Null).returns("final-read", [json!([1, 2]), json!([2, 1])]),
+        ];
+        Some(ClientChecks::new(steps, |number| call(ADD, number + 2)))
     }
 
     fn params(&self) -> &'static [Param] {

@@ -6,6 +6,7 @@ use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, leases};
 use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, count};
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{
@@ -131,6 +132,21 @@ A run is inconclusive unless every tablet was leased. Raise `time-limit` for tho
             .steady(Access::Write, &["renew"])
             .tunable(&["processes", "tablets"]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        use leases::{acquire, granted, granted_later, release, renew};
+        Some(leases::checks(vec![
+            acquire().check("acquire", granted),
+            acquire().key("y").check("acquire a second lock", granted),
+            renew().check("renew the first of two locks", granted),
+            release().check("release the first of two locks", granted),
+            renew().key("y").check("renew the remaining lock", granted),
+            acquire().by(2).key("y").fails("acquire a held lock"),
+            acquire()
+                .by(2)
+                .check("acquire a released lock", granted_later),
+        ]))
     }
 
     fn params(&self) -> &'static [Param] {

@@ -9,6 +9,7 @@ use history::{Access, History};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{self, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, op};
 use crate::random::{Random, Seed};
@@ -91,6 +92,25 @@ pub(crate) fn header_params(params: &Params, required: &[&str]) -> Map<String, V
             json!(params.text(ISOLATION.name)),
         ),
     ])
+}
+
+/// The client checks of transactions whose writing step is named `write`. `key` reads as null or
+/// `empty` at first, and as `last` after writes of 1 and 2.
+pub(crate) fn client_steps(
+    write: &str,
+    key: u64,
+    empty: Value,
+    last: Value,
+) -> Vec<client_checks::Step> {
+    let read = |value: &Value| json!([["r", key, value]]);
+    let both = |value: &Value| json!([[write, key, 2], ["r", key, value]]);
+    let null = Value::Null;
+    vec![
+        call(TXN, read(&null)).returns("read of an unwritten key", [read(&null), read(&empty)]),
+        call(TXN, json!([[write, key, 1]])).by(2).succeeds("write"),
+        call(TXN, both(&null)).returns("read of its own write", [both(&last)]),
+        call(TXN, read(&null)).returns("read after commit", [read(&last)]),
+    ]
 }
 
 /// Transactions whose writing step is named `write`.

@@ -8,6 +8,7 @@ use history::{Access, Keys, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, Repeat, Results, call, one_of, require};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::generator::{Generator, Outcome, Update, any, from_fn, op};
 use crate::random::Seed;
@@ -174,6 +175,40 @@ delivers that write. One that makes no progress for 10 s is given up: see the [c
                 "extra-watches",
             ]);
         Some(declaration)
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        fn both_events(messages: &Value, results: &Results) -> Result<(), String> {
+            let messages = messages.as_array().into_iter().flatten();
+            let events = messages.filter_map(|message| message["events"].as_array());
+            let fields = |event: &Value| {
+                json!(["revision", "key", "type", "value"].map(|field| &event[field]))
+            };
+            let (key, revision) = (results.key("x"), |step| &results.of(step)["revision"]);
+            let expected = json!([
+                [revision("write"), key, "put", 7],
+                [revision("delete"), key, "delete", null]
+            ]);
+            one_of(&events.flatten().map(fields).collect(), &[expected]).map_err(|expected| {
+                format!("events whose revision, key, type and value are {expected}")
+            })
+        }
+        let steps = vec![
+            call(WRITE, 7).check("write", |put, _| {
+                require(put["revision"].is_u64(), "a `revision`")
+            }),
+            call(WRITE, Value::Null).check("delete", |delete, results| {
+                let grows = delete["revision"].as_u64() > results.of("write")["revision"].as_u64();
+                require(grows, "a larger `revision`")
+            }),
+            call(WATCH, Value::Null)
+                .succeeds("watch")
+                .with_argument(|results| json!({"from": results.of("write")["revision"]})),
+            call(POLL, Value::Null)
+                .check("poll", both_events)
+                .repeated(Repeat::Collecting),
+        ];
+        Some(ClientChecks::new(steps, |number| call(WRITE, number)))
     }
 
     fn params(&self) -> &'static [Param] {

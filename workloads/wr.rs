@@ -2,8 +2,9 @@
 
 use history::Meaning;
 use params::{Param, Params};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
+use crate::client_checks::{ClientChecks, call};
 use crate::transactions::{self, PARAMS, TXN};
 use crate::{Declaration, Error, Generator, Placement, Setup, Workload, clients};
 
@@ -35,6 +36,12 @@ With `writes-per-key = 1` and several keys, `long-fork` is checked too. See [tra
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
         Some(transactions::declaration())
+    }
+
+    fn client_checks(&self) -> Option<ClientChecks> {
+        let steps = transactions::client_steps("w", 4, Value::Null, json!(2));
+        let update = |number| call(TXN, json!([["w", 2, number]]));
+        Some(ClientChecks::new(steps, update).preparing_updates())
     }
 
     fn params(&self) -> &'static [Param] {

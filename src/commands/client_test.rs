@@ -5,7 +5,6 @@
 
 mod command;
 mod mock_server;
-mod scripts;
 mod session;
 
 use std::error::Error;
@@ -15,10 +14,13 @@ use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
 use report::result::Exit;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL};
 use tempfile::TempDir;
+use workloads::Workload;
+use workloads::client_checks::{ClientChecks, Results};
 
 use self::command::ClientCommand;
 use self::session::{Check, Session};
 use crate::cli::ClientTestArgs;
+use crate::preflight::clients::indispensable;
 use crate::run::client_session::ClientSession;
 use crate::run::clients::{self, CLIENT_SERVICE};
 use crate::run::deploy::{self, Layout, Observers};
@@ -39,16 +41,11 @@ const RESOURCE: &str = "resource";
 
 /// Tests the client program of a system and prints a table of what was tried.
 pub async fn client_test(mut args: ClientTestArgs) -> Exit {
-    let is_untested = |name: &&String| {
-        workloads::find(name).is_some() && !tested_workloads().any(|tested| tested == *name)
+    let wanted = match find_workloads(&args.workload) {
+        Ok(wanted) => wanted,
+        Err(exit) => return exit,
     };
-    if let Some(name) = args.workload.iter().find(is_untested) {
-        output::error(format_args!(
-            "`client-test` has no checks for the workload `{name}`: run it without faults instead"
-        ));
-        return Exit::Nothing;
-    }
-    let command = match ClientCommand::from_args(&args) {
+    let command = match ClientCommand::from_args(&args, &wanted) {
         Ok(command) => command,
         Err(error) => {
             output::error(error);
@@ -73,7 +70,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
             let (params, exe) = (&cell.system_params, own_executable()?);
             backend::look(&cell.backend, &cell.system, params, &exe, BACK_WITHIN).await?;
         }
-        test(&cell, &args.workload, None).await.map_err(Box::from)
+        test(&cell, &wanted, None).await.map_err(Box::from)
     };
     let tested: Result<Vec<Check>, Box<dyn Error>> = tokio::select! {
         tested = tested => tested,
@@ -203,7 +200,7 @@ struct TestCluster<'a> {
 /// Tests the system's own client on a real node, or the shell command `client` in its place.
 async fn test(
     cell: &Cell,
-    wanted: &[String],
+    wanted: &[&'static dyn Workload],
     client: Option<String>,
 ) -> Result<Vec<Check>, StageError> {
     let mut lab = TestCluster::start(cell).await?;
@@ -270,30 +267,31 @@ impl TestCluster<'_> {
         })
     }
 
-    async fn all(&mut self, wanted: &[String]) -> Result<Vec<Check>, StageError> {
+    async fn all(&mut self, wanted: &[&'static dyn Workload]) -> Result<Vec<Check>, StageError> {
         let mut checks = Vec::new();
-        for name in tested_workloads() {
-            if !wanted.is_empty() && !wanted.iter().any(|wanted| wanted == name) {
+        let all: Vec<_> = workloads::driven().collect();
+        for &workload in if wanted.is_empty() { &all[..] } else { wanted } {
+            let Some(declared) = workload.client_checks() else {
                 continue;
-            }
-            let talk = self.greet(name).await?;
-            if NEEDS.iter().any(|(of, f)| *of == name && !talk.can(f)) {
+            };
+            let talk = self.greet(workload.name()).await?;
+            if !indispensable(&talk.hello().can, workload).is_empty() {
                 continue;
             }
             let mut session = Session {
-                workload: name,
+                workload: workload.name(),
                 talk,
+                results: Results::new(workload.name()),
                 checks: &mut checks,
             };
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
-            session.steps(slack).await;
-            // Where nothing can be changed, nothing can be learnt of what becomes of changes.
-            if session.wrong() {
-                self.end(session).await;
-                continue;
+            session.unknown_function().await;
+            session.steps(&declared.steps, slack).await;
+            // Faults would only add consequences of the same mistake.
+            if !session.wrong() {
+                self.silence(&mut session, &declared).await?;
+                self.death(&mut session, &declared).await?;
             }
-            self.silence(&mut session).await?;
-            self.death(&mut session).await?;
             self.end(session).await;
         }
         if checks.is_empty() && wanted.is_empty() {
@@ -315,10 +313,11 @@ impl TestCluster<'_> {
         let mut session = Session {
             workload: RESOURCE,
             talk,
+            results: Results::new(RESOURCE),
             checks,
         };
-        let slack = self.cell.system.lease_slack(&self.cell.system_params);
-        session.steps(slack).await;
+        session.unknown_function().await;
+        session.guarded().await;
         self.end(session).await;
         Ok(())
     }
@@ -339,7 +338,11 @@ impl TestCluster<'_> {
     }
 
     /// The server does not hear the client, nor the client the server.
-    async fn silence(&self, session: &mut Session<'_>) -> Result<(), StageError> {
+    async fn silence(
+        &self,
+        session: &mut Session<'_>,
+        checks: &ClientChecks,
+    ) -> Result<(), StageError> {
         let network = self.cluster.network();
         let failed = |error| StageError::Node {
             node: "network".to_owned(),
@@ -351,18 +354,24 @@ impl TestCluster<'_> {
             cut.set(from, to, LinkPolicy::CUT).map_err(failed)?;
         }
         network.apply(&cut).await.map_err(failed)?;
-        let said = session.change(97, SHORT, SHORT + SLACK).await;
+        let said = session.change(checks, 97, SHORT).await;
         network
             .apply(&network.clear_matrix())
             .await
             .map_err(failed)?;
         session.no_answer("during a partition", &said);
-        session.comes_back("after a partition", 97, &said).await;
+        session
+            .comes_back(checks, "after a partition", 97, &said)
+            .await;
         Ok(())
     }
 
     /// The server dies while it is asked.
-    async fn death(&self, session: &mut Session<'_>) -> Result<(), StageError> {
+    async fn death(
+        &self,
+        session: &mut Session<'_>,
+        checks: &ClientChecks,
+    ) -> Result<(), StageError> {
         let node = self.cluster.node("n1");
         let node = node.ok_or_else(|| StageError::NoNode("n1".to_owned()))?;
         let services = deploy::service_names(self.cell, "n1");
@@ -379,7 +388,7 @@ impl TestCluster<'_> {
             }
             Ok::<_, StageError>(())
         };
-        let (said, killed) = tokio::join!(session.change(98, 2 * SHORT, 2 * SHORT + SLACK), killed);
+        let (said, killed) = tokio::join!(session.change(checks, 98, 2 * SHORT), killed);
         killed?;
         for service in &services {
             let failed = StageError::service(node, service);
@@ -405,7 +414,9 @@ impl TestCluster<'_> {
             why: "the server did not recover after it was killed".to_owned(),
         })?;
         session.no_answer("when the server is killed", &said);
-        session.comes_back("after a restart", 98, &said).await;
+        session
+            .comes_back(checks, "after a restart", 98, &said)
+            .await;
         Ok(())
     }
 
@@ -415,6 +426,7 @@ impl TestCluster<'_> {
             workload,
             talk,
             checks,
+            ..
         } = session;
         let mut events = self.cluster.events();
         drop(talk);
@@ -458,43 +470,34 @@ fn hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hel
         nodes,
         workload: if is_resource { "lock" } else { workload }.to_owned(),
         seed: 1,
-        params: scripts::hello_params(workload),
+        params: workloads::find(workload)
+            .map(hello_params)
+            .unwrap_or_default(),
         vault: None,
     }
 }
 
-/// The workloads that have checks.
-fn tested_workloads() -> impl Iterator<Item = &'static str> {
-    let names = workloads::driven().map(|workload| workload.name());
-    names.filter(|name| NEEDS.iter().any(|(of, _)| of == name))
+/// The handshake parameters of a run with default settings.
+fn hello_params(workload: &dyn Workload) -> serde_json::Map<String, serde_json::Value> {
+    let defaults = params::Params::resolve(workload.params(), []).expect("defaults are valid");
+    workload.header_params(&defaults)
 }
 
-/// What a client must know at least for a workload.
-const NEEDS: &[(&str, &str)] = &[
-    ("lock", "acquire"),
-    ("lock", "renew"),
-    ("lock", "release"),
-    ("leader", "acquire"),
-    ("leader", "renew"),
-    ("leader", "release"),
-    ("register", "read"),
-    ("register", "write"),
-    ("set", "add"),
-    ("set", "final-read"),
-    ("ids", "generate"),
-    ("counter", "add"),
-    ("counter", "read"),
-    ("watch", "write"),
-    ("watch", "watch"),
-    ("watch", "poll"),
-    ("append", "txn"),
-    ("wr", "txn"),
-    ("bank", "transfer"),
-    ("bank", "read"),
-    ("queue", "enqueue"),
-    ("queue", "dequeue"),
-    ("queue", "drain"),
-    ("message-log", "send"),
-    ("message-log", "poll"),
-    ("message-log", "assign"),
-];
+/// Looks up the names of `--workload`.
+fn find_workloads(names: &[String]) -> Result<Vec<&'static dyn Workload>, Exit> {
+    let find = |name: &String| match workloads::find(name) {
+        Some(workload) if workload.client_checks().is_some() => Ok(workload),
+        Some(_) => {
+            output::error(format_args!(
+                "the workload `{name}` has no client operations to test"
+            ));
+            Err(Exit::Nothing)
+        }
+        None => {
+            let known = workloads::driven().map(|workload| workload.name());
+            output::error(params::Error::unknown("workload", name, known));
+            Err(Exit::Usage)
+        }
+    };
+    names.iter().map(find).collect()
+}

@@ -150,7 +150,7 @@ fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecErro
 }
 
 /// The functions of a workload that a client which supports `can` lacks.
-pub fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'static str> {
+fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'static str> {
     let mut needed: Vec<_> = workload
         .functions(params)
         .into_iter()
@@ -160,6 +160,15 @@ pub fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<
         needed.push(STATUS);
     }
     missing_functions(can, needed, workload.vault(params).is_some())
+}
+
+/// The functions that keep a client from running a workload, even with one parameter changed.
+pub fn indispensable(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
+    let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
+    match workaround(can, workload, &defaults) {
+        Some(_) => Vec::new(),
+        None => missing(can, workload, &defaults),
+    }
 }
 
 /// The workloads that run with their defaults, or with one parameter changed.

@@ -15,16 +15,21 @@ use systems::protocol::{ClientHello, Hello, Invoke, NodeAddr, PROTOCOL, VaultAdd
 use tokio::io::AsyncWriteExt as _;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use workloads::Workload;
+use workloads::client_checks::{Request, call};
 
 use super::mock_server::{Behavior, MockServer};
 use super::session::Check;
-use super::{BACK_WITHIN, NEEDS, SHORT, TIMEOUT};
+use super::{BACK_WITHIN, SHORT, TIMEOUT};
 use crate::cli::ClientTestArgs;
 use crate::output;
+use crate::preflight::clients::indispensable;
 use crate::suite::Cell;
 
 /// The only system that can be started without a definition or an installation.
 pub(super) const REAL_SYSTEM: &str = "conclave";
+/// What is tested without `--workload`.
+const DEFAULT_WORKLOADS: [&str; 2] = ["lock", "register"];
 const CONCURRENT_MAX: u32 = 64;
 
 /// What was checked, and what was wrong.
@@ -33,13 +38,16 @@ type Findings = Vec<(&'static str, Option<String>)>;
 pub(super) struct ClientCommand {
     argv: Vec<String>,
     system: String,
-    workloads: Vec<&'static str>,
+    workloads: Vec<&'static dyn Workload>,
     protocol_only: bool,
 }
 
 impl ClientCommand {
     /// `None` if the arguments name a system.
-    pub(super) fn from_args(args: &ClientTestArgs) -> Result<Option<Self>, Box<dyn Error>> {
+    pub(super) fn from_args(
+        args: &ClientTestArgs,
+        wanted: &[&'static dyn Workload],
+    ) -> Result<Option<Self>, Box<dyn Error>> {
         let path = Path::new(&args.system);
         let has_command_options =
             args.protocol_only || args.command_system.is_some() || !args.arguments.is_empty();
@@ -64,21 +72,13 @@ impl ClientCommand {
                     .into(),
             );
         }
-        let known = super::tested_workloads;
-        let mut workloads = Vec::new();
-        for name in &args.workload {
-            if super::scripts::update(name, 1).is_some() {
-                return Err(format!(
-                    "testing `{name}` needs a real server: pass a system directory, not a command"
-                )
-                .into());
-            }
-            let found = known().find(|known| known == name);
-            workloads.push(found.ok_or_else(|| params::Error::unknown("workload", name, known()))?);
-        }
-        if workloads.is_empty() {
-            workloads = vec!["lock", "register"];
-        }
+        let workloads = match wanted {
+            [] => DEFAULT_WORKLOADS
+                .into_iter()
+                .filter_map(workloads::find)
+                .collect(),
+            wanted => wanted.to_vec(),
+        };
         let system = args.command_system.as_deref().unwrap_or(REAL_SYSTEM);
         Ok(Some(ClientCommand {
             argv: std::iter::once(&args.system)
@@ -96,23 +96,33 @@ impl ClientCommand {
         for &workload in &self.workloads {
             let findings = self.protocol(workload).await?;
             checks.extend(findings.into_iter().map(|(what, wrong)| Check {
-                workload,
+                workload: workload.name(),
                 what: what.to_owned(),
                 wrong,
             }));
         }
-        if self.protocol_only || checks.iter().any(|check| check.wrong.is_some()) {
+        let can = cell.system.functions().unwrap_or_default();
+        let mut on_node = self.workloads.clone();
+        on_node.retain(|&workload| indispensable(&can, workload).is_empty());
+        if self.protocol_only
+            || on_node.is_empty()
+            || checks.iter().any(|check| check.wrong.is_some())
+        {
             output::remark("the operations were not tested against a real node");
         } else {
+            if on_node.len() < self.workloads.len() {
+                output::remark(format_args!(
+                    "only the workloads that {REAL_SYSTEM} supports are tested against a real node"
+                ));
+            }
             let dir = systems::quote(&std::env::current_dir()?.to_string_lossy());
             let client = format!("cd {dir} && {}", self.shell_line());
-            let workloads: Vec<String> = self.workloads.iter().map(|&name| name.into()).collect();
-            checks.extend(super::test(cell, &workloads, Some(client)).await?);
+            checks.extend(super::test(cell, &on_node, Some(client)).await?);
         }
         Ok(checks)
     }
 
-    async fn protocol(&self, workload: &str) -> Result<Findings, Box<dyn Error>> {
+    async fn protocol(&self, workload: &dyn Workload) -> Result<Findings, Box<dyn Error>> {
         let refusing = MockServer::start(Behavior::Refuses)?;
         let hello = self.hello(workload, &refusing);
         let mut findings = vec![
@@ -129,27 +139,23 @@ impl ClientCommand {
             Ok(connected) => connected,
             Err(error) => return Ok(vec![("handshake", Some(error.to_string()))]),
         };
-        let can = |f: &str| offer.can.iter().any(|can| can == f);
-        let missing = NEEDS.iter().find(|(of, f)| *of == workload && !can(f));
-        findings.push((
-            "handshake",
-            missing.map(|(_, f)| format!("`can` lacks `{f}`")),
-        ));
-        let (f, unanswered): (_, &'static [&str]) = match workload {
-            "lock" | "leader" if can("put") => ("put", &["info"]),
-            // If the session could not be opened, the lock was certainly not acquired.
-            "lock" | "leader" => ("acquire", &["info", "fail"]),
-            "register" => ("write", &["info"]),
-            "ids" => ("generate", &["info"]),
-            _ => ("add", &["info"]),
+        let missing = indispensable(&offer.can, workload);
+        let lacks = missing.first().map(|f| format!("`can` lacks `{f}`"));
+        findings.push(("handshake", lacks));
+        let checks = workload.client_checks().ok_or("it has no client checks")?;
+        let is_holder = hello.params.contains_key("holder") && offer.can.iter().any(|f| f == "put");
+        let (update, unanswered): (_, &[&str]) = match (is_holder, checks.update_prepares) {
+            (true, _) => (call("put", json!({"v": 1, "token": 1})), &["info"]),
+            (false, true) => ((checks.update)(1), &["info", "fail"]),
+            (false, false) => ((checks.update)(1), &["info"]),
         };
         findings.push((
             "an unknown function",
-            expect(&client, 1, "no-such-function", &["fail"]).await,
+            expect(&client, 1, &call("no-such-function", ()), &["fail"]).await,
         ));
         findings.push((
             "a refused connection",
-            expect(&client, 1, f, &["info", "fail"]).await,
+            expect(&client, 1, &update, &["info", "fail"]).await,
         ));
 
         let silent = MockServer::start(Behavior::NeverReplies)?;
@@ -160,12 +166,16 @@ impl ClientCommand {
         };
         findings.push((
             "a server that never replies",
-            expect(&client, 0, f, unanswered).await.or_else(unsent),
+            expect(&client, 0, &update, unanswered)
+                .await
+                .or_else(unsent),
         ));
         let mut calls = JoinSet::new();
         for thread in 1..=offer.max_in_flight.min(CONCURRENT_MAX) {
-            let client = Arc::clone(&client);
-            calls.spawn(async move { expect(&client, thread.into(), f, &["info", "fail"]).await });
+            let (client, update) = (Arc::clone(&client), update.clone());
+            calls.spawn(
+                async move { expect(&client, thread.into(), &update, &["info", "fail"]).await },
+            );
         }
         findings.push((
             "concurrent operations",
@@ -176,7 +186,7 @@ impl ClientCommand {
         let (client, _) = self.connect(&self.hello(workload, &closing)).await?;
         findings.push((
             "a broken connection",
-            expect(&client, 1, f, unanswered).await,
+            expect(&client, 1, &update, unanswered).await,
         ));
         tokio::time::sleep(SHORT).await;
         let sent = closing.requests();
@@ -193,7 +203,7 @@ impl ClientCommand {
         format!("exec {}", words.join(" "))
     }
 
-    fn hello(&self, workload: &str, server: &MockServer) -> Hello {
+    fn hello(&self, workload: &dyn Workload, server: &MockServer) -> Hello {
         let addr = server.addr.to_string();
         Hello {
             protocol: PROTOCOL,
@@ -202,9 +212,9 @@ impl ClientCommand {
                 id: "n1".to_owned(),
                 addr: addr.clone(),
             }],
-            workload: workload.to_owned(),
+            workload: workload.name().to_owned(),
             seed: 1,
-            params: serde_json::Map::new(),
+            params: super::hello_params(workload),
             vault: Some(VaultAddr { addr }),
         }
     }
@@ -253,21 +263,20 @@ impl ClientCommand {
 }
 
 /// Invokes a function, and describes the reply unless it has one of the `allowed` types.
-async fn expect(client: &Child, thread: u64, f: &str, allowed: &[&str]) -> Option<String> {
-    let value = match f {
-        "put" => json!({"v": 1, "token": 1}),
-        "acquire" => json!({"ttl_ms": 2000}),
-        "write" | "add" => json!(1),
-        _ => json!(null),
-    };
+async fn expect(
+    client: &Child,
+    thread: u64,
+    request: &Request,
+    allowed: &[&str],
+) -> Option<String> {
     let call = client.invoke(Invoke {
         id: 0,
         process: thread,
         thread,
         node: None,
-        f: f.into(),
-        key: Cow::Owned(json!("x")),
-        value: Cow::Owned(value),
+        f: request.f.into(),
+        key: Cow::Owned(json!(request.key)),
+        value: Cow::Borrowed(&request.value),
         timeout_ms: 500,
     });
     let reply = match timeout(SHORT + TIMEOUT, call).await {

@@ -1,16 +1,19 @@
-//! The requests that `client-test` sends for each workload, and the responses that it expects.
+//! Executes the client checks that a workload declares, and those of a protected resource.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use systems::LeaseSlack;
 use systems::protocol::Renews;
+use tokio::time::Instant;
+use workloads::client_checks::{ClientChecks, Repeat, Results, Step};
 
-use super::{BACK_WITHIN, RESOURCE, SHORT, SLACK, TIMEOUT};
+use super::{BACK_WITHIN, SHORT, SLACK, TIMEOUT};
 use crate::run::client_session::{CallError, ClientSession, Request, Response};
 
-/// The lease of a lock that is left alone, and how long the lock may stay taken after it.
-const LEASE_MS: u64 = 2_000;
+const BACKGROUND_HINT: &str =
+    "If the client library renews leases itself, set `renews = \"background\"`";
+/// How long a lock may stay taken after its lease has expired.
 const FREE_WITHIN: Duration = Duration::from_secs(20);
 
 /// One line of the table.
@@ -24,6 +27,7 @@ pub(super) struct Check {
 pub(super) struct Session<'a> {
     pub workload: &'static str,
     pub talk: ClientSession,
+    pub results: Results,
     pub checks: &'a mut Vec<Check>,
 }
 
@@ -39,8 +43,7 @@ impl Session<'_> {
             thread,
             node: None,
             f,
-            // Workloads may share a system, and what one left is nothing to the next.
-            key: format!("{}-{key}", self.workload).into(),
+            key: self.results.key(key).into(),
             value,
             timeout: TIMEOUT,
         };
@@ -76,100 +79,72 @@ impl Session<'_> {
         self.note(what, wrong);
     }
 
-    pub(super) async fn steps(&mut self, slack: LeaseSlack) {
-        let said = self.ask(1, "no-such-function", "x", Value::Null).await;
-        let is_fail = |said: &Response| matches!(said, Response::Fail(_));
-        self.expect("an unknown function", &said, "`fail`", is_fail);
-        match self.workload {
-            "lock" | "leader" => self.lock(slack).await,
-            "register" => self.register().await,
-            "set" => self.set().await,
-            "ids" => self.ids().await,
-            "append" | "wr" => self.transactions().await,
-            "watch" => self.watch().await,
-            "bank" => self.bank().await,
-            "queue" => self.queue().await,
-            "message-log" => self.message_log().await,
-            RESOURCE => self.guarded().await,
-            _ => self.counter().await,
-        }
+    pub(super) async fn unknown_function(&mut self) {
+        let reply = self.ask(1, "no-such-function", "x", Value::Null).await;
+        let is_fail = |reply: &Response| matches!(reply, Response::Fail(_));
+        self.expect("an unknown function", &reply, "`fail`", is_fail);
     }
 
-    async fn register(&mut self) {
-        let is = |expected: Value| move |said: &Response| *said == Response::Ok(expected.clone());
-        let said = self.ask(1, "read", "x", Value::Null).await;
-        self.expect(
-            "read of an unwritten key",
-            &said,
-            "`ok` with null",
-            is(Value::Null),
-        );
-        let said = self.ask(1, "write", "x", json!(1)).await;
-        self.expect("write", &said, "`ok`", |said| {
-            matches!(said, Response::Ok(_))
-        });
-        let said = self.ask(2, "read", "x", Value::Null).await;
-        self.expect("read by another thread", &said, "`ok` with 1", is(json!(1)));
-        if self.talk.can("cas") {
-            let said = self.ask(2, "cas", "x", json!([1, 2])).await;
-            self.expect("cas", &said, "`ok`", |said| matches!(said, Response::Ok(_)));
-            let said = self.ask(2, "cas", "x", json!([1, 3])).await;
-            let is_fail = |said: &Response| matches!(said, Response::Fail(_));
-            self.expect(
-                "cas that does not match",
-                &said,
-                "`fail`, `mismatch`",
-                is_fail,
-            );
-            let said = self.ask(1, "read", "x", Value::Null).await;
-            self.expect("read after cas", &said, "`ok` with 2", is(json!(2)));
-        }
-        let said = self.ask(1, "read", "y", Value::Null).await;
-        self.expect(
-            "read of another key",
-            &said,
-            "`ok` with null",
-            is(Value::Null),
-        );
-    }
-
-    async fn set(&mut self) {
-        for v in [1, 2] {
-            let said = self.ask(v, "add", "s", json!(v)).await;
-            self.expect("add", &said, "`ok`", |said| matches!(said, Response::Ok(_)));
-        }
-        let said = self.ask(1, "final-read", "s", Value::Null).await;
-        let both = |said: &Response| {
-            let Response::Ok(Value::Array(values)) = said else {
-                return false;
+    pub(super) async fn steps(&mut self, steps: &[Step], slack: LeaseSlack) {
+        let renews = self.talk.hello().renews == Some(Renews::Background);
+        for step in steps {
+            if !self.talk.can(step.requires) {
+                continue;
+            }
+            let wrong = match step.repeat {
+                Repeat::UntilExpiry { .. } if renews => {
+                    self.note("leases are renewed in the background", None);
+                    continue;
+                }
+                Repeat::UntilExpiry { grant, ttl_ms } => {
+                    let lifetime = lease_lifetime(self.results.of(grant), ttl_ms, slack);
+                    let wrong = self.step(step, lifetime.saturating_add(FREE_WITHIN)).await;
+                    wrong.map(|wrong| format!("{wrong}. {BACKGROUND_HINT}"))
+                }
+                Repeat::Collecting => self.step(step, TIMEOUT).await,
+                _ => self.step(step, Duration::ZERO).await,
             };
-            values.len() == 2 && values.contains(&json!(1)) && values.contains(&json!(2))
-        };
-        self.expect("final-read", &said, "`ok` with a list of 1 and 2", both);
-    }
-
-    async fn ids(&mut self) {
-        let is_some = |said: &Response| matches!(said, Response::Ok(id) if !id.is_null());
-        let first = self.ask(1, "generate", "i", Value::Null).await;
-        self.expect("generate", &first, "`ok` with an id", is_some);
-        let second = self.ask(1, "generate", "i", Value::Null).await;
-        let is_new =
-            |said: &Response| is_some(said) && first.as_ref().is_ok_and(|first| first != said);
-        self.expect("generate again", &second, "`ok` with another id", is_new);
-    }
-
-    async fn counter(&mut self) {
-        for by in [2, 3] {
-            let said = self.ask(by, "add", "n", json!(by)).await;
-            self.expect("add", &said, "`ok`", |said| matches!(said, Response::Ok(_)));
+            self.note(step.what, wrong);
         }
-        let said = self.ask(1, "read", "n", Value::Null).await;
-        let is_sum = |said: &Response| *said == Response::Ok(json!(5));
-        self.expect("read of the sum", &said, "`ok` with 5", is_sum);
+    }
+
+    /// Repeats a request until its reply is as expected. After `within`, describes the last reply.
+    async fn step(&mut self, step: &Step, within: Duration) -> Option<String> {
+        let (request, started) = (&step.request, Instant::now());
+        let mut collected = Vec::new();
+        loop {
+            let derived = step.argument.map(|derive| derive(&self.results));
+            let value = derived.unwrap_or_else(|| request.value.clone());
+            let mut reply = self
+                .ask(request.thread, request.f, &request.key, value)
+                .await;
+            if step.repeat == Repeat::Collecting {
+                if let Ok(Response::Ok(Value::Array(items))) = &mut reply {
+                    collected.append(items);
+                }
+                if !collected.is_empty() {
+                    reply = Ok(Response::Ok(collected.clone().into()));
+                }
+            }
+            let expected = match (&step.judge, &reply) {
+                (Some(judge), Ok(Response::Ok(result))) => {
+                    let judged = judge(result, &self.results);
+                    self.results.insert(step.what, result.clone());
+                    format!("`ok` with {}", judged.err()?)
+                }
+                (Some(_), _) => "`ok`".to_owned(),
+                (None, Ok(Response::Fail(_))) => return None,
+                (None, _) => "`fail`".to_owned(),
+            };
+            if started.elapsed() >= within {
+                return Some(format!("{}; expected {expected}", told(&reply)));
+            }
+            tokio::time::sleep(SHORT / 10).await;
+        }
     }
 
     /// What holders ask of a resource.
-    async fn guarded(&mut self) {
+    pub(super) async fn guarded(&mut self) {
         let with =
             |v: u64| move |said: &Response| matches!(said, Response::Ok(value) if value["v"] == v);
         let is_nothing = |said: &Response| *said == Response::Ok(Value::Null);
@@ -211,81 +186,23 @@ impl Session<'_> {
         }
     }
 
-    async fn lock(&mut self, slack: LeaseSlack) {
-        let ttl = |ms: u64| json!({ "ttl_ms": ms });
-        let is_ok = |said: &Response| matches!(said, Response::Ok(value) if *value != json!(false));
-        let is_fail = |said: &Response| matches!(said, Response::Fail(_));
-        let first = self.ask(1, "acquire", "L", ttl(20_000)).await;
-        self.expect("acquire", &first, "`ok`", is_ok);
-        let said = self.ask(2, "acquire", "L", ttl(20_000)).await;
-        self.expect("acquire a held lock", &said, "`fail`, `held`", is_fail);
-        let said = self.ask(1, "renew", "L", ttl(20_000)).await;
-        self.expect("renew", &said, "`ok`", is_ok);
-        let said = self.ask(1, "release", "L", Value::Null).await;
-        self.expect("release", &said, "`ok`", is_ok);
-        let second = self.ask(2, "acquire", "L", ttl(20_000)).await;
-        self.expect("acquire a released lock", &second, "`ok`", is_ok);
-        let token = |said: &Result<Response, CallError>| match said {
-            Ok(Response::Ok(value)) => value.get("token").and_then(Value::as_i64),
-            _ => None,
-        };
-        match (token(&first), token(&second)) {
-            (Some(first), Some(second)) => {
-                let wrong = (second <= first)
-                    .then(|| format!("{second} after {first}; expected a larger token"));
-                self.note("fencing tokens increase", wrong);
-            }
-            _ => self.note("no fencing tokens: grants will be numbered", None),
-        }
-        if self.talk.hello().renews == Some(Renews::Background) {
-            return self.note("leases are renewed in the background", None);
-        }
-        let said = self.ask(3, "acquire", "M", ttl(LEASE_MS)).await;
-        self.expect("acquire with a short lease", &said, "`ok`", is_ok);
-        let within = lease_lifetime(&said, slack).saturating_add(FREE_WITHIN);
-        let free = async {
-            while !matches!(
-                self.ask(4, "acquire", "M", ttl(20_000)).await,
-                Ok(Response::Ok(_))
-            ) {
-                tokio::time::sleep(SHORT / 5).await;
-            }
-        };
-        let is_free = tokio::time::timeout(within, free).await.is_ok();
-        let wrong = (!is_free).then(|| {
-            "the lock is still held; if the client library renews leases itself, set \
-             `renews = \"background\"`"
-                .to_owned()
-        });
-        self.note("an unrenewed lease expires", wrong);
-    }
-
-    /// Asks for a change that can be found again.
+    /// Sends the workload's update with this number.
     pub(super) async fn change(
         &mut self,
-        value: u64,
+        checks: &ClientChecks,
+        number: u64,
         timeout: Duration,
-        within: Duration,
     ) -> Result<Response, CallError> {
-        let (f, key, value) = match self.workload {
-            "lock" | "leader" => ("acquire", format!("S{value}"), json!({"ttl_ms": LEASE_MS})),
-            "register" => ("write", "s".to_owned(), json!(value)),
-            "ids" => ("generate", "i".to_owned(), Value::Null),
-            workload => {
-                let (f, value) =
-                    super::scripts::update(workload, value).unwrap_or(("add", json!(value)));
-                (f, "s".to_owned(), value)
-            }
-        };
-        let question = Request {
-            thread: 1,
+        let update = (checks.update)(number);
+        let request = Request {
+            thread: update.thread,
             node: None,
-            f,
-            key: format!("{}-{key}", self.workload).into(),
-            value,
+            f: update.f,
+            key: self.results.key(&update.key).into(),
+            value: update.value,
             timeout,
         };
-        self.talk.ask(&question, within).await
+        self.talk.ask(&request, timeout + SLACK).await
     }
 
     pub(super) fn no_answer(&mut self, when: &str, said: &Result<Response, CallError>) {
@@ -297,15 +214,18 @@ impl Session<'_> {
     /// The client finds the server again; and what it said would never happen did not.
     pub(super) async fn comes_back(
         &mut self,
+        checks: &ClientChecks,
         when: &str,
         value: u64,
         said: &Result<Response, CallError>,
     ) {
         // The value must be looked for before another takes its place.
-        let happened = match (self.workload, said) {
-            ("register", Ok(Response::Fail(_))) => {
+        let happened = match (checks.read_back, said) {
+            (Some(read), Ok(Response::Fail(_))) => {
                 tokio::time::sleep(2 * SHORT).await;
-                let found = self.ask(5, "read", "s", Value::Null).await;
+                let found = self
+                    .ask(5, read, &(checks.update)(value).key, Value::Null)
+                    .await;
                 found == Ok(Response::Ok(json!(value)))
             }
             _ => false,
@@ -315,10 +235,7 @@ impl Session<'_> {
             self.note(format!("the update {when}"), Some(wrong.to_owned()));
         }
         let back = async {
-            while !matches!(
-                self.change(1, TIMEOUT, TIMEOUT + SLACK).await,
-                Ok(Response::Ok(_))
-            ) {
+            while !matches!(self.change(checks, 1, TIMEOUT).await, Ok(Response::Ok(_))) {
                 tokio::time::sleep(SHORT / 5).await;
             }
         };
@@ -329,12 +246,8 @@ impl Session<'_> {
 }
 
 /// How long an abandoned lock may stay taken. The granted TTL may exceed the requested one.
-fn lease_lifetime(grant: &Result<Response, CallError>, slack: LeaseSlack) -> Duration {
-    let granted_ms = match grant {
-        Ok(Response::Ok(value)) => value["ttl_ms"].as_u64(),
-        _ => None,
-    };
-    let ttl = Duration::from_millis(granted_ms.unwrap_or(LEASE_MS));
+fn lease_lifetime(grant: &Value, requested_ms: u64, slack: LeaseSlack) -> Duration {
+    let ttl = Duration::from_millis(grant["ttl_ms"].as_u64().unwrap_or(requested_ms));
     ttl.mul_f64(slack.expiry_factor) + Duration::from_nanos(slack.lock_delay_ns)
 }
 
@@ -353,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_lease_lasts_as_granted_plus_the_declared_slack() {
-        let seconds = |grant, slack| lease_lifetime(&Ok(Response::Ok(grant)), slack).as_secs();
+        let seconds = |grant, slack| lease_lifetime(&grant, 2000, slack).as_secs();
         let consul = LeaseSlack {
             expiry_factor: 2.0,
             lock_delay_ns: 15_000_000_000,

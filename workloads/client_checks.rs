@@ -1,0 +1,246 @@
+//! The requests with which `schism client-test` tries a client on one healthy server, and the
+//! replies that it expects. Each workload declares its own; the command only executes them.
+
+pub(crate) mod leases;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+/// The client checks of a workload.
+#[non_exhaustive]
+pub struct ClientChecks {
+    /// Executed in order.
+    pub steps: Vec<Step>,
+    /// A request that changes the system, distinct for each number. It is sent to a server that
+    /// cannot reply, where it must not succeed, and after recovery, where it must.
+    pub update: fn(u64) -> Request,
+    /// Whether an update begins with a request that changes nothing, such as opening a session, so
+    /// that it may `fail` although the server received something.
+    pub update_prepares: bool,
+    /// A function that returns the number of the latest update to its key.
+    pub read_back: Option<&'static str>,
+}
+
+impl ClientChecks {
+    /// Checks whose update is a single request that cannot be read back.
+    pub fn new(steps: Vec<Step>, update: fn(u64) -> Request) -> ClientChecks {
+        ClientChecks {
+            steps,
+            update,
+            update_prepares: false,
+            read_back: None,
+        }
+    }
+
+    /// Sets [`update_prepares`](Self::update_prepares).
+    #[must_use]
+    pub fn preparing_updates(mut self) -> ClientChecks {
+        self.update_prepares = true;
+        self
+    }
+
+    /// Sets [`read_back`](Self::read_back).
+    #[must_use]
+    pub fn reading_back(mut self, f: &'static str) -> ClientChecks {
+        self.read_back = Some(f);
+        self
+    }
+}
+
+/// An invocation.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Request {
+    /// The client thread.
+    pub thread: u64,
+    /// The function.
+    pub f: &'static str,
+    /// The key, which is sent as [`Results::key`].
+    pub key: String,
+    /// The argument.
+    pub value: Value,
+}
+
+/// A request of thread 1, for the key that all requests share by default.
+pub fn call(f: &'static str, value: impl Into<Value>) -> Request {
+    Request {
+        thread: 1,
+        f,
+        key: "x".to_owned(),
+        value: value.into(),
+    }
+}
+
+impl Request {
+    /// The same by another thread.
+    #[must_use]
+    pub fn by(self, thread: u64) -> Request {
+        Request { thread, ..self }
+    }
+
+    /// The same for another key.
+    #[must_use]
+    pub fn key(self, key: impl Into<String>) -> Request {
+        let key = key.into();
+        Request { key, ..self }
+    }
+
+    /// A step that expects `ok` with a result that `judge` accepts.
+    pub fn check(
+        self,
+        what: &'static str,
+        judge: impl Fn(&Value, &Results) -> Result<(), String> + 'static,
+    ) -> Step {
+        Step {
+            what,
+            requires: self.f,
+            request: self,
+            argument: None,
+            judge: Some(Box::new(judge)),
+            repeat: Repeat::Never,
+        }
+    }
+
+    /// A step that expects `ok` with any result.
+    pub fn succeeds(self, what: &'static str) -> Step {
+        self.check(what, |_, _| Ok(()))
+    }
+
+    /// A step that expects `ok` with one of these results.
+    pub fn returns<const N: usize>(self, what: &'static str, results: [Value; N]) -> Step {
+        self.check(what, move |result, _| one_of(result, &results))
+    }
+
+    /// A step that expects `fail`.
+    pub fn fails(self, what: &'static str) -> Step {
+        Step {
+            judge: None,
+            ..self.succeeds(what)
+        }
+    }
+}
+
+/// Accepts a result, or describes the expected one.
+pub type Judge = Box<dyn Fn(&Value, &Results) -> Result<(), String>>;
+
+/// A request and its expected reply: one row of the table that `client-test` prints.
+#[non_exhaustive]
+pub struct Step {
+    /// The row's label, by which later steps find its result.
+    pub what: &'static str,
+    /// What is sent.
+    pub request: Request,
+    /// Derives the request's argument from earlier results.
+    pub argument: Option<fn(&Results) -> Value>,
+    /// Judges the result of an `ok`; `None` if the reply must be `fail`.
+    pub judge: Option<Judge>,
+    /// The step is skipped if the client lacks this function.
+    pub requires: &'static str,
+    /// Whether the request is sent again until the reply is as expected.
+    pub repeat: Repeat,
+}
+
+impl Step {
+    /// Sets [`argument`](Self::argument).
+    #[must_use]
+    pub fn with_argument(mut self, argument: fn(&Results) -> Value) -> Step {
+        self.argument = Some(argument);
+        self
+    }
+
+    /// Sets [`requires`](Self::requires).
+    #[must_use]
+    pub fn requiring(self, requires: &'static str) -> Step {
+        Step { requires, ..self }
+    }
+
+    /// Sets [`repeat`](Self::repeat).
+    #[must_use]
+    pub fn repeated(self, repeat: Repeat) -> Step {
+        Step { repeat, ..self }
+    }
+}
+
+/// When a request is sent again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Repeat {
+    /// The first reply counts.
+    Never,
+    /// For a few seconds. The lists that it returns are joined, and judged as one.
+    Collecting,
+    /// Until a lease must have expired. It is skipped for a client that renews in the background.
+    UntilExpiry {
+        /// The step that was granted the lease.
+        grant: &'static str,
+        /// The TTL that it requested.
+        ttl_ms: u64,
+    },
+}
+
+/// The results of the steps so far.
+#[derive(Debug)]
+pub struct Results {
+    workload: &'static str,
+    by_step: BTreeMap<&'static str, Value>,
+}
+
+impl Results {
+    /// Before the first step of a workload.
+    pub fn new(workload: &'static str) -> Results {
+        Results {
+            workload,
+            by_step: BTreeMap::new(),
+        }
+    }
+
+    /// Records the result of a step.
+    pub fn insert(&mut self, what: &'static str, result: Value) {
+        self.by_step.insert(what, result);
+    }
+
+    /// The result of a step; null unless it was `ok`.
+    pub fn of(&self, what: &str) -> &Value {
+        self.by_step.get(what).unwrap_or(&Value::Null)
+    }
+
+    /// A key as it is sent. Workloads are tested on one server, and must not share keys.
+    pub fn key(&self, key: &str) -> String {
+        format!("{}-{key}", self.workload)
+    }
+}
+
+/// Accepts any of the `expected` results, and describes the first.
+pub(crate) fn one_of(result: &Value, expected: &[Value]) -> Result<(), String> {
+    require(expected.contains(result), expected[0].to_string())
+}
+
+/// Describes the `expected` result unless the condition holds.
+pub(crate) fn require(holds: bool, expected: impl Into<String>) -> Result<(), String> {
+    holds.then_some(()).ok_or_else(|| expected.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use history::Access;
+    use params::Params;
+
+    #[test]
+    fn every_function_that_a_client_needs_by_default_is_checked() {
+        for workload in crate::driven() {
+            let name = workload.name();
+            let checks = workload.client_checks().expect(name);
+            let checked: BTreeSet<_> = checks.steps.iter().map(|step| step.request.f).collect();
+            assert!(checked.contains((checks.update)(1).f), "{name}");
+            let params = Params::resolve(workload.params(), []).unwrap();
+            let declared = workload.declaration(&params).unwrap().operations.functions;
+            for (f, _) in workload.functions(&params) {
+                let by_holder = declared[f].access == Access::Resource;
+                assert!(by_holder || checked.contains(f), "{name}: {f}");
+            }
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The client checks that the workloads of lease holders share.
+
+use serde_json::{Value, json};
+
+use super::{ClientChecks, Repeat, Request, Results, Step, call, require};
+
+/// Outlasts the checks.
+pub(crate) const LONG_TTL_MS: u64 = 20_000;
+/// Expires during the checks.
+const SHORT_TTL_MS: u64 = 2_000;
+
+/// An `acquire` of a lease that outlasts the checks.
+pub(crate) fn acquire() -> Request {
+    call("acquire", json!({ "ttl_ms": LONG_TTL_MS }))
+}
+
+pub(crate) fn renew() -> Request {
+    call("renew", json!({ "ttl_ms": LONG_TTL_MS }))
+}
+
+pub(crate) fn release() -> Request {
+    call("release", Value::Null)
+}
+
+/// Accepts every result that a run counts as a grant.
+pub(crate) fn granted(result: &Value, _: &Results) -> Result<(), String> {
+    require(*result != json!(false), "a grant, not false")
+}
+
+/// Accepts a grant whose fencing token, if it has one, exceeds that of the step `acquire`.
+pub(crate) fn granted_later(result: &Value, results: &Results) -> Result<(), String> {
+    granted(result, results)?;
+    match (
+        results.of("acquire")["token"].as_i64(),
+        result["token"].as_i64(),
+    ) {
+        (Some(first), Some(second)) => require(second > first, format!("a token above {first}")),
+        _ => Ok(()),
+    }
+}
+
+/// These steps, with an `acquire` as the update.
+pub(crate) fn checks(steps: Vec<Step>) -> ClientChecks {
+    let update = |number| short_acquire().key(format!("update{number}"));
+    ClientChecks::new(steps, update).preparing_updates()
+}
+
+/// A lock passes to another thread after a release, and after its lease has expired.
+pub(crate) fn one_lock() -> ClientChecks {
+    const SHORT: &str = "acquire with a short lease";
+    let expiry = Repeat::UntilExpiry {
+        grant: SHORT,
+        ttl_ms: SHORT_TTL_MS,
+    };
+    checks(vec![
+        acquire().check("acquire", granted),
+        acquire().by(2).fails("acquire a held lock"),
+        renew().check("renew", granted),
+        release().check("release", granted),
+        acquire()
+            .by(2)
+            .check("acquire a released lock", granted_later),
+        short_acquire().by(3).key("y").check(SHORT, granted),
+        (acquire().by(4).key("y"))
+            .check("an unrenewed lease expires", granted)
+            .repeated(expiry),
+    ])
+}
+
+fn short_acquire() -> Request {
+    call("acquire", json!({ "ttl_ms": SHORT_TTL_MS }))
+}
