@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use params::{Param, Params};
 
+use crate::contact::Contact;
 use crate::event::effect_fields;
 use crate::fault::Fault;
 use crate::faults::{ALIASES, COMMON, FAULTS, declared};
@@ -25,6 +26,7 @@ pub fn markdown() -> String {
         row(&mut page, &[&code(name), meaning]);
     }
     page.push_str(WAITING);
+    page.push_str(CONTACT);
     page.push_str(TRIGGERS);
     page.push_str("## Parameters of every fault\n\n");
     params(&mut page, COMMON);
@@ -36,10 +38,13 @@ pub fn markdown() -> String {
         };
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
         let (default, events) = (fault.default_target(), events(*fault));
+        let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
+        let contact =
+            Contact::of(fault.effect(&defaults), fault.action(&defaults).as_ref()).describe();
         let _ = write!(
             page,
             "\n## {name}\n\nIt {about}.\n\nTargets: {takes}; by default `{default}`. Event fields: \
-             `{events}`.\n\n{evidence}\n\n"
+             `{events}`. {contact}\n\n{evidence}\n\n"
         );
         params(&mut page, fault.params());
     }
@@ -96,6 +101,23 @@ and is recorded as not landed on timeout. Faults on the same process run one at 
 one under `disk-slow` can be paused or killed. A fault also
 waits while it would affect more than `max-harmed` servers at once, counted as the servers that must
 be excluded for the rest to be up and fully connected.
+
+";
+
+const CONTACT: &str = "## A fault must touch the system
+
+Verification uses schism's own probes. Where it can, schism also counts the system's packets, calls or clock reads that a fault
+affected, and records them in the field `touched` of its `end` event. A fault that touched nothing did not take effect, and the run is
+inconclusive. So is one in which a service under a clock fault ran programs that exited before they could be patched. It is a
+blind spot of a passing run instead if:
+
+- a random plan drew the fault, and another fault took effect;
+- the same fault, on the same ports, touched the system at another time;
+- its links join servers that only talk to others, such as two followers, or random loss spared the few packets;
+- its targets read only monotonic clocks;
+- the nodes are SSH hosts, where packets are not counted.
+
+A fault that was verified has taken effect even if another one masks it later.
 
 ";
 

@@ -15,6 +15,7 @@ mod access;
 mod action_fault;
 mod active_faults;
 mod capability;
+mod contact;
 mod deployment;
 mod disk;
 mod docs;
@@ -50,6 +51,7 @@ pub use access::{ClusterAccess, ConsensusGroup, DropCounts, Targets};
 #[expect(deprecated, reason = "kept for compatibility")]
 pub use capability::Refused;
 pub use capability::{Capabilities, Capability, Lack, UnsupportedFaultError, refuse};
+pub use contact::Contact;
 pub use deployment::{Deployment, Requirement};
 pub use docs::markdown;
 pub use effect::{ANY_EXIT, Effect};

@@ -1,5 +1,8 @@
 //! Obligation: the workload and every planned fault took place, for as long as planned.
 
+mod contact;
+
+use checkers::Checked;
 use params::format_ns;
 
 use crate::FaultObligation;
@@ -33,7 +36,8 @@ pub(crate) fn missed(evidence: &Evidence<'_>) -> Vec<String> {
     unmet
 }
 
-/// Faults that the end of the workload stopped before they could take effect.
+/// Faults that the end of the workload stopped before they could take effect, or that did not touch
+/// the system.
 pub(crate) fn too_short(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
         let lasted = lasted_until_stop(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
@@ -50,11 +54,14 @@ pub(crate) fn too_short(evidence: &Evidence<'_>) -> Vec<String> {
         .faults
         .iter()
         .filter_map(describe)
+        .chain(contact::gaps(evidence).unmet)
         .collect()
 }
 
-/// A note for each fault that the end of the workload cut short.
+/// A note for each fault that the end of the workload cut short, and the faults' blind spots.
 pub(crate) fn cut_short(evidence: &Evidence<'_>) -> Vec<String> {
+    let blind_spots = contact::gaps(evidence).blind_spots.into_iter();
+    let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {
         Some(format!(
             "fault {} ({}) was cut short when the workload stopped: it lasted {} of {}",
@@ -69,6 +76,7 @@ pub(crate) fn cut_short(evidence: &Evidence<'_>) -> Vec<String> {
         .faults
         .iter()
         .filter_map(describe)
+        .chain(blind_spots.notes)
         .collect()
 }
 

@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use cluster::LinkPolicy;
 use params::{Param, Params};
 
+use crate::contact::{Contact, counted};
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
@@ -73,9 +74,12 @@ impl Fault for Cut {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        Box::new(CutLinks {
-            hold: LinkHold::new(strike),
-        })
+        counted(
+            Contact::Packets,
+            Box::new(CutLinks {
+                hold: LinkHold::new(strike),
+            }),
+        )
     }
 }
 

@@ -420,6 +420,7 @@ fn params(args: &CheckArgs) -> Vec<String> {
 fn others(history: &History) -> Option<Vec<String>> {
     let name = &history.header.workload;
     let own = [
+        policy::Obligations::RANDOM_FAULTS,
         crate::run::ELECTION_TIMEOUT_MS,
         policy::ASSERTS_ALL,
         checkers::ROLE_NODES,

@@ -2,8 +2,9 @@
 
 use checkers::log_pattern::{MUST_NOT, RESOURCE_MUST_NOT};
 use history::{FUNCTIONS, Header, Meaning};
+use nemeses::PlannedFault;
 use params::Params;
-use policy::ASSERTS_ALL;
+use policy::{ASSERTS_ALL, Obligations};
 use serde_json::{Map, Value, json};
 use workloads::{Placement, Workload};
 
@@ -53,6 +54,12 @@ impl Run {
         if cell.asserts_all {
             map.insert(ASSERTS_ALL.to_owned(), json!(true));
         }
+        if !self.written.random_faults.is_empty() {
+            map.insert(
+                Obligations::RANDOM_FAULTS.to_owned(),
+                json!(self.random_fault_ids()),
+            );
+        }
         let functions = functions(cell.workload, params);
         if !functions.is_empty() {
             map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
@@ -83,6 +90,16 @@ impl Run {
         header.params = map;
         crate::check::custom::record(&mut header, &cell.custom_checkers);
         header
+    }
+
+    /// The ids of the faults that the suite does not list itself.
+    fn random_fault_ids(&self) -> Vec<u64> {
+        let kind =
+            |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
+        let listed: Vec<_> = self.written.faults.iter().map(kind).collect();
+        let all = (1..).zip(&self.cell.faults);
+        let drawn = all.filter(|(_, fault)| !listed.contains(&kind(fault)));
+        drawn.map(|(id, _)| id).collect()
     }
 }
 

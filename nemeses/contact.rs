@@ -1,0 +1,371 @@
+//! Counts what a fault did to the system under test itself.
+//!
+//! Verification shows that a fault was in place, using schism's own probes. The count shows that
+//! the system met it. It is recorded in the field `touched` of the fault's `end` event, from which
+//! the verdict policy decides whether the fault took effect.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use cluster::actions::Action;
+use cluster::actions::disk::{Disk, Impairment};
+use cluster::{ClockUsage, LinkPolicy, LinkTraffic, Ports, Traffic};
+use futures_util::future::try_join_all;
+use serde::Serialize;
+
+use crate::effect::Effect;
+use crate::evidence::{Evidence, Proof};
+use crate::fault::Injection;
+use crate::strike::Strike;
+
+/// How the effect of a fault on the system under test is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Contact {
+    /// The packets that it dropped, delayed or duplicated, without probes.
+    Packets,
+    /// The reads of the changed wall clock.
+    ClockReads,
+    /// A number that the action of each node reports when it is rechecked.
+    Reported {
+        /// The field of the report's facts.
+        fact: &'static str,
+        /// What is counted, in the plural.
+        unit: &'static str,
+        /// What to change if it is zero.
+        remedy: &'static str,
+    },
+    /// There is nothing to count, for this reason.
+    Direct(&'static str),
+}
+
+impl Contact {
+    /// What follows from a fault's effect and action.
+    pub(crate) fn of(effect: Effect, action: Option<&Action>) -> Contact {
+        match (effect, action) {
+            (Effect::Cut | Effect::Impaired(_), _) => Contact::Packets,
+            (Effect::ClockMoved { .. }, _) => Contact::ClockReads,
+            (_, Some(Action::Disk(Disk::Impair(impairment)))) => Contact::Reported {
+                fact: "calls",
+                unit: "disk calls",
+                remedy: match impairment {
+                    Impairment::Full { overwrites: false } => {
+                        "set `overwrites = true` if the system preallocates its files, or raise `for`"
+                    }
+                    Impairment::Full { .. } => "use a workload that writes, or raise `for`",
+                    _ => {
+                        "set `operations` to calls that the system makes, such as \"write\", or raise `for`"
+                    }
+                },
+            },
+            (_, Some(Action::Reset(_))) => Contact::Reported {
+                fact: "connections",
+                unit: "connections",
+                remedy: "check `port`, or set `every`",
+            },
+            (Effect::Frozen | Effect::Ended { .. }, _) => {
+                Contact::Direct("it stops the processes themselves")
+            }
+            (Effect::MachineClockMoved { .. }, _) => {
+                Contact::Direct("every program on the machine reads the changed clock")
+            }
+            _ => Contact::Direct("its verification examines the system itself"),
+        }
+    }
+
+    /// A sentence for the reference page.
+    pub(crate) fn describe(self) -> String {
+        match self {
+            Contact::Packets => "Counts the system's packets.".to_owned(),
+            Contact::ClockReads => "Counts wall-clock reads.".to_owned(),
+            Contact::Reported { unit, .. } => format!("Counts the system's {unit}."),
+            Contact::Direct(why) => format!("Nothing is counted: {why}."),
+        }
+    }
+}
+
+/// The value of the event field `touched`.
+#[derive(Debug, PartialEq, Serialize)]
+struct Touched {
+    /// `None` if it could not be counted.
+    count: Option<u64>,
+    unit: String,
+    /// What the fault missed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gap: Option<String>,
+    /// What to change in the suite. A gap without one is not caused by the suite.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<&'static str>,
+}
+
+impl Touched {
+    fn counted(count: u64, unit: &str, remedy: &'static str) -> Touched {
+        Touched {
+            count: Some(count),
+            unit: unit.to_owned(),
+            gap: (count == 0).then(|| format!("it affected none of the system's {unit}")),
+            remedy: (count == 0).then_some(remedy),
+        }
+    }
+
+    fn uncounted(unit: &str, why: &str) -> Touched {
+        Touched {
+            count: None,
+            unit: unit.to_owned(),
+            gap: Some(format!("the affected {unit} were not counted: {why}")),
+            remedy: None,
+        }
+    }
+
+    fn excused(self, gap: &str) -> Touched {
+        Touched {
+            gap: Some(gap.to_owned()),
+            remedy: None,
+            ..self
+        }
+    }
+}
+
+/// Adds counting to an injection.
+pub(crate) fn counted(contact: Contact, injection: Box<dyn Injection>) -> Box<dyn Injection> {
+    let meter = Meter {
+        contact,
+        strike: injection.strike().clone(),
+        before: None,
+    };
+    Box::new(Counted { meter, injection })
+}
+
+struct Counted {
+    meter: Meter,
+    injection: Box<dyn Injection>,
+}
+
+#[async_trait]
+impl Injection for Counted {
+    fn strike(&self) -> &Strike {
+        self.injection.strike()
+    }
+
+    async fn install(&mut self) -> Proof {
+        self.meter.start().await;
+        self.injection.install().await
+    }
+
+    async fn verify(&mut self) -> Proof {
+        self.injection.verify().await
+    }
+
+    async fn recheck(&mut self) -> Proof {
+        let evidence = self.injection.recheck().await?;
+        self.meter.finish(&evidence).await;
+        Ok(evidence)
+    }
+
+    fn step_timeout(&self) -> Duration {
+        self.injection.step_timeout()
+    }
+
+    async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
+        self.injection.hold(until_ns).await
+    }
+
+    async fn heal(&mut self) -> Proof {
+        self.injection.heal().await
+    }
+
+    async fn verify_healed(&mut self) -> Proof {
+        self.injection.verify_healed().await
+    }
+}
+
+/// The count of one injection.
+struct Meter {
+    contact: Contact,
+    strike: Strike,
+    before: Option<Traffic>,
+}
+
+impl Meter {
+    /// Starts counting, before the fault is installed.
+    async fn start(&mut self) {
+        if self.contact == Contact::Packets {
+            let access = &self.strike.installed().access;
+            self.before = access.traffic().await.ok().flatten();
+        }
+    }
+
+    /// Records the count, after a successful recheck with this evidence.
+    async fn finish(&self, recheck: &Evidence) {
+        let touched = match self.contact {
+            Contact::Direct(_) => return,
+            Contact::Packets => self.packets().await,
+            Contact::ClockReads => self.clock_reads().await,
+            Contact::Reported { fact, unit, remedy } => {
+                let reports = recheck.facts.as_array().into_iter().flatten();
+                let counts = reports.filter_map(|report| report["facts"][fact].as_u64());
+                Touched::counted(counts.sum(), unit, remedy)
+            }
+        };
+        if let Some(count) = touched.count {
+            self.strike.run.note(self.strike.id(), |outcome| {
+                outcome.evidence += &format!("; {} affected: {count}", touched.unit);
+            });
+        }
+        self.strike.annotate("touched", serde_json::json!(touched));
+    }
+
+    async fn packets(&self) -> Touched {
+        let access = &self.strike.installed().access;
+        let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
+            return Touched::uncounted("packets", "only the emulated network counts them");
+        };
+        let nodes = access.nodes();
+        let index = |name: &String| nodes.iter().position(|node| node == name);
+        let links = self.strike.links().iter();
+        let links: Vec<_> = links.filter_map(|(a, b)| index(a).zip(index(b))).collect();
+        let during = |count: &dyn Fn(&LinkTraffic) -> u64| -> u64 {
+            let each = |&(a, b): &(usize, usize)| count(after.at(a, b)) - count(before.at(a, b));
+            links.iter().map(each).sum()
+        };
+        let servers = self.strike.run.active().servers.clone();
+        let servers: Vec<usize> = servers.iter().filter_map(index).collect();
+        let has_peers = |node: usize| {
+            servers.contains(&node) && servers.iter().any(|&peer| after.at(peer, node).sent() > 0)
+        };
+        let policy = self.strike.hit.effect.on_links();
+        let seen = LinkUse {
+            sent: during(&LinkTraffic::sent),
+            exposed: during(&|link| link.exposed(&policy)),
+            affected: during(&|link| link.affected(&policy)),
+            joins_peers: links.iter().all(|&(a, b)| has_peers(a) && has_peers(b)),
+        };
+        seen.touched(&policy)
+    }
+
+    async fn clock_reads(&self) -> Touched {
+        let access = &self.strike.installed().access;
+        let processes = self.strike.processes().iter();
+        let usage = processes.map(|(node, process)| access.clock_usage(node, process));
+        match try_join_all(usage).await {
+            Ok(usage) => clock_reads(&usage),
+            Err(error) => Touched::uncounted(CLOCK_READS, &error.to_string()),
+        }
+    }
+}
+
+/// The system's packets on the links of a fault while it lasted.
+struct LinkUse {
+    sent: u64,
+    exposed: u64,
+    affected: u64,
+    /// Whether all links are between servers that exchange packets with some other server.
+    joins_peers: bool,
+}
+
+impl LinkUse {
+    fn touched(&self, policy: &LinkPolicy) -> Touched {
+        let (unit, remedy) = match policy.ports {
+            Ports::ALL if self.sent > 0 => (
+                "packets".to_owned(),
+                "another fault cut its links throughout, so change `at` or `for`",
+            ),
+            Ports::ALL => (
+                "packets".to_owned(),
+                "set `target` to links that the system uses, such as \"clients-leader\", or raise `for`",
+            ),
+            ports => (
+                format!("packets on port {ports}"),
+                "set `port` to one that the system uses on these links",
+            ),
+        };
+        let touched = Touched::counted(self.affected, &unit, remedy);
+        if self.affected > 0 {
+            touched
+        } else if self.exposed > 0 {
+            touched.excused("by chance it affected none of the few packets on its links")
+        } else if self.sent == 0 && self.joins_peers && policy.ports == Ports::ALL {
+            // Which links are idle depends on who was elected, not on the suite.
+            touched.excused("its links were idle, although the servers use other links")
+        } else {
+            touched
+        }
+    }
+}
+
+const CLOCK_READS: &str = "wall-clock reads";
+
+fn clock_reads(usage: &[ClockUsage]) -> Touched {
+    let touched = Touched::counted(
+        usage.iter().map(|usage| usage.wall_reads).sum(),
+        CLOCK_READS,
+        "no clock was read through the vDSO, so change `target` or `process`, or use `machine-clock`",
+    );
+    let parents = usage.iter().flat_map(|usage| &usage.parents_of_missed);
+    let parents: BTreeSet<&str> = parents.map(String::as_str).collect();
+    if !parents.is_empty() {
+        let parents = Vec::from_iter(parents).join(", ");
+        return Touched {
+            gap: Some(format!(
+                "short-lived programs started by {parents} exited before their clocks could be changed"
+            )),
+            remedy: Some("use `machine-clock`, or set `process` to a service that starts none"),
+            ..touched
+        };
+    }
+    if touched.count == Some(0) && usage.iter().any(|usage| usage.all_reads > 0) {
+        return touched.excused("its targets read only monotonic clocks");
+    }
+    touched
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether there is a gap, and whether the suite can close it.
+    fn kind(touched: &Touched) -> (bool, bool) {
+        (touched.gap.is_some(), touched.remedy.is_some())
+    }
+
+    #[test]
+    fn only_a_link_fault_that_the_suite_aimed_badly_gets_a_remedy() {
+        for (ports, [sent, exposed, affected], joins_peers, expected) in [
+            ("", [9, 9, 2], false, (false, false)),
+            ("", [9, 9, 0], false, (true, false)),
+            ("", [0, 0, 0], true, (true, false)),
+            ("", [0, 0, 0], false, (true, true)),
+            ("", [9, 0, 0], true, (true, true)),
+            ("7110", [9, 0, 0], true, (true, true)),
+            ("7110", [0, 0, 0], true, (true, true)),
+        ] {
+            let policy = LinkPolicy {
+                ports: ports.parse().unwrap(),
+                ..LinkPolicy::CLEAR
+            };
+            let seen = LinkUse {
+                sent,
+                exposed,
+                affected,
+                joins_peers,
+            };
+            let touched = seen.touched(&policy);
+            assert_eq!(kind(&touched), expected, "{touched:?}");
+        }
+    }
+
+    #[test]
+    fn a_monotonic_system_is_excused_and_missed_programs_are_not() {
+        let of = |wall_reads, all_reads, parent: Option<&str>| {
+            let mut usage = ClockUsage::default();
+            (usage.wall_reads, usage.all_reads) = (wall_reads, all_reads);
+            usage.parents_of_missed.extend(parent.map(str::to_owned));
+            kind(&clock_reads(&[usage]))
+        };
+        assert_eq!(of(5, 9, None), (false, false));
+        assert_eq!(of(0, 9, None), (true, false));
+        assert_eq!(of(0, 0, None), (true, true));
+        assert_eq!(of(5, 9, Some("sh")), (true, true));
+    }
+}

@@ -1,0 +1,149 @@
+//! Obligation: each fault touched the system itself, and not only the probes that verified it.
+//!
+//! The nemesis records a count in the field `touched` of a fault's `end` event, with a `gap` if
+//! the fault missed the system and a `remedy` if the suite is the cause.
+
+use std::collections::BTreeMap;
+
+use history::ValueRef;
+use serde::Deserialize;
+
+use crate::evidence::Evidence;
+use crate::{FaultObligation, Obligations};
+
+impl Obligations {
+    /// The header parameter that lists the ids of the faults that a random plan drew.
+    pub const RANDOM_FAULTS: &str = "random_faults";
+}
+
+#[derive(Default, Deserialize)]
+struct Touched {
+    count: Option<u64>,
+    unit: String,
+    gap: Option<String>,
+    remedy: Option<String>,
+}
+
+/// A verified fault. One that has nothing to count has no gap.
+struct Counted<'a> {
+    fault: &'a FaultObligation,
+    name: &'a str,
+    is_random: bool,
+    touched: Touched,
+}
+
+/// What the faults of a run missed.
+#[derive(Default)]
+pub(crate) struct Gaps {
+    pub(crate) unmet: Vec<String>,
+    pub(crate) blind_spots: Vec<String>,
+}
+
+/// A fault that missed the system leaves the obligation unmet, unless the suite is not the cause,
+/// or other faults made the same test: one of the same kind, or any in a random plan.
+pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
+    let all = counted(evidence);
+    let mut gaps = Gaps::default();
+    let mut tolerated: BTreeMap<&str, Vec<&FaultObligation>> = BTreeMap::new();
+    for one in &all {
+        let (fault, Some(gap)) = (one.fault, &one.touched.gap) else {
+            continue;
+        };
+        let stands_in = |other: &Counted<'_>| {
+            let is_alike = (other.name, &other.touched.unit) == (one.name, &one.touched.unit);
+            other.touched.remedy.is_none()
+                && (one.is_random
+                    || (is_alike && one.touched.count == Some(0) && other.touched.gap.is_none()))
+        };
+        match &one.touched.remedy {
+            Some(remedy) if !all.iter().any(stands_in) => gaps.unmet.push(format!(
+                "fault {} ({}) did not take effect: {gap}; {remedy}",
+                fault.id, fault.label
+            )),
+            _ => tolerated.entry(gap).or_default().push(fault),
+        }
+    }
+    for (gap, faults) in tolerated {
+        let (first, more) = (faults[0], faults.len() - 1);
+        let more = match more {
+            0 => String::new(),
+            _ => format!(", and likewise {more} more"),
+        };
+        let text = format!("fault {} ({}){more}: {gap}", first.id, first.label);
+        gaps.blind_spots.push(text);
+    }
+    gaps
+}
+
+fn counted<'a>(evidence: &'a Evidence<'_>) -> Vec<Counted<'a>> {
+    let random = evidence
+        .history
+        .header
+        .params
+        .get(Obligations::RANDOM_FAULTS);
+    let random = random.and_then(|ids| ids.as_array());
+    let verified = evidence.faults.iter().filter(|recorded| recorded.held());
+    let counted = verified.filter_map(|recorded| {
+        let mut planned = evidence.obligations.faults.iter();
+        let fault = planned.find(|fault| Some(fault.id) == recorded.id())?;
+        let touched = recorded.end?.value().get("touched").map(ValueRef::to_json);
+        let touched = touched.and_then(|touched| serde_json::from_value(touched).ok());
+        Some(Counted {
+            fault,
+            name: recorded.begin.f(),
+            is_random: random.is_some_and(|ids| ids.contains(&fault.id.into())),
+            touched: touched.unwrap_or_default(),
+        })
+    });
+    counted.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use history::{Event, Header, HistoryBuilder, Kind, Process};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Observation;
+
+    /// The numbers of unmet obligations and of blind spots.
+    fn judged(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
+        let mut header = Header::new("register", &[]);
+        header
+            .params
+            .insert(Obligations::RANDOM_FAULTS.to_owned(), json!(random));
+        let mut builder = HistoryBuilder::new(header);
+        let mut obligations = Obligations::default();
+        for (id, &(name, touched)) in (1..).zip(faults) {
+            for phase in ["begin", "end"] {
+                let value = json!({"id": id, "phase": phase, "verified": true, "touched": touched});
+                let event = Event::new(0, Process::nemesis(), Kind::Info, name, value);
+                builder.push(&event).unwrap();
+            }
+            obligations.faults.push(FaultObligation {
+                id,
+                ..FaultObligation::default()
+            });
+        }
+        builder.push(&obligations.to_event()).unwrap();
+        let history = builder.finish();
+        let gaps = gaps(&Evidence::read(&history).unwrap().unwrap());
+        (gaps.unmet.len(), gaps.blind_spots.len())
+    }
+
+    #[test]
+    fn a_fault_that_touched_nothing_needs_another_that_made_its_test() {
+        let missed = |unit| json!({"count": 0, "unit": unit, "gap": "none", "remedy": "aim"});
+        let (idle, typo) = (missed("packets"), missed("packets on port 1"));
+        let hit = json!({"count": 5, "unit": "packets"});
+        let uncounted = json!({"count": null, "unit": "packets", "gap": "not counted"});
+        let kill = ("kill", &Value::Null);
+        assert_eq!(judged(&[("cut", &hit), kill], &[]), (0, 0));
+        assert_eq!(judged(&[("cut", &idle), kill], &[]), (1, 0));
+        assert_eq!(judged(&[("cut", &idle), kill], &[1, 2]), (0, 1));
+        assert_eq!(judged(&[("cut", &idle), ("cut", &idle)], &[1, 2]), (2, 0));
+        assert_eq!(judged(&[("cut", &idle), ("cut", &hit)], &[]), (0, 1));
+        assert_eq!(judged(&[("cut", &typo), ("cut", &hit)], &[]), (1, 0));
+        assert_eq!(judged(&[("cut", &uncounted)], &[]), (0, 1));
+    }
+}
