@@ -324,15 +324,7 @@ impl Injection for ActionInjection {
         if self.services == Services::Down {
             self.processes.prove_gone().await?;
         }
-        let held = self.run(Stage::Recheck).await?;
-        // What the action counted belongs in the result: it may be that no call was affected.
-        if held.facts[0]["facts"]["calls"].is_u64() {
-            let strike = self.strike();
-            strike.run.note(strike.id(), |outcome| {
-                outcome.evidence += &format!("; {}", held.says)
-            });
-        }
-        Ok(held)
+        self.run(Stage::Recheck).await
     }
 
     async fn heal(&mut self) -> Proof {

@@ -4,7 +4,6 @@ use std::fmt::Write;
 
 use params::{Param, Params};
 
-use crate::contact::Contact;
 use crate::event::effect_fields;
 use crate::fault::Fault;
 use crate::faults::{ALIASES, COMMON, FAULTS, declared};
@@ -39,8 +38,7 @@ pub fn markdown() -> String {
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
         let (default, events) = (fault.default_target(), events(*fault));
         let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
-        let contact =
-            Contact::of(fault.effect(&defaults), fault.action(&defaults).as_ref()).describe();
+        let contact = fault.contact(&defaults).describe();
         let _ = write!(
             page,
             "\n## {name}\n\nIt {about}.\n\nTargets: {takes}; by default `{default}`. Event fields: \

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
+use crate::contact::counted;
 use crate::deployment::Deployment;
 use crate::evidence::Evidence;
 use crate::fault::Injection;
@@ -251,7 +252,8 @@ impl Nemesis {
                 return;
             }
         };
-        let mut injection = planned.fault.arm(strike);
+        let contact = planned.fault.contact(&planned.params);
+        let mut injection = counted(contact, planned.fault.arm(strike));
         self.inject(id, planned, &mut *injection).await;
         let end_ns = run.now();
         run.note(id, |outcome| outcome.end_ns = Some(end_ns));

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use cluster::actions::Action;
 use params::{Param, Params};
 
+use crate::contact::Contact;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::error::Error;
@@ -54,6 +55,11 @@ pub trait Fault: Send + Sync {
     /// The agent action that it installs, if nodes must be prepared for it.
     fn action(&self, _params: &Params) -> Option<Action> {
         None
+    }
+
+    /// How its effect on the system under test is counted, or why there is nothing to count.
+    fn contact(&self, params: &Params) -> Contact {
+        Contact::of(self.effect(params), self.action(params).as_ref())
     }
 
     /// What it needs from the definition of the system.

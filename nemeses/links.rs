@@ -8,7 +8,6 @@ use cluster::{Applied, LinkPolicy, Ports};
 use params::{Param, ParamKind, Params};
 use serde_json::{Value, json};
 
-use crate::contact::{Contact, counted};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
@@ -237,14 +236,11 @@ impl LinkHold {
 /// The injection of a link fault that stays the same until it is healed.
 pub(crate) fn steady(strike: Strike, claimed: ExpectedState) -> Box<dyn Injection> {
     let hold = LinkHold::new(strike);
-    counted(
-        Contact::Packets,
-        Box::new(SteadyLinks {
-            hold,
-            claimed,
-            was_verified: false,
-        }),
-    )
+    Box::new(SteadyLinks {
+        hold,
+        claimed,
+        was_verified: false,
+    })
 }
 
 struct SteadyLinks {

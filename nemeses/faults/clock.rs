@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use params::{Param, Params};
 use serde_json::Value;
 
-use crate::contact::{Contact, counted};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
@@ -77,14 +76,11 @@ impl Fault for Clock {
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
         let ahead_ns = ahead_ns(strike.params());
-        counted(
-            Contact::ClockReads,
-            Box::new(ClockInjection {
-                jump_ns: ahead_ns,
-                now_ns: ahead_ns,
-                strike,
-            }),
-        )
+        Box::new(ClockInjection {
+            jump_ns: ahead_ns,
+            now_ns: ahead_ns,
+            strike,
+        })
     }
 }
 

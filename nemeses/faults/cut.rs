@@ -5,7 +5,6 @@ use async_trait::async_trait;
 use cluster::LinkPolicy;
 use params::{Param, Params};
 
-use crate::contact::{Contact, counted};
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
@@ -74,12 +73,9 @@ impl Fault for Cut {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        counted(
-            Contact::Packets,
-            Box::new(CutLinks {
-                hold: LinkHold::new(strike),
-            }),
-        )
+        Box::new(CutLinks {
+            hold: LinkHold::new(strike),
+        })
     }
 }
 
