@@ -26,7 +26,6 @@ use futures_util::{StreamExt, stream};
 use pairs::{Matrix, Pair};
 use run::{Case, Runner};
 use summary::Summary;
-use testbed::Testbeds;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -102,7 +101,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
         out,
         seed: options.seed,
     };
-    let cases = cases(&matrix.pairs, &mut Testbeds::new(&runner.schism)).await?;
+    let cases = cases(&matrix.pairs)?;
     let mut running = stream::iter(&cases)
         .map(|case| runner.run(case))
         .buffer_unordered(options.jobs.get());
@@ -133,12 +132,11 @@ fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
 }
 
 /// The runs of the pairs, after the twins that they share.
-async fn cases(pairs: &[Pair], testbeds: &mut Testbeds) -> Result<Vec<Case>> {
+fn cases(pairs: &[Pair]) -> Result<Vec<Case>> {
     let mut twins = BTreeMap::new();
     let mut cases = Vec::new();
     for pair in pairs {
-        let testbed = testbeds.choose(pair).await;
-        let case = Case::of(pair, testbed.map_err(|why| format!("{}: {why}", pair.id))?);
+        let case = Case::of(pair)?;
         let twin = case.twin();
         twins.insert(twin.id.clone(), twin);
         cases.push(case);

@@ -142,17 +142,19 @@ fn default_effect(fault: &dyn Fault) -> Effect {
 
 impl Pair {
     /// A defect begins during the fault, where it is most easily excused, unless it needs a running
-    /// process, a reachable server or an open watch.
+    /// process, a reachable server or an open watch, or the fault is a valid excuse.
     pub fn moment(&self) -> Moment {
-        let keeps_target_running = match default_effect(self.fault) {
+        let effect = default_effect(self.fault);
+        let keeps_target_running = match effect {
             Effect::Frozen | Effect::Ended { .. } => false,
-            Effect::Degraded { exits } => {
-                exits.is_empty() && !self.fault.requirements().contains(&Requirement::Membership)
+            _ => {
+                !(self.fault.damages_data() || self.fault.is_gradual() || self.changes_membership())
             }
-            _ => true,
         };
         match self.defect {
-            Defect::Crash if !keeps_target_running => Moment::AfterFault,
+            Defect::Crash if !keeps_target_running || effect.excuses_crashes() => {
+                Moment::AfterFault
+            }
             Defect::FrozenServer | Defect::SilentWatches => Moment::AfterFault,
             _ => Moment::DuringFault,
         }
@@ -179,6 +181,10 @@ impl Pair {
             Defect::SilentWatches => [safety, liveness].concat(),
             Defect::Crash => vec!["crash"],
         }
+    }
+
+    pub fn changes_membership(&self) -> bool {
+        self.fault.requirements().contains(&Requirement::Membership)
     }
 
     fn is_of_workload(&self) -> bool {

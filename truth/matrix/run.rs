@@ -38,13 +38,13 @@ pub struct Case {
 }
 
 impl Case {
-    pub fn of(pair: &Pair, testbed: &'static Testbed) -> Case {
-        Case {
+    pub fn of(pair: &Pair) -> Result<Case> {
+        Ok(Case {
             id: pair.id.clone(),
             pair: pair.clone(),
-            testbed,
+            testbed: Testbed::of(pair)?,
             is_twin: false,
-        }
+        })
     }
 
     /// The same run without the defect. Its id names everything that it depends on.
@@ -116,8 +116,9 @@ impl Runner {
             report.sentence = output.lines().next().unwrap_or_default().to_owned();
             return Ok(());
         };
-        let violated = result.properties.iter().filter(|one| one.is_violated());
+        let violated = result.properties.iter().filter(|one| one.is_red());
         report.violated = violated.map(|one| one.name.clone()).collect();
+        report.violated.dedup();
         report.sentence = result.sentence;
         Ok(())
     }
@@ -155,8 +156,11 @@ impl Runner {
             "workload-params": case.pair.profile.settings(),
             "faults": [{"fault": case.pair.fault.name()}],
         });
-        let suite = json!({"name": SUITE, "cell": [cell]});
-        Ok(fs::write(dir.join("suite.toml"), toml::to_string(&suite)?)?)
+        let mut suite = toml::to_string(&json!({"name": SUITE, "cell": [cell]}))?;
+        if case.pair.changes_membership() {
+            suite.push_str(case.testbed.membership_bugs);
+        }
+        Ok(fs::write(dir.join("suite.toml"), suite)?)
     }
 }
 

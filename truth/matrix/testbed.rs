@@ -1,13 +1,9 @@
 //! The correct systems that the matrix runs on, and the choice among them.
 
-use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use nemeses::Requirement;
 use systems::System;
-use systems::look::{self, SystemInfo};
 
 use crate::Result;
 use crate::pairs::Pair;
@@ -21,6 +17,8 @@ pub struct Testbed {
     pub has_active_replicas: bool,
     /// The parameters that its generated definition sets.
     pub params: &'static [(&'static str, &'static str)],
+    /// The `known` violations of its cells that change the membership, as TOML.
+    pub membership_bugs: &'static str,
 }
 
 /// In order of preference.
@@ -30,12 +28,14 @@ const TESTBEDS: &[Testbed] = &[
         nodes: 3,
         has_active_replicas: false,
         params: &[],
+        membership_bugs: "",
     },
     Testbed {
         name: "etcd",
         nodes: 3,
         has_active_replicas: true,
         params: &[],
+        membership_bugs: ETCD_REMOVAL_PANIC,
     },
     Testbed {
         name: "redis",
@@ -43,18 +43,40 @@ const TESTBEDS: &[Testbed] = &[
         has_active_replicas: false,
         // The default bound of `availability` is derived from the election timeout.
         params: &[("appendonly", "yes"), ("election-timeout", "500ms")],
+        membership_bugs: "",
     },
     Testbed {
         name: "nats",
         nodes: 3,
         has_active_replicas: true,
         params: &[],
+        membership_bugs: "",
     },
 ];
 
-const LOOK_WITHIN: Duration = Duration::from_secs(30);
+/// A member may panic when it is removed.
+const ETCD_REMOVAL_PANIC: &str = r#"
+[[cell.known]]
+fingerprint = "log-pattern:forbidden-pattern-panic-fatal-error:panic-failed-to-find-local-id"
+issue = "https://github.com/etcd-io/etcd/issues/21966"
+owner = "etcd"
+expires = 2036-12-31
+
+[[cell.known]]
+fingerprint = "log-pattern:forbidden-pattern-panic-fatal-error:panic-failed-to-find-local-id-in-cluster"
+issue = "https://github.com/etcd-io/etcd/issues/21966"
+owner = "etcd"
+expires = 2036-12-31
+"#;
 
 impl Testbed {
+    /// The first testbed that has what a pair needs.
+    pub fn of(pair: &Pair) -> Result<&'static Testbed> {
+        let found = TESTBEDS.iter().find(|testbed| testbed.suits(pair));
+        let hint = "add one to `TESTBEDS` in truth/matrix/testbed.rs";
+        Ok(found.ok_or_else(|| format!("no system supports {}; {hint}", pair.id))?)
+    }
+
     pub fn system(&self) -> Arc<System> {
         systems::find(self.name).expect("testbeds are built in")
     }
@@ -66,40 +88,8 @@ impl Testbed {
             Requirement::Membership => system.membership().is_some(),
             _ => true,
         };
-        pair.fault.requirements().iter().all(is_met)
+        system.supports(pair.profile.functions().map(|(f, _)| f), false)
+            && pair.fault.requirements().iter().all(is_met)
             && (self.has_active_replicas || !pair.defect.hits_one_server())
-    }
-}
-
-/// Chooses testbeds, and asks each one's client only once what it supports.
-pub struct Testbeds {
-    schism: String,
-    seen: BTreeMap<&'static str, SystemInfo>,
-}
-
-impl Testbeds {
-    pub fn new(schism: &Path) -> Testbeds {
-        Testbeds {
-            schism: schism.display().to_string(),
-            seen: BTreeMap::new(),
-        }
-    }
-
-    /// The first testbed that has what a pair needs.
-    pub async fn choose(&mut self, pair: &Pair) -> Result<&'static Testbed> {
-        for testbed in TESTBEDS.iter().filter(|testbed| testbed.suits(pair)) {
-            if !self.seen.contains_key(testbed.name) {
-                let system = testbed.system();
-                let info = system.look(system.defaults(), &self.schism, LOOK_WITHIN, &look::here);
-                let unusable = |error| format!("cannot use {}: {error}", testbed.name);
-                self.seen
-                    .insert(testbed.name, info.await.map_err(unusable)?);
-            }
-            let info = &self.seen[testbed.name];
-            if pair.profile.functions().all(|(f, _)| info.can(f)) {
-                return Ok(testbed);
-            }
-        }
-        Err("no system supports it; add one to `TESTBEDS` in truth/matrix/testbed.rs".into())
     }
 }
