@@ -6,6 +6,8 @@
 //! chooses its victim, and `order` defines the files through which the two communicate.
 
 mod aim;
+#[cfg(test)]
+mod guard;
 mod order;
 mod pairs;
 mod profile;

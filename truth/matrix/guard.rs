@@ -1,0 +1,131 @@
+//! The guard test of the registries: every workload, checker and fault has a declaration, client
+//! checks, a cell that `./test all` runs, and a row in the defect matrix.
+
+mod ci;
+
+use std::collections::BTreeSet;
+
+use checkers::{CHECKERS, Checker, Functions, Scope};
+use nemeses::FAULTS;
+use params::Params;
+use workloads::{WORKLOADS, Workload};
+
+use crate::pairs::{Matrix, Pair, row_of};
+use crate::testbed::Testbed;
+
+/// Default checkers that no defect of the saboteur can violate.
+const WITHOUT_DEFECT: &[(&str, &str)] = &[
+    ("split-brain", "the saboteur leaves `status` intact"),
+    ("election-churn", "the saboteur leaves `status` intact"),
+    ("log-pattern", "the saboteur does not write to server logs"),
+    ("coverage", "it is never violated, only undecided"),
+];
+
+fn defaults(workload: &dyn Workload) -> Params {
+    Params::resolve(workload.params(), []).unwrap()
+}
+
+/// Whether cells with default settings, which the matrix uses, run this checker.
+fn runs_by_default(checker: &dyn Checker) -> bool {
+    let lists = |one: &&dyn Workload| one.checkers(&defaults(*one)).contains(&checker.name());
+    runs_always(checker) || WORKLOADS.iter().any(lists)
+}
+
+fn runs_always(checker: &dyn Checker) -> bool {
+    (checker.declaration()).is_some_and(|declared| declared.scope == Scope::Always)
+}
+
+/// Whether only imported histories have the functions that this checker understands.
+fn is_for_imports_only(checker: &dyn Checker) -> bool {
+    let Some(Functions::Named(known)) = checker.declaration().map(|declared| declared.functions)
+    else {
+        return false;
+    };
+    let fits = |workload: &dyn Workload| {
+        let functions = workload.functions(&defaults(workload));
+        functions.iter().all(|(f, _)| known.contains(f))
+    };
+    !runs_by_default(checker) && !workloads::driven().any(fits)
+}
+
+/// What the registry entries lack, given what CI runs and the matrix.
+fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
+    let pairs = matrix.pairs.iter().map(|pair| &pair.id);
+    let excluded = matrix.exclusions.iter().map(|exclusion| &exclusion.id);
+    let rows: BTreeSet<&str> = pairs.chain(excluded).map(|id| row_of(id)).collect();
+    let runnable: BTreeSet<&str> = (matrix.pairs.iter())
+        .filter(|pair| Testbed::of(pair).is_ok())
+        .map(|pair| row_of(&pair.id))
+        .collect();
+    let properties = matrix.pairs.iter().flat_map(Pair::matching_properties);
+    let properties: BTreeSet<&str> = properties.collect();
+    let mut omissions = Vec::new();
+    let mut require = |kind: &str, name: &str, requirements: &[(&str, bool)]| {
+        let unmet = requirements.iter().filter(|(_, is_met)| !is_met);
+        omissions.extend(unmet.map(|(what, _)| format!("the {kind} `{name}` has no {what}")));
+    };
+    for &workload in WORKLOADS {
+        let (name, params) = (workload.name(), defaults(workload));
+        let has_client = !workload.functions(&params).is_empty();
+        let has_row = if has_client { &runnable } else { &rows }.contains(name);
+        let requirements = [
+            ("declaration", workload.declaration(&params).is_some()),
+            (
+                "client checks",
+                !has_client || workload.client_checks().is_some(),
+            ),
+            ("cell in `./test all`", ci.workloads.contains(name)),
+            ("row in the matrix", has_row),
+        ];
+        require("workload", name, &requirements);
+    }
+    for &checker in CHECKERS {
+        let name = checker.name();
+        let has_cell = ci.checkers.contains(name) || runs_always(checker);
+        let has_row = properties.contains(name)
+            || !runs_by_default(checker)
+            || WITHOUT_DEFECT.iter().any(|(other, _)| *other == name);
+        let requirements = [
+            ("declaration", checker.declaration().is_some()),
+            (
+                "cell in `./test all`",
+                has_cell || is_for_imports_only(checker),
+            ),
+            ("row in the matrix", has_row),
+        ];
+        require("checker", name, &requirements);
+    }
+    // A fault's declaration is its `effect`, which the compiler requires.
+    for name in FAULTS.iter().map(|fault| fault.name()) {
+        let requirements = [
+            ("cell in `./test all`", ci.faults.contains(name)),
+            ("row in the matrix", rows.contains(name)),
+        ];
+        require("fault", name, &requirements);
+    }
+    omissions
+}
+
+#[test]
+fn every_registry_entry_is_declared_and_tested() {
+    let omissions = omissions(&ci::Coverage::of(ci::SCRIPT), &Matrix::generate());
+    let help = "see \"Registry entries\" in CONTRIBUTING.md";
+    assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
+}
+
+#[test]
+fn the_guard_notices_a_removed_step_and_a_removed_row() {
+    let lines = ci::SCRIPT.lines().filter(|line| !line.contains("vm::"));
+    let ci = ci::Coverage::of(&lines.collect::<Vec<_>>().join("\n"));
+    let mut matrix = Matrix::generate();
+    matrix.pairs.retain(|pair| row_of(&pair.id) != "bank");
+    let expected = [
+        "the workload `bank` has no row in the matrix",
+        "the checker `bank` has no row in the matrix",
+        "the fault `suspend` has no cell in `./test all`",
+    ];
+    let omissions = omissions(&ci, &matrix);
+    for omission in expected {
+        assert!(omissions.iter().any(|one| one == omission), "{omissions:?}");
+    }
+}

@@ -1,0 +1,155 @@
+//! The cells that `./test all` runs, found by reading the script and the suites that it names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use params::Params;
+use serde_json::{Value, json};
+use systems::System;
+
+use crate::pairs::Matrix;
+
+pub const SCRIPT: &str = include_str!("../../../test");
+
+/// The names of the registry entries that some cell uses.
+#[derive(Default)]
+pub struct Coverage {
+    pub workloads: BTreeSet<&'static str>,
+    pub checkers: BTreeSet<&'static str>,
+    pub faults: BTreeSet<&'static str>,
+}
+
+impl Coverage {
+    /// What the steps of the function `everything` in this script cover.
+    pub fn of(script: &str) -> Coverage {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let script = script.replace("\\\n", " ");
+        let lines = script.lines().skip_while(|line| *line != "everything() {");
+        let mut coverage = Coverage::default();
+        for line in lines.take_while(|line| *line != "}") {
+            // A step is `step "NAME" COMMAND`.
+            let Some((_, command)) = line
+                .split_once("step \"")
+                .and_then(|(_, rest)| rest.split_once('"'))
+            else {
+                continue;
+            };
+            match command.split_whitespace().collect::<Vec<_>>()[..] {
+                ["suite", name, ref options @ ..] => {
+                    let selected = options.windows(2).filter(|pair| pair[0] == "--cell");
+                    let selected: Vec<&str> = selected.map(|pair| pair[1]).collect();
+                    coverage.add_suite(&root.join(format!("suites/{name}.toml")), &selected);
+                }
+                ["target/debug/matrix", "--sample", ..] => coverage.add_sample(),
+                [.., "--test", "faults", "--", "--ignored"] => {
+                    for suite in suites_in(&root.join("tests/faults")) {
+                        coverage.add_suite(&suite, &[]);
+                    }
+                }
+                [.., "--ignored", "vm::"] => {
+                    coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
+                }
+                _ => {}
+            }
+        }
+        coverage
+    }
+
+    fn add_sample(&mut self) {
+        for pair in Matrix::generate().sample().pairs {
+            self.workloads.insert(pair.profile.name());
+            self.checkers.extend(pair.profile.checkers());
+            self.faults.insert(pair.fault.name());
+        }
+    }
+
+    /// Adds the cells whose ids contain one of `selected`; all if there are none.
+    fn add_suite(&mut self, path: &Path, selected: &[&str]) {
+        let text = fs::read_to_string(path).unwrap();
+        let suite = serde_json::to_value(text.parse::<toml::Table>().unwrap()).unwrap();
+        let dir = path.parent().unwrap();
+        for included in items(&suite["include"]) {
+            self.add_suite(&dir.join(included.as_str().unwrap()), selected);
+        }
+        for (id, cell) in cells(&suite) {
+            if selected.is_empty() || selected.iter().any(|part| id.contains(part)) {
+                self.add_cell(&cell, dir);
+            }
+        }
+    }
+
+    fn add_cell(&mut self, cell: &Value, dir: &Path) {
+        let name = cell["workload"].as_str().unwrap_or_else(|| {
+            let system = cell["system"].as_str().unwrap();
+            let system = systems::find(system).or_else(|| System::load(&dir.join(system)).ok());
+            match system.unwrap().events() {
+                Some(_) => workloads::OBSERVED,
+                None => workloads::STATUS,
+            }
+        });
+        let workload = workloads::find(name).unwrap();
+        let given = cell["workload-params"].as_object().cloned();
+        let params = Params::resolve(workload.params(), given.unwrap_or_default()).unwrap();
+        self.workloads.insert(workload.name());
+        self.checkers.extend(workload.checkers(&params));
+        // Custom checkers and faults are in no registry.
+        let asserted = items(&cell["asserts"]).filter_map(|name| checkers::find(name.as_str()?));
+        self.checkers.extend(asserted.map(|checker| checker.name()));
+        let faults = items(&cell["faults"]).filter_map(|one| nemeses::find(one["fault"].as_str()?));
+        self.faults.extend(faults.map(|fault| fault.name()));
+    }
+}
+
+fn suites_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    paths.filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "toml")
+    })
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The cells of one suite file by id, with its defaults and its matrix applied.
+fn cells(suite: &Value) -> BTreeMap<String, Value> {
+    let defaults = merged(&json!({}), &suite["defaults"]);
+    let mut combinations = vec![(Vec::<&str>::new(), defaults.clone())];
+    for dimension in items(&suite["matrix"]) {
+        let mut longer = Vec::new();
+        for (names, cell) in &combinations {
+            for (name, entry) in dimension.as_object().unwrap() {
+                longer.push(([&names[..], &[name]].concat(), merged(cell, entry)));
+            }
+        }
+        combinations = longer;
+    }
+    let mut cells: BTreeMap<String, Value> = (combinations.into_iter())
+        .filter(|(names, _)| !names.is_empty())
+        .map(|(names, cell)| (names.join("/"), cell))
+        .collect();
+    for (excluded, _) in suite["without"].as_object().into_iter().flatten() {
+        cells.retain(|id, _| !id.starts_with(excluded));
+    }
+    for cell in items(&suite["cell"]) {
+        let id = cell["id"].as_str().unwrap().to_owned();
+        let cell = merged(cells.get(&id).unwrap_or(&defaults), cell);
+        cells.insert(id, cell);
+    }
+    cells
+}
+
+fn merged(base: &Value, overrides: &Value) -> Value {
+    let mut result = base.clone();
+    for (key, value) in overrides.as_object().into_iter().flatten() {
+        result[key] = match (&base[key], value) {
+            (old @ Value::Object(_), Value::Object(_)) => merged(old, value),
+            _ => value.clone(),
+        };
+    }
+    result
+}
