@@ -76,7 +76,7 @@ impl Checker for Availability {
          unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
          cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
          and never include a server whose data was damaged. Gaps are also measured for each group \
-         that replies name. A function that is refused for longer than `settle` after the faults, \
+         that replies name. A function that is refused for longer than `settle` (at least 10 s) after the faults, \
          everywhere or for one key, server or group, is a violation even without a bound. The leaderless gap is \
          the longest time in which a majority of the observed nodes cannot have named one leader. \
          O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020)."

@@ -158,7 +158,7 @@ impl Judge<'_> {
             && self.host.undisturbed(since, now) >= allowed
             && match unit.place {
                 Place::Server(server) => self.looked_healthy(server, now - allowed / 2),
-                _ => true,
+                _ => self.cluster_looked_healthy(now - allowed / 2),
             };
         if !is_proven {
             return None;
@@ -180,6 +180,14 @@ impl Judge<'_> {
             unit.place.noun(),
             words::span(allowed)
         )))
+    }
+
+    /// Whether some server has reported no trouble since this time, if the system has a status.
+    /// Otherwise the cluster has not recovered, which is an obligation of its own.
+    fn cluster_looked_healthy(&self, since: u64) -> bool {
+        let mut servers = crate::servers(self.history).into_iter();
+        views(self.history).next().is_none()
+            || servers.any(|server| self.looked_healthy(server, since))
     }
 
     /// Whether a server has reported no trouble since this time. One that is still rejoining may

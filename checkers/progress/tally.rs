@@ -121,7 +121,12 @@ impl<'h> Tally<'h> {
             (failed + u64::from(one.1), tried + 1)
         });
         let (failed_before, tried_before) = self.baseline;
-        let is_worse = failed >= FAILURES_MIN as u64
+        let is_ongoing = self
+            .recent
+            .iter()
+            .any(|one| one.1 && one.0 + RECENT / 2 >= now);
+        let is_worse = is_ongoing
+            && failed >= FAILURES_MIN as u64
             && failed * 25 >= tried
             && failed * tried_before > 4 * failed_before * tried;
         is_worse.then_some((failed, tried))

@@ -106,9 +106,9 @@ impl Cell {
     }
 
     /// How long a unit of the workload may take to make progress again: the cluster must settle, and
-    /// an abandoned lease must expire.
+    /// an abandoned lease must expire. A short `settle` must not turn a slow restart into a violation.
     pub fn progress_within_ns(&self) -> u64 {
-        self.settle + self.effective_timing().ttl_ns.unwrap_or(0)
+        self.settle.max(10 * SECOND) + self.effective_timing().ttl_ns.unwrap_or(0)
     }
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
