@@ -239,8 +239,14 @@ impl<'h> Tally<'h> {
         let meanings = history.meanings();
         let mut place: FxHashMap<&str, usize> = FxHashMap::default();
         let mut values: FxHashSet<Ident> = FxHashSet::default();
+        let mut was_refused = vec![false; history.process_count()];
         for op in history.ops() {
-            *self.in_vain.entry(op.f()).or_default() += 1;
+            let previous = &mut was_refused[op.invoke.process_id() as usize];
+            let is_deposed = std::mem::replace(previous, op.outcome() == Outcome::Fail);
+            // The unlock of a deposed holder is meant to fail.
+            let is_unlock = is_deposed && meanings[op.invoke.f_id() as usize] == Meaning::Release;
+            *self.in_vain.entry(op.f()).or_default() +=
+                u64::from(!is_unlock || history.header.rules() < 2);
             match op.outcome() {
                 Outcome::Fail => self.fail += 1,
                 Outcome::Info => self.info += 1,
@@ -480,6 +486,23 @@ mod tests {
         );
         let expected = "n2 stayed unready after `disk-full`, so schism restarted it";
         assert!(found.blind_spots().eq([expected]));
+    }
+
+    #[test]
+    fn only_a_deposed_holder_may_never_release() {
+        let verdict = |renewal: &str| {
+            let hold = |at: u64| {
+                format!(
+                    "{at}0-{at}1 A acquire L null -> 1\n{at}2-{at}3 A renew L null -> {renewal}
+                    {at}4-{at}5 A release L null -> fail not-held\n"
+                )
+            };
+            let holds: String = (1..=20).map(hold).collect();
+            let history = script::history("lock", &format!("0-1 A renew L null -> 1\n{holds}"));
+            Coverage.check(&history, &Budget::unlimited()).verdict
+        };
+        assert_eq!(verdict("fail not-held"), Verdict::Valid);
+        assert!(matches!(verdict("1"), Verdict::Unknown(_)));
     }
 
     #[test]

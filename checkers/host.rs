@@ -17,7 +17,7 @@
 //! Host problems do not excuse violations of safety properties, such as early lease expiry or lost
 //! writes.
 
-use history::{EventRef, History, ValueRef};
+use history::{EventRef, History, MemberRead, ValueRef};
 
 use crate::exits::unexplained;
 use crate::faults::{Spans, covered, join};
@@ -190,10 +190,9 @@ pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checke
         let invoked = reads.map(|read| read.partner().unwrap_or(read).time().min(read.time()));
         let read_ns = invoked.min().unwrap_or(0);
         let needed_ns = AFTERMATH.max(read_ns.saturating_sub(end) / 5 * 4);
-        let mut late = troubles(history).filter(|trouble| {
-            // A departing member is read while the workload runs.
-            trouble.until >= end && (read_ns >= end || history.header.rules() < 2)
-        });
+        // A departing member is read while the workload runs.
+        let is_departing = read_ns < end && !MemberRead::all(history).is_empty();
+        let mut late = troubles(history).filter(|trouble| trouble.until >= end && !is_departing);
         late.any(|trouble| match trouble.why {
             "waited" => false,
             "stopped" | "suspended" | "starved" => {

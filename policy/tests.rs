@@ -238,7 +238,10 @@ fn only_optional_assertions_may_be_inapplicable_and_they_are_listed() {
         run.properties.push(absent());
         run.obligations.optional.push("split-brain".to_owned());
     });
-    assert_eq!(notes, ["split-brain was not checked: no leaders"]);
+    assert_eq!(
+        notes,
+        ["blind spot: split-brain was not checked: no leaders"]
+    );
 }
 
 #[test]

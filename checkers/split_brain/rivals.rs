@@ -22,6 +22,9 @@ const PERSISTENCE_ELECTIONS: u64 = 4;
 /// How long a deposed leader may take to step down if the election timeout is unknown, in ns.
 const STEP_DOWN_DEFAULT: u64 = 1_000_000_000;
 
+/// The last polls of all nodes are this close together, in ns.
+const LAST_POLLS_WITHIN: u64 = 1_000_000_000;
+
 /// How long two leaders without terms may persist while no fault is active, in nanoseconds.
 pub fn rival_leaders_limit(election_timeout_ns: Option<u64>) -> u64 {
     let elections = election_timeout_ns.unwrap_or(0);
@@ -123,9 +126,10 @@ impl<'c, 'h> Rivals<'c, 'h> {
 
     /// Describes two leaders that were still there when the history of a healed cluster ended.
     pub(super) fn unresolved(&self) -> Option<String> {
-        let mut last = FxHashMap::default();
+        let (mut last, mut end) = (FxHashMap::default(), 0);
         for view in views(self.history).take_while(|_| !self.all.is_empty()) {
             last.insert((view.node(), view.event.key_id()), view.event.index());
+            end = view.asked;
         }
         let is_last = |claim: &&Claim<'_>| {
             let who = (View::of(claim.last).node(), claim.last.key_id());
@@ -133,6 +137,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
         };
         let rivalry = self.all.iter().find(|rivalry| {
             rivalry.claims.iter().all(is_last)
+                && end.saturating_sub(rivalry.to) < LAST_POLLS_WITHIN
                 && covered(&self.faults, rivalry.to - 1, rivalry.to) == 0
         })?;
         Some(format!(

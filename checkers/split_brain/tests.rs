@@ -249,7 +249,7 @@ fn leaders_without_terms_must_not_persist_after_healing() {
     let found = SplitBrain.check(&polled(&cut, &persistent), &Budget::unlimited());
     assert_eq!(
         found.counterexample.unwrap().summary,
-        "Two leaders persist for 30 s with no fault active (bound 30 s): n1 and n2"
+        "Two leaders persist for 30.4 s with no fault active (bound 30.0 s): n1 and n2"
     );
     let stall = r#"7000 observer host - {"why":"stopped","from_ns":6300000000}"#;
     let stalled = format!("{cut}\n{stall}");

@@ -12,6 +12,13 @@ use crate::suite::{self, built_in::SUITES};
 
 /// Prints a registry, or what it holds of this name.
 pub fn list(args: &ListArgs) -> Exit {
+    // The rows of suites are slow to make, because each suite is resolved.
+    if let (ListWhat::Suites, Some(name)) = (args.what, &args.name)
+        && let Some(text) = about(args.what, name)
+    {
+        output::line(text);
+        return Exit::Passed;
+    }
     let (head, rows) = rows(args.what);
     if let Some(name) = &args.name {
         let name = match args.what {

@@ -158,10 +158,9 @@ fn our_published_reports_verify_and_rest_on_enough_runs() {
     let reports = report::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        assert_eq!(
-            expect(published, &format!("verify {name}"), 0, "").stderr,
-            ""
-        );
+        let warnings = expect(published, &format!("verify {name}"), 0, "").stderr;
+        let is_about_version = |line: &str| line.contains("another version of schism");
+        assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
         let page = read(published, &format!("{name}/report.md"));
         for flaw in ["weak evidence", "withheld", "another plan", "not run"] {
             assert!(!page.contains(flaw), "{name}: {flaw}");

@@ -120,6 +120,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
     let summary = Summary {
         reports,
         exclusions: matrix.exclusions,
+        is_sample: options.sample,
     };
     print!("\n{summary}");
     Ok(ExitCode::from(u8::from(!summary.failures().is_empty())))

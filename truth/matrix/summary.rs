@@ -105,6 +105,8 @@ impl fmt::Display for Report {
 pub struct Summary {
     pub reports: Vec<Report>,
     pub exclusions: Vec<Exclusion>,
+    /// Whether it is the sample, which is too small for a detection rate.
+    pub is_sample: bool,
 }
 
 impl Summary {
@@ -124,7 +126,9 @@ impl Summary {
         let failed = self.reports.iter().filter(|one| one.grade().is_failure());
         let mut failures: Vec<String> = failed.map(Report::to_string).collect();
         let (detected, counted) = (self.count(Grade::Detected), self.counted());
-        if 100 * detected < DETECTED_PERCENT_MIN * counted {
+        if self.is_sample && detected == 0 {
+            failures.push("no defect was detected".to_owned());
+        } else if !self.is_sample && 100 * detected < DETECTED_PERCENT_MIN * counted {
             failures.push(format!(
                 "{detected} of {counted} defects were detected, less than {DETECTED_PERCENT_MIN}%"
             ));
@@ -187,6 +191,7 @@ mod tests {
         let summary = Summary {
             reports: detected.chain([other]).collect(),
             exclusions: Vec::new(),
+            is_sample: false,
         };
         summary.failures().is_empty()
     }

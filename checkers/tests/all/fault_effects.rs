@@ -134,14 +134,16 @@ fn the_default_availability_bound_needs_a_reliable_leader_and_quorum() {
             &[&polls.join("\n"), &fault(target, effect), stall, param],
         )
     };
-    assert_eq!(with("n1", DEGRADED, ""), Valid);
+    // The bound is suspended, but so long a gap must not pass.
+    let is_undecided = |verdict| matches!(verdict, checkers::Verdict::Unknown(_));
+    assert!(is_undecided(with("n1", DEGRADED, "")));
     assert_eq!(
         with("n1", DEGRADED, "param availability_bound_ms 1000"),
         Invalid
     );
     assert_eq!(with("n1", RUNNING, ""), Invalid);
     assert_eq!(with("n2", DEGRADED, ""), Invalid);
-    assert_eq!(with("n2,n3", DEGRADED, ""), Valid);
+    assert!(is_undecided(with("n2,n3", DEGRADED, "")));
     assert_eq!(
         with("n2,n3", &format!(r#"{DEGRADED},"members":["n1"]"#), ""),
         Invalid

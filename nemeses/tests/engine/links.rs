@@ -111,7 +111,9 @@ async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
                 plain("1s", fault, "n2", "6s"),
                 raw("5s", mask, "n2", "9s", params),
             ];
-            assert_done(&Bench::new(&Fake::new(3, 0), faults, None).run().await);
+            let finished = Bench::new(&Fake::new(3, 0), faults, None).run().await;
+            let first = outcome(&finished, 1);
+            assert!(first.landed && first.healed, "under {mask}: {first:?}");
         }
     }
 }
