@@ -126,9 +126,10 @@ mod tests {
 
     #[test]
     fn no_checker_decides_after_skipping_an_operation() {
-        for &checker in CHECKERS.iter().filter(|checker| {
-            checker.declaration().expect(checker.name()).functions != Functions::Any
-        }) {
+        for &checker in CHECKERS
+            .iter()
+            .filter(|checker| checker.declaration().unwrap().functions != Functions::Any)
+        {
             let example = checker.example();
             let broken = example
                 .history
