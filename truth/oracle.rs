@@ -218,7 +218,7 @@ fn contains(planned: &Value, written: &Value) -> bool {
 
 /// A default assertion that a system may be unable to decide must be listed as not checked.
 fn is_waived(name: &str, case: &Case, claims: &Claims) -> bool {
-    let note = format!("{name} was not checked");
+    let note = format!("blind spot: {name} was not checked");
     let is_listed = claims.notes.iter().any(|other| other.starts_with(&note));
     is_optional(name) && case.cell["asserts"].is_null() && is_listed
 }
