@@ -162,7 +162,7 @@ impl Page<'_> {
                         (run.system.name) " " (run.system.version)
                         @if let Some(since) = self.since() { " · " b { (since) } } }
                     p { (text::clip(&run.sentence)) }
-                    @for spot in run.blind_spot_lines() { p { small { (spot) } } }
+                    @for spot in run.blind_spot_lines() { p { (spot) } }
                     @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.other_troubles()) }
                 }
             }
