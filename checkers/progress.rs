@@ -52,6 +52,11 @@ impl Window {
         Some(Window::new(ns("until_ns")?, ns("within_ns")?))
     }
 
+    /// How much of the time since `from_ns` counts toward `within_ns`: host problems do not.
+    pub fn elapsed_since(self, from_ns: u64, history: &History) -> u64 {
+        host::excusing(history).undisturbed(from_ns, self.until_ns)
+    }
+
     /// The observer event; the recorder sets its time.
     pub fn to_event(self) -> Event {
         let value = json!({"until_ns": self.until_ns, "within_ns": self.within_ns});

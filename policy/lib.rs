@@ -29,6 +29,7 @@ pub use fingerprint::covers;
 pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};
 pub use obligations::{FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario};
+pub use observed::EVENT_SOURCES;
 pub use outcome::{Exit, Outcome};
 pub use property::{Known, Property, Stage};
 pub use recovery::is_serving;

@@ -8,12 +8,12 @@ use crate::scenario::is_missed;
 use crate::{FaultObligation, Scenario};
 
 /// The header parameter that lists the nodes with an event source.
-const SOURCES: &str = "sources";
+pub const EVENT_SOURCES: &str = "sources";
 
 pub(crate) fn applies(history: &History) -> bool {
     // Earlier releases did not record the sources.
     let header = &history.header;
-    header.params.contains_key(SOURCES) || header.rules() < 2 && header.workload == "observed"
+    header.params.contains_key(EVENT_SOURCES) || header.rules() < 2 && header.workload == "observed"
 }
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
@@ -69,7 +69,12 @@ fn begin_of<'h>(
 /// A deposed holder whose own log ends in the middle of its hold. A source elsewhere would have seen
 /// its writes.
 fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
-    let sources = evidence.history.header.params.get(SOURCES)?.as_array()?;
+    let sources = evidence
+        .history
+        .header
+        .params
+        .get(EVENT_SOURCES)?
+        .as_array()?;
     let faults = evidence.obligations.faults.iter();
     let mut survived = faults.filter(|fault| begin_of(evidence, fault, "ended").is_none());
     survived.find_map(|fault| {

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::Error;
 use crate::client::{Failure, OpTimeout};
 use crate::lines::Lines;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke};
+use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ServedBy};
 use crate::transport::{Message, Transport, TransportError};
 
 const READ_BYTES: usize = 64 << 10;
@@ -46,6 +46,9 @@ pub struct Child {
 /// What a program says unasked. The channel closes when the program ends or breaks the protocol.
 pub type Events = mpsc::UnboundedReceiver<ClientEvent<'static>>;
 
+/// The result of an operation, and who served it.
+type Response = (Result<Value, Failure>, ServedBy);
+
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
@@ -57,7 +60,7 @@ struct State {
     next_id: u64,
     greeted: Option<oneshot::Sender<ClientHello>>,
     events: Option<mpsc::UnboundedSender<ClientEvent<'static>>>,
-    transport: Transport<oneshot::Sender<Result<Value, Failure>>>,
+    transport: Transport<oneshot::Sender<Response>>,
     /// What it said that the protocol does not allow, or that it is gone.
     trouble: Option<String>,
 }
@@ -167,11 +170,17 @@ impl Child {
     /// # Errors
     /// What the program says; indefinite if it is gone.
     pub async fn invoke(&self, invoke: Invoke<'_>) -> Result<Value, Failure> {
+        self.request(invoke).await.0
+    }
+
+    /// Like [`invoke`](Self::invoke), with the server and group that the response names.
+    pub(crate) async fn request(&self, invoke: Invoke<'_>) -> Response {
         let (answer, answered) = oneshot::channel();
         let line = {
             let mut state = lock(&self.shared.state);
             if let Some(trouble) = &state.trouble {
-                return Err(Failure::definite(format!("unavailable: {trouble}")));
+                let failure = Failure::definite(format!("unavailable: {trouble}"));
+                return (Err(failure), ServedBy::default());
             }
             let id = state.next_id;
             state.next_id += 1;
@@ -180,7 +189,9 @@ impl Child {
         };
         let _ = self.stdin.send(line);
         let gone = || Failure::indefinite(format!("connection-lost: {}", self.shared.trouble()));
-        answered.await.unwrap_or_else(|_| Err(gone()))
+        answered
+            .await
+            .unwrap_or_else(|_| (Err(gone()), ServedBy::default()))
     }
 
     /// What is wrong with it, if anything is.
@@ -203,15 +214,17 @@ impl Shared {
     /// Passes each decoded message to its receiver, if that still waits.
     fn deliver(&self) {
         let mut state = lock(&self.state);
-        while let Some(message) = state.transport.next_message() {
+        while let Some(message) = state.transport.next_served() {
             match message {
-                Ok(Message::Response(caller, result)) => drop(caller.send(result)),
-                Ok(Message::Hello(hello)) => {
+                Ok((Message::Response(caller, result), served_by)) => {
+                    drop(caller.send((result, served_by)))
+                }
+                Ok((Message::Hello(hello), _)) => {
                     if let Some(greeted) = state.greeted.take() {
                         let _ = greeted.send(hello);
                     }
                 }
-                Ok(Message::Event(event)) => {
+                Ok((Message::Event(event), _)) => {
                     if let Some(events) = &state.events {
                         let _ = events.send(event);
                     }

@@ -21,7 +21,7 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::protocol::{Hello, Invoke};
+use crate::protocol::{Hello, Invoke, ServedBy};
 
 /// A client program that comes with schism: `schism client NAME`.
 #[derive(Debug, Clone, Copy)]
@@ -59,6 +59,11 @@ pub trait Client {
     /// [`Failure::Definite`] only where it is certain that the operation had no effect and never
     /// will have one.
     async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure>;
+
+    /// The server and group of the last operation, if known. It is called once after each.
+    fn take_served_by(&mut self) -> ServedBy {
+        ServedBy::default()
+    }
 }
 
 /// Why an operation did not end well. The text is a code from the list in

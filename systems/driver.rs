@@ -25,7 +25,7 @@ use tokio::task::LocalSet;
 use crate::Error;
 use crate::client::{Client, Op, OpTimeout, Program, Setup};
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
-use crate::protocol::{ClientHello, Hello, Reply, Request};
+use crate::protocol::{ClientHello, Hello, Reply, Request, ServedBy};
 
 /// How much is read at a time, in bytes.
 const READ_BYTES: usize = 64 << 10;
@@ -179,7 +179,7 @@ async fn listen<R: AsyncRead + Unpin>(
         outbox.admit().await;
         let (id, thread) = (invoke.id, invoke.thread);
         match Op::new(invoke, &greeted.nodes) {
-            Err(failure) => outbox.answer(id, Err(failure)),
+            Err(failure) => outbox.answer(id, Err(failure), &ServedBy::default()),
             Ok(op) => {
                 let worker = match workers.entry(thread) {
                     Entry::Occupied(worker) => worker.into_mut(),
@@ -209,7 +209,7 @@ async fn work(
     while let Some(op) = ops.recv().await {
         let mut op_timeout = OpTimeout::new(op.timeout);
         let result = client.invoke(&op, &mut op_timeout).await;
-        outbox.answer(op.id, result);
+        outbox.answer(op.id, result, &client.take_served_by());
     }
 }
 

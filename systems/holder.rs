@@ -40,7 +40,7 @@ use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::driver::{Greet, Handshake};
 use crate::leases::{NOT_HELD, find_lease};
 use crate::outbox::Outbox;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr};
+use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedBy};
 
 /// What a holder does on the resource, beside what its system's client does.
 pub const FUNCTIONS: &[&str] = &["put", "get", "delete", "fence", "act", "run"];
@@ -80,10 +80,7 @@ impl Greet for Holders {
             return Ok(Handshake {
                 hello: said,
                 nodes,
-                client: Box::new(move |_| {
-                    let (child, nodes) = (Rc::clone(&system), names.clone());
-                    Box::new(Relay { child, nodes })
-                }),
+                client: Box::new(move |_| Box::new(Relay::new(&system, &names))),
             });
         }
         let addr = hello.vault.as_ref().map(|vault| vault.addr.clone());
@@ -111,13 +108,9 @@ impl Greet for Holders {
             },
             nodes,
             client: Box::new(move |_| {
-                let relay = |child: &Rc<Child>| Relay {
-                    child: Rc::clone(child),
-                    nodes: names.clone(),
-                };
                 Box::new(Holder {
-                    system: relay(&system),
-                    resource: relay(&resource),
+                    system: Relay::new(&system, &names),
+                    resource: Relay::new(&resource, &names),
                     outbox: Rc::clone(&outbox),
                     trust,
                     pause,
@@ -163,10 +156,19 @@ fn pass_on(role: &'static str, child: &Rc<Child>, mut events: Events, outbox: &R
 struct Relay {
     child: Rc<Child>,
     nodes: Vec<String>,
+    served_by: ServedBy,
 }
 
 impl Relay {
-    async fn ask(&self, op: &Op, f: &str, value: &Value) -> Result<Value, Failure> {
+    fn new(child: &Rc<Child>, nodes: &[String]) -> Relay {
+        Relay {
+            child: Rc::clone(child),
+            nodes: nodes.to_vec(),
+            served_by: ServedBy::default(),
+        }
+    }
+
+    async fn ask(&mut self, op: &Op, f: &str, value: &Value) -> Result<Value, Failure> {
         let node = op.node.and_then(|node| self.nodes.get(node));
         let invoke = Invoke {
             id: 0,
@@ -178,7 +180,9 @@ impl Relay {
             value: Cow::Borrowed(value),
             timeout_ms: u64::try_from(op.timeout.as_millis()).unwrap_or(u64::MAX),
         };
-        self.child.invoke(invoke).await
+        let (result, served_by) = self.child.request(invoke).await;
+        self.served_by = served_by;
+        result
     }
 }
 
@@ -186,6 +190,10 @@ impl Relay {
 impl Client for Relay {
     async fn invoke(&mut self, op: &Op, _: &mut OpTimeout) -> Result<Value, Failure> {
         self.ask(op, &op.f, &op.value).await
+    }
+
+    fn take_served_by(&mut self) -> ServedBy {
+        std::mem::take(&mut self.served_by)
     }
 }
 
@@ -383,6 +391,11 @@ impl Client for Holder {
             "act" => self.check_and_sleep(op).await.map(|_| Value::Null),
             _ => self.system.ask(op, &op.f, &op.value).await,
         }
+    }
+
+    /// The servers and groups of the resource are not those of the system under test.
+    fn take_served_by(&mut self) -> ServedBy {
+        self.system.take_served_by()
     }
 }
 

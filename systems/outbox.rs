@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::Error;
 use crate::client::Failure;
-use crate::protocol::{ClientEvent, Reply};
+use crate::protocol::{ClientEvent, Reply, ServedBy};
 
 /// How many operations one client process has open at once; when there are more it stops reading.
 pub const IN_FLIGHT_MAX: u32 = 4_096;
@@ -30,12 +30,13 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    pub(crate) fn answer(&self, id: u64, result: Result<Value, Failure>) {
+    pub(crate) fn answer(&self, id: u64, result: Result<Value, Failure>, served_by: &ServedBy) {
         self.push(&match result {
             Ok(value) => Reply::Ok { id, value },
             Err(Failure::Definite(error)) => Reply::Fail { id, error },
             Err(Failure::Indefinite(error)) => Reply::Info { id, error },
         });
+        served_by.extend_line(&mut self.lines.borrow_mut());
         self.in_flight.set(self.in_flight.get() - 1);
         self.answered.notify_one();
     }

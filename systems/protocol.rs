@@ -515,6 +515,20 @@ impl Reply<'_> {
     }
 }
 
+impl ServedBy {
+    /// Adds its fields to the last line of `out`, which is a response.
+    pub(crate) fn extend_line(&self, out: &mut Vec<u8>) {
+        out.truncate(out.len() - b"}\n".len());
+        for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {
+            if let Some(name) = name {
+                out.extend_from_slice(key.as_bytes());
+                write_json(out, name);
+            }
+        }
+        out.extend_from_slice(b"}\n");
+    }
+}
+
 fn write_failure(out: &mut Vec<u8>, head: &[u8], id: u64, error: &str) {
     out.extend_from_slice(head);
     write_int(out, id);

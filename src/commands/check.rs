@@ -423,6 +423,7 @@ fn others(history: &History) -> Option<Vec<String>> {
         policy::Obligations::RANDOM_FAULTS,
         crate::run::ELECTION_TIMEOUT_MS,
         policy::ASSERTS_ALL,
+        policy::EVENT_SOURCES,
         checkers::ROLE_NODES,
         history::FUNCTIONS,
     ];

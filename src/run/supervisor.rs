@@ -107,8 +107,9 @@ impl Supervisor {
 
     /// Notes the earliest effect of a fault.
     pub fn fault_started(&self, since: Instant) {
-        let first = &mut self.state().expected.first_fault;
-        *first = Some(first.map_or(since, |first| first.min(since)));
+        let log = &mut self.state().expected;
+        log.first_fault = Some(log.first_fault.map_or(since, |first| first.min(since)));
+        log.last_fault = log.last_fault.max(Some(since));
     }
 
     /// Why a service outside the `down` nodes may be in a crash loop, if there is one.

@@ -108,6 +108,12 @@ class Runtime(Case):
                     self.assertEqual(holder.process.wait(HANG_S), 4)
                     self.assertIn(f"{role}: the client program", holder.log.read_text())
 
+    def test_the_holder_names_the_group_of_the_system_only(self) -> None:
+        holder = self.start(self.holder(self.client))
+        for f, served_by in ("add", ("n2", "s1")), ("get", (None, None)):
+            self.assertEqual(holder.ask(f, "op.served_by('n2', 's1')"), ("ok", None))
+            self.assertEqual((holder.last.get("node"), holder.last.get("group")), served_by)
+
     def test_the_holder_recognises_not_held_with_an_explanation(self) -> None:
         holder = self.start(self.holder(self.client))
         holder.ask("acquire", TTL)

@@ -49,7 +49,9 @@ impl Run {
             .params
             .insert("threads".to_owned(), actors.len().into());
         header.params.insert("clients".to_owned(), clients.into());
-        header.params.insert("sources".to_owned(), json!(sources));
+        header
+            .params
+            .insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
         if log.sources > 1 {
             // Logs commonly have millisecond timestamps.
             header

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const STABLE_MIN: Duration = Duration::from_secs(3);
 /// A process that succeeds after running this long has done some work.
 const WORK_MIN: Duration = Duration::from_secs(1);
-/// A service that runs for longer than this between its exits is not in a crash loop.
+/// A process that runs for longer than this may have been ended by a later fault.
 const UPTIME_MAX: Duration = Duration::from_secs(4);
 const SUCCESS: &str = "exit status 0";
 
@@ -31,6 +31,8 @@ pub(super) struct ExitLog {
     pub(super) exits: Vec<ExpectedExit>,
     pub(super) workload_start: Option<Instant>,
     pub(super) first_fault: Option<Instant>,
+    /// When the latest fault began.
+    pub(super) last_fault: Option<Instant>,
 }
 
 impl ExitLog {
@@ -55,7 +57,10 @@ impl ExitLog {
             return None;
         }
         let was_restarted = last.at >= first_fault + last.uptime;
-        let stable = match was_restarted && last.uptime <= UPTIME_MAX {
+        let saw_no_fault_begin = self
+            .last_fault
+            .is_some_and(|at| last.at >= at + last.uptime);
+        let stable = match saw_no_fault_begin || was_restarted && last.uptime <= UPTIME_MAX {
             true => STABLE_MIN + last.uptime,
             false => STABLE_MIN,
         };
@@ -85,8 +90,8 @@ impl ExitLog {
 mod tests {
     use super::*;
 
-    /// Whether `app` on n1 has recovered at 20 s. The workload starts at 2 s and the first fault
-    /// at 5 s. Each process runs for `uptime_ms`, and the last one is still running.
+    /// Whether `app` on n1 has recovered at 20 s. The workload starts at 2 s, and faults at 5 s
+    /// and 8 s. Each process runs for `uptime_ms`, and the last one is still running.
     fn has_recovered(how: &str, uptime_ms: u64, exits: &[(&str, u64)]) -> bool {
         let zero = Instant::now();
         let at = |ms| zero + Duration::from_millis(ms);
@@ -101,6 +106,7 @@ mod tests {
             exits: exits.iter().map(exit).collect(),
             workload_start: Some(at(2_000)),
             first_fault: Some(at(5_000)),
+            last_fault: Some(at(8_000)),
         };
         let started = at(exits[exits.len() - 1].1);
         log.instability(("n1", "app"), started, at(20_000))
@@ -121,6 +127,11 @@ mod tests {
             4_000,
             &[("n1", 13_000), ("n1", 17_000)]
         ));
+        assert!(!has_recovered(failure, 6_000, &[("n1", 15_000)]));
+        assert!(
+            has_recovered(failure, 8_000, &[("n1", 15_000)]),
+            "the second fault may have ended it"
+        );
     }
 
     #[test]

@@ -18,8 +18,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
 /// A history that ends earlier than this is quiet, not behind. In nanoseconds, like the next.
 const QUIET_AFTER: u64 = 200_000_000;
-/// Lets a unit that stalls at the time limit use up its time to recover.
+/// Host problems are recorded up to this much later, and may then shorten a stall.
 const MARGIN: u64 = 1_000_000_000;
+/// Host problems do not count toward the time to recover, but prolong it by this factor at most.
+const PROLONGED_MAX: u64 = 3;
 
 /// The nemesis of a run, before and while it heals.
 #[derive(Default)]
@@ -33,7 +35,7 @@ pub(super) struct RecoveryPhase {
 
 impl RecoveryPhase {
     /// Heals the faults. Returns when no unit is stalled, one is proven to be refused, or
-    /// `within_ns` has passed.
+    /// `within_ns` has passed on an undisturbed host.
     pub async fn run(
         &mut self,
         path: &Path,
@@ -48,11 +50,12 @@ impl RecoveryPhase {
         // It follows the events of the nemesis, so a history that has it shows the healing.
         let healed_ns = clock.now();
         let _ = sink.send(Window::new(healed_ns, within_ns).to_event());
-        let deadline_ns = healed_ns + within_ns + MARGIN;
+        let deadline_ns = healed_ns + PROLONGED_MAX * within_ns;
         tokio::time::sleep(FLUSH_WITHIN).await;
         loop {
             let (path, now_ns) = (path.to_owned(), clock.now());
-            let checked = tokio::task::spawn_blocking(move || check(&path, now_ns)).await;
+            let checked =
+                tokio::task::spawn_blocking(move || check(&path, healed_ns, now_ns)).await;
             let (window, is_decided) = match checked {
                 Ok(Some(checked)) => checked,
                 _ => (Window::new(now_ns, within_ns), false),
@@ -89,11 +92,14 @@ impl RecoveryPhase {
 
 /// The window up to now, and whether waiting longer would change nothing. `None` if the healing has
 /// not reached the file yet.
-fn check(path: &Path, now_ns: u64) -> Option<(Window, bool)> {
+fn check(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
     let history = history::read_path(path).ok()?.history;
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
     let window = Window::new(until_ns, Window::of(&history)?.within_ns);
-    let stalls = progress::stalls(&history, window);
+    let needed_ns = window.within_ns + MARGIN;
+    let stalls = progress::stalls(&history, Window::new(until_ns, needed_ns));
     let is_proven = stalls.iter().any(|stall| stall.violation.is_some());
-    Some((window, stalls.is_empty() || is_proven))
+    // A unit may have stalled just after the healing.
+    let is_over = || window.elapsed_since(healed_ns, &history) >= needed_ns + MARGIN;
+    Some((window, stalls.is_empty() || is_proven || is_over()))
 }
