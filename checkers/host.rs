@@ -17,6 +17,8 @@
 //! Host problems do not excuse violations of safety properties, such as early lease expiry or lost
 //! writes.
 
+use std::collections::BTreeMap;
+
 use history::{EventRef, History, MemberRead, ValueRef};
 
 use crate::exits::unexplained;
@@ -42,11 +44,29 @@ pub(crate) struct Host {
     pub(crate) troubles: Spans,
     /// Time that does not count, sorted and disjoint.
     out: Spans,
-    /// Stretches in which programs waited for a processor now and then, in order, and for how long
-    /// in all.
-    waits: Vec<(u64, u64, u64)>,
+    /// When the harness or an agent did not run; sorted and disjoint.
+    stalls: Spans,
+    /// In order of their start.
+    waits: Vec<Wait>,
     /// When the harness stopped asking.
     end: Option<u64>,
+}
+
+/// A period in which the programs of a node sometimes waited for a CPU.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Wait {
+    from: u64,
+    until: u64,
+    waited: u64,
+    node: String,
+}
+
+impl Wait {
+    /// How much of the waiting may have fallen into this stretch.
+    fn within(&self, from: u64, to: u64) -> u64 {
+        let overlap = self.until.min(to).saturating_sub(self.from.max(from));
+        self.waited.min(overlap)
+    }
 }
 
 impl Host {
@@ -75,7 +95,22 @@ impl Host {
         self.counted(from, end) + (to - end).saturating_sub(self.waited(end, to))
     }
 
-    /// How much of it does not.
+    /// For how much of this stretch the slowest node ran, outside troubles and their aftermath. It
+    /// suits a server that answers promptly: the delays of other nodes do not add to its own.
+    pub(crate) fn running(&self, from: u64, to: u64) -> u64 {
+        let troubles = self.troubles.iter();
+        let troubles = troubles.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
+        let out = join(troubles.chain(self.stalls.iter().copied()).collect());
+        let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
+        for wait in &self.waits {
+            let total = by_node.entry(&wait.node).or_default();
+            *total = total.saturating_add(wait.within(from, to));
+        }
+        let lost = covered(&out, from, to).saturating_add(by_node.into_values().max().unwrap_or(0));
+        to.saturating_sub(from).saturating_sub(lost)
+    }
+
+    /// How much of this stretch does not count.
     pub(crate) fn uncounted(&self, from: u64, to: u64) -> u64 {
         let to = to.max(from);
         let waited = self.waited(from, to);
@@ -86,11 +121,9 @@ impl Host {
 
     /// How long one may have waited for the other in this stretch, if each waited for a processor.
     fn waited(&self, from: u64, to: u64) -> u64 {
-        let begun = self.waits.partition_point(|wait| wait.0 < to);
-        let spanned = self.waits[..begun].iter().filter(|wait| wait.1 > from);
-        spanned
-            .map(|&(since, until, waited)| waited.min(until.min(to) - since.max(from)))
-            .fold(0, u64::saturating_add)
+        let begun = self.waits.partition_point(|wait| wait.from < to);
+        let waits = self.waits[..begun].iter().map(|wait| wait.within(from, to));
+        waits.fold(0, u64::saturating_add)
     }
 
     /// Whether an election seen at this time may be a consequence of trouble.
@@ -228,6 +261,7 @@ struct HostProblem<'h> {
     from: u64,
     until: u64,
     waited: u64,
+    node: Option<&'h str>,
 }
 
 impl<'h> HostProblem<'h> {
@@ -243,6 +277,7 @@ impl<'h> HostProblem<'h> {
             from: ns("from_ns").unwrap_or(until).min(until),
             until,
             waited: ns("waited_ns").unwrap_or(0),
+            node: event.node(),
         })
     }
 
@@ -264,7 +299,7 @@ struct HostTimeline {
     /// Those after which a service needs time.
     shaken: Spans,
     starved: Spans,
-    waits: Vec<(u64, u64, u64)>,
+    waits: Vec<Wait>,
     /// Since when the system is not what it was, and why.
     broken: Option<(u64, &'static str)>,
     end: Option<u64>,
@@ -277,9 +312,12 @@ impl HostTimeline {
         for trouble in troubles(history) {
             match trouble.why {
                 "starved" => seen.starved.push(trouble.span()),
-                "waited" => seen
-                    .waits
-                    .push((trouble.from, trouble.until, trouble.waited)),
+                "waited" => seen.waits.push(Wait {
+                    from: trouble.from,
+                    until: trouble.until,
+                    waited: trouble.waited,
+                    node: trouble.node.unwrap_or_default().to_owned(),
+                }),
                 "disk-full" => seen.break_at(trouble.from, "the disk was full"),
                 "out-of-memory" => out_of_memory = true,
                 why => {
@@ -336,6 +374,7 @@ impl HostTimeline {
         Host {
             out: join(out.collect()),
             troubles,
+            stalls: self.stopped.clone(),
             waits: self.waits.clone(),
             end: self.end,
         }
@@ -347,6 +386,7 @@ impl HostTimeline {
         Host {
             troubles: Spans::new(),
             out: join(self.standstills.iter().copied().chain(after).collect()),
+            stalls: self.standstills.clone(),
             waits: Vec::new(),
             end: self.end,
         }
@@ -365,7 +405,7 @@ impl HostTimeline {
             parts.push(format!("nodes were starved of CPU for {starved}"));
         }
         if !self.waits.is_empty() {
-            let waited = self.waits.iter().map(|wait| wait.2);
+            let waited = self.waits.iter().map(|wait| wait.waited);
             let waited = words::span(waited.fold(0, u64::saturating_add));
             parts.push(format!("nodes waited for a CPU for {waited} in total"));
         }

@@ -157,10 +157,14 @@ impl Judge<'_> {
         let now = self.window.until_ns;
         let bound = self.history.header.param_ms("availability_bound_ms");
         let allowed = self.window.within_ns.max(bound.unwrap_or(0));
+        let had_ns = match tally.is_refused_outright() {
+            true => self.host.running(since, now),
+            false => self.host.undisturbed(since, now),
+        };
         let is_proven = unit.asks_system
             && self.state.must_serve
             && tally.is_sustained()
-            && self.host.undisturbed(since, now) >= allowed
+            && had_ns >= allowed
             && match unit.place {
                 Place::Server(server) => self.looked_healthy(server, now - allowed / 2),
                 _ => self.cluster_looked_healthy(now - allowed / 2),

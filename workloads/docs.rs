@@ -11,7 +11,8 @@ pub fn markdown() -> String {
     let mut page = String::from(
         "# Workloads\n\nClient operations. Generated from the registry in `workloads/lib.rs` \
          by `schism docs --write docs`.\n\nEvery run is also checked for `crash` and \
-         `log-pattern`: processes are monitored and server logs scanned.\n",
+         `log-pattern`: processes are monitored and server logs scanned. Every workload with \
+         clients is checked for `availability`.\n",
     );
     for workload in WORKLOADS {
         describe(&mut page, *workload);

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use history::{EventRef, Op};
+use history::{EventRef, Op, Outcome};
 
 use super::units::{Place, Unit};
+use crate::availability::error_code;
 
 const SECOND: u64 = 1_000_000_000;
 /// Fewer failures than this may be stale connections.
@@ -77,6 +78,12 @@ impl<'h> Tally<'h> {
         failures.rfind(|op| op.error().is_some())
     }
 
+    /// Whether the system answered most failed requests with a refusal, and served others meanwhile.
+    pub(super) fn is_refused_outright(&self) -> bool {
+        let refusals = self.failures.iter().filter(|op| is_refusal(op));
+        self.is_singled_out && refusals.count() * 2 > self.failures.len()
+    }
+
     pub(super) fn is_sustained(&self) -> bool {
         self.failures.len() >= FAILURES_MIN
     }
@@ -131,4 +138,13 @@ impl<'h> Tally<'h> {
             && failed * tried_before > 4 * failed_before * tried;
         is_worse.then_some((failed, tried))
     }
+}
+
+/// Whether a server declined the request, rather than being slow or out of reach.
+fn is_refusal(op: &Op<'_>) -> bool {
+    op.outcome() == Outcome::Fail
+        && !matches!(
+            error_code(op),
+            Some("timeout" | "unreachable" | "connection-lost")
+        )
 }

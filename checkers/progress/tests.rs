@@ -113,3 +113,38 @@ fn only_servers_that_stay_down_are_excused() {
         Some("A server never recovered: read at n3")
     );
 }
+
+#[test]
+fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
+    let refusing = |error: &'static str, waited_ms: u64| {
+        let mut events = PAUSE.to_owned();
+        for (second, node) in (0..30).flat_map(|second| [1, 2, 3].map(|node| (second, node))) {
+            let (from_ns, ns) = (second * 1_000_000_000_u64, 1_000_000);
+            let value = json!({
+                "why": "waited",
+                "from_ns": from_ns,
+                "until_ns": from_ns + 1000 * ns,
+                "waited_ns": waited_ms * ns,
+            });
+            events += &format!("\n{}000 observer host - {value} @n{node}", second + 1);
+        }
+        stalls_of(&events, |i, healed| {
+            register(i, (healed && i % 2 == 1).then_some(error))
+        })
+    };
+    assert!(violated(&refusing("unavailable", 400)).is_some());
+    assert_eq!(violated(&refusing("unavailable", 700)), None);
+    assert!(violated(&refusing("timeout", 100)).is_some());
+    assert_eq!(violated(&refusing("timeout", 400)), None);
+}
+
+#[test]
+fn requests_that_usually_wait_have_not_failed_while_they_are_pending() {
+    let mut text = format!("{HEADER}{PAUSE}\n");
+    for i in 0..600 {
+        text += &format!("{}-{} {i} read k 1 -> 1\n", i * 50, i * 50 + 1900);
+    }
+    let window = Window::new(30_000_000_000, 10_000_000_000);
+    let stalls = stalls(&script::history("", &text), window);
+    assert!(stalls.is_empty(), "{stalls:?}");
+}

@@ -12,7 +12,8 @@ use crate::availability::{FinalState, GroupNames, arises_in_client, error_code, 
 const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate"];
 /// The error of a server that does not lead.
 const REDIRECT: &str = "not-leader";
-/// A request without a reply has failed once it is this old, in nanoseconds.
+/// A request without a reply has failed once it is this old, in nanoseconds, and twice as old as
+/// is usual for its function: some wait for a notification.
 const HANGS_AFTER: u64 = 1_000_000_000;
 /// A server that begins with so many equal refusals is a follower that uses another error.
 const REDIRECTS_MIN: usize = 3;
@@ -117,10 +118,13 @@ impl<'a, 'h> Units<'a, 'h> {
             redirects: vec![REDIRECT],
             serving_since: None,
         };
+        let usual = median_latencies(history);
+        let hangs_after =
+            |op: Op<'_>| HANGS_AFTER.max(usual[op.invoke.f_id() as usize].saturating_mul(2));
         let mut ends: Vec<(u64, Op<'h>)> = history
             .ops()
             .map(|op| (op.completion.map_or(u64::MAX, EventRef::time), op))
-            .filter(|&(end, op)| end <= now || op.start() + HANGS_AFTER <= now)
+            .filter(|&(end, op)| end <= now || op.start().saturating_add(hangs_after(op)) <= now)
             .collect();
         ends.sort_by_key(|&(end, _)| end);
         for (end, op) in ends {
@@ -242,4 +246,18 @@ impl<'a, 'h> Units<'a, 'h> {
             .map(Key::Number)
             .or(key.as_str().map(Key::Text))
     }
+}
+
+/// The median latency of the successful operations of each function, by its number; 0 if it has none.
+fn median_latencies(history: &History) -> Vec<u64> {
+    let mut latencies = vec![Vec::new(); history.functions().count()];
+    for op in history.ops().filter(|op| op.is_ok()) {
+        let latency = op.end().map(|end| end.saturating_sub(op.start()));
+        latencies[op.invoke.f_id() as usize].extend(latency);
+    }
+    let median = |mut all: Vec<u64>| match all.len() {
+        0 => 0,
+        count => *all.select_nth_unstable(count / 2).1,
+    };
+    latencies.into_iter().map(median).collect()
 }

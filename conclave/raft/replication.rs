@@ -155,6 +155,10 @@ impl Raft {
                 self.advance_commit();
             }
             Body::Refused { after, .. } => {
+                // The follower lost entries that it had acknowledged, for example with its disk.
+                if shared < one.matched {
+                    one.matched = 0;
+                }
                 let is_old = match one.sending {
                     Sending::Streaming => after <= one.matched,
                     Sending::Snapshot(_) => true,

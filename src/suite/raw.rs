@@ -232,7 +232,11 @@ impl<'de> Deserialize<'de> for RawKnowns {
 
 /// A fault as it is written.
 #[derive(Debug, Clone, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    expecting = "a table such as { fault = \"kill\" }"
+)]
 pub struct RawFault {
     /// When it strikes, since the clients began.
     pub at: Option<Spanned<String>>,

@@ -89,13 +89,6 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
             SHORT_RUN_MS
         };
         schedule = cluster.schedule(dice, room_ms);
-        if cluster.is_single && only.is_none() {
-            // Only a new leader sends a follower the entries that it has already acknowledged.
-            let at = duration(schedule.end_ms + 1000);
-            let kill = json!({"at": at, "fault": "kill", "target": "leader", "for": "1s"});
-            schedule.written.push(kill);
-            schedule.end_ms += 2000;
-        }
         case.cell["faults"] = schedule.written.clone().into();
         if let Some(first) = case.cell["faults"][0].as_object_mut() {
             // The first fault begins at 2 s by default.

@@ -134,7 +134,8 @@ fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
     Ok(to.to_owned())
 }
 
-/// The runs of the pairs, after the twins that they share.
+/// The runs of the pairs and of the twins that they share. They are shuffled, because the runs of
+/// a busy workload would starve each other of CPU.
 fn cases(pairs: &[Pair]) -> Result<Vec<Case>> {
     let mut twins = BTreeMap::new();
     let mut cases = Vec::new();
@@ -144,5 +145,6 @@ fn cases(pairs: &[Pair]) -> Result<Vec<Case>> {
         twins.insert(twin.id.clone(), twin);
         cases.push(case);
     }
-    Ok(twins.into_values().chain(cases).collect())
+    cases.extend(twins.into_values());
+    Ok(random::Seed::new(0).dice("order").shuffled(&cases))
 }

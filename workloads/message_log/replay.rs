@@ -24,7 +24,7 @@ pub(super) struct Replay {
     thread: usize,
     server: Option<usize>,
     logs: VecDeque<(u64, End)>,
-    /// How many polls in a row may fail, and how many may bring nothing.
+    /// How many requests in a row may fail, and how many polls may bring nothing.
     failures_max: u64,
     misses_max: u64,
     is_assigned: bool,
@@ -112,12 +112,15 @@ impl Generator for Replay {
         if !update.outcome.is_completion() || update.thread != self.thread {
             return;
         }
-        self.is_assigned |= update.f == ASSIGN;
-        let (Some(&(_, end)), POLL) = (self.logs.front(), update.f) else {
+        let (Some(&(_, end)), ASSIGN | POLL) = (self.logs.front(), update.f) else {
             return;
         };
         let is_ok = update.outcome == Outcome::Ok;
         self.failures = if is_ok { 0 } else { self.failures + 1 };
+        if is_ok && update.f == ASSIGN {
+            self.is_assigned = true;
+            return;
+        }
         let is_done = if let Some(messages) = self.positions.advance(update) {
             self.saw_marker |= messages.iter().any(|message| message[1] == END_MARKER);
             self.misses = 0;
@@ -181,6 +184,14 @@ mod tests {
             offsets(Replay::through(2, 1, &params()), batches),
             [0, 5, 5]
         );
+    }
+
+    #[test]
+    fn a_consumer_does_not_poll_until_it_is_assigned() {
+        let refuse = |_: u64, _: &Invocation| Completion::after(1_000, Outcome::Fail);
+        let trace = simulate(Replay::anywhere(&params()), 2, 60_000_000_000, refuse);
+        let calls: Vec<&str> = trace.invocations().map(|op| op.f).collect();
+        assert_eq!(calls, [ASSIGN; 20]);
     }
 
     #[test]

@@ -14,6 +14,8 @@ use crate::run::nemesis::{NemesisReport, NemesisTask};
 
 /// How often the history is checked at most.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The pause after a check is at least this many times as long as the check, to spare the nodes' CPU.
+const IDLE_FACTOR: u32 = 4;
 /// Longer than the recorder keeps an event in memory.
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
 /// A history that ends earlier than this is quiet, not behind. In nanoseconds, like the next.
@@ -64,7 +66,8 @@ impl RecoveryPhase {
                 self.window = Some(window);
                 return;
             }
-            tokio::time::sleep(CHECK_EVERY.max(Duration::from_nanos(clock.now() - now_ns))).await;
+            let took = Duration::from_nanos(clock.now() - now_ns);
+            tokio::time::sleep(CHECK_EVERY.max(took * IDLE_FACTOR)).await;
         }
     }
 
