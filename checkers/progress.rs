@@ -101,6 +101,7 @@ fn find(history: &History, window: Window, host: &Host) -> Vec<Stall> {
         window,
         host,
         state: &state,
+        has_leaders: views(history).any(|view| view.leader.is_some()),
     };
     let tallies = units.in_order().into_iter();
     tallies
@@ -113,6 +114,8 @@ struct Judge<'a> {
     window: Window,
     host: &'a Host,
     state: &'a FinalState<'a>,
+    /// Whether any server ever named a leader.
+    has_leaders: bool,
 }
 
 impl Judge<'_> {
@@ -209,7 +212,8 @@ impl Judge<'_> {
         recent.peek().is_some()
             && recent.all(|view| {
                 let leader = view.event.value().get("leader");
-                !view.is_silent() && !leader.is_some_and(ValueRef::is_null)
+                let is_electing = self.has_leaders && leader.is_some_and(ValueRef::is_null);
+                !view.is_silent() && !is_electing
             })
     }
 }

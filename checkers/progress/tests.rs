@@ -13,11 +13,21 @@ const PAUSE: &str = r#"
 
 /// One request every 50 ms, which `request` describes from its number and whether the fault is over.
 fn stalls_of(faults: &str, request: impl Fn(u64, bool) -> String) -> Vec<Stall> {
+    stalls_led_by(|_| Some("n1"), faults, request)
+}
+
+/// The same, with the leader that the servers name at each time, in milliseconds.
+fn stalls_led_by(
+    leader: fn(u64) -> Option<&'static str>,
+    faults: &str,
+    request: impl Fn(u64, bool) -> String,
+) -> Vec<Stall> {
     let mut text = format!("{HEADER}{faults}\n");
     for i in 0..600 {
         let (at, node) = (i * 50, i % 3 + 1);
         text += &format!("{at}-{} {i} {} @n{node}\n", at + 5, request(i, at > 4000));
-        text += &format!("{at} observer leader - {{\"leader\":\"n1\"}} @n{node}\n");
+        let status = json!({"leader": leader(at)});
+        text += &format!("{at} observer leader - {status} @n{node}\n");
     }
     let window = Window::new(30_000_000_000, 10_000_000_000);
     stalls(&script::history("", &text), window)
@@ -147,4 +157,15 @@ fn requests_that_usually_wait_have_not_failed_while_they_are_pending() {
     let window = Window::new(30_000_000_000, 10_000_000_000);
     let stalls = stalls(&script::history("", &text), window);
     assert!(stalls.is_empty(), "{stalls:?}");
+}
+
+#[test]
+fn a_missing_leader_explains_refusals_only_in_a_system_with_leaders() {
+    let refusing = |leader| {
+        stalls_led_by(leader, PAUSE, |i, healed| {
+            register(i, (healed && i % 2 == 1).then_some("unavailable"))
+        })
+    };
+    assert!(violated(&refusing(|_| None)).is_some());
+    assert_eq!(violated(&refusing(|ms| (ms < 2000).then_some("n1"))), None);
 }
