@@ -49,6 +49,7 @@ impl Checker for Causal {
             CAUSAL,
             registers::SESSIONS,
             crate::params::INITIAL,
+            crate::params::STARTS_EMPTY,
             crate::params::READS,
             crate::params::NIL_READS,
             crate::params::FAILS,

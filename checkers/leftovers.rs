@@ -9,6 +9,8 @@ use history::{Event, History, HistoryBuilder, Kind, Process};
 use rustc_hash::FxHashSet;
 use serde_json::{Value, json};
 
+use crate::initial_values::Unwritten;
+
 /// An operation that leaves something.
 struct Put {
     process: Option<Process>,
@@ -19,13 +21,16 @@ struct Put {
 
 /// The history with what was there, and how many events say so; nothing if nothing was there.
 pub(crate) fn put_first(history: &History) -> Option<(History, usize)> {
-    let found = Leftovers::of(history).found;
+    prepend(history, &Leftovers::of(history).found)
+}
+
+fn prepend(history: &History, found: &[Put]) -> Option<(History, usize)> {
     if found.is_empty() {
         return None;
     }
     let mut builder = HistoryBuilder::new(history.header.clone());
     let mut time = 0;
-    for put in &found {
+    for put in found {
         let process = put.process.clone();
         let process = process.unwrap_or_else(|| Process::Name("before".to_owned()));
         for kind in [Kind::Invoke, Kind::Ok] {
@@ -41,6 +46,27 @@ pub(crate) fn put_first(history: &History) -> Option<(History, usize)> {
         builder.push(&event).ok()?;
     }
     Some((builder.finish(), 2 * found.len()))
+}
+
+/// Like [`put_first`] for registers: writes the first value that each was seen to hold before any
+/// operation could have written it.
+pub(crate) fn write_first(history: &History) -> Option<(History, usize)> {
+    let mut registers = FxHashSet::default();
+    let mut unwritten = crate::initial_values::unwritten(history);
+    unwritten.retain(|seen| registers.insert(format!("{:?} {}", seen.key, seen.part)));
+    let write = |seen: Unwritten| Put {
+        process: None,
+        f: if seen.part.is_null() { "write" } else { "txn" },
+        value: match seen.part {
+            Value::Null => seen.value,
+            part => json!([["w", part, seen.value]]),
+        },
+        key: seen.key,
+    };
+    prepend(
+        history,
+        &unwritten.into_iter().map(write).collect::<Vec<_>>(),
+    )
 }
 
 /// What is found by going through a history.

@@ -22,6 +22,7 @@ mod fencing;
 mod hints;
 mod holds;
 mod host;
+mod initial_values;
 mod intervals;
 pub mod leaders;
 mod leftovers;
@@ -85,7 +86,7 @@ pub use coverage::handovers;
 pub use crash::client_crashes;
 pub use hints::mapping_hint;
 pub use membership::{Membership, ROLE_NODES, role_nodes, servers};
-pub use readings::run;
+pub use readings::{run, run_beside};
 pub use split_brain::rivals::rival_leaders_limit;
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{

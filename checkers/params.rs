@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use crate::{CHECKERS, Checker};
 
-#[expect(deprecated, reason = "kept for compatibility")]
 pub use verdict::params::Refused;
 pub use verdict::params::{
     CAS_FAIL, FAILS, INITIAL, NIL_READS, Param, ParamError, READS, STARTS_EMPTY, Takes, check,

@@ -4,8 +4,7 @@
 //! so the defaults are assumptions. If another interpretation explains a violation, the verdict is
 //! `unknown` and names the parameter that decides it.
 
-use history::{Event, History, HistoryBuilder, Kind};
-use rustc_hash::FxHashSet;
+use history::{History, HistoryBuilder};
 use serde_json::Value;
 use verdict::{Budget, Checked, Checker, Verdict};
 
@@ -13,13 +12,23 @@ use crate::counter::LAGGING_READS;
 use crate::deliveries::DELIVERY;
 use crate::leftovers;
 use crate::params::{INITIAL, STARTS_EMPTY};
-use crate::{autodetect, lock_readings, vocabulary};
+use crate::{autodetect, initial_values, lock_readings, vocabulary};
 
 /// Runs one checker. What it finds is held against other readings of the history, and weighed: see
 /// [`verdict::weigh`].
 pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+    run_beside(checker, &[], history, budget)
+}
+
+/// Like [`run`], where the checker may skip the functions that the other `requested` ones interpret.
+pub fn run_beside(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    budget: &Budget,
+) -> Checked {
     let found = lock_readings::check(checker, history, budget, &|history| {
-        let found = vocabulary::guard(checker, history, read(checker, history, budget));
+        let found = vocabulary::guard(checker, requested, history, read(checker, history, budget));
         match found.verdict {
             Verdict::Invalid => doubt(checker, history, budget, found),
             _ => found,
@@ -33,6 +42,7 @@ fn read(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     let starts_empty = history.header.params.get(STARTS_EMPTY.name);
     let whole =
         match starts_empty == Some(&false.into()) && is_read(checker, history, STARTS_EMPTY.name) {
+            true if reads_registers(checker, history) => leftovers::write_first(history),
             true => leftovers::put_first(history),
             false => None,
         };
@@ -46,6 +56,11 @@ fn read(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
 fn is_read(checker: &dyn Checker, history: &History, name: &str) -> bool {
     let params = checker.params_of(&history.header);
     params.iter().any(|param| param.name == name)
+}
+
+/// Whether a checker has initial values, and the history has no collections.
+fn reads_registers(checker: &dyn Checker, history: &History) -> bool {
+    is_read(checker, history, INITIAL.name) && history.ops_of(&["add"]).next().is_none()
 }
 
 /// Holds a violation against the other readings.
@@ -77,6 +92,11 @@ fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Check
         if !is_read(checker, history, name) || history.header.params.contains_key(name) {
             continue;
         }
+        // An explicit initial value says how the registers started.
+        let has_initial = history.header.params.contains_key(INITIAL.name);
+        if name == STARTS_EMPTY.name && has_initial && reads_registers(checker, history) {
+            continue;
+        }
         let mut other = history.clone();
         other.header.params.insert(name.to_owned(), value.clone());
         if is_valid(&other) {
@@ -92,10 +112,13 @@ fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Check
 
 /// What another tool's history may mean besides: a parameter, its value, and the usual one.
 fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
-    let mut all = vec![
+    // One initial value for all registers assumes less than one for each.
+    let initial = initial_values::unwritten(history).into_iter().next();
+    let mut all = Vec::from_iter(initial.map(|seen| (INITIAL.name, seen.value, INITIAL.default)));
+    all.extend([
         (STARTS_EMPTY.name, false.into(), "true"),
         (DELIVERY.name, "at-least-once".into(), "exactly-once"),
-    ];
+    ]);
     // Where some reads are marked as final, the others may be there to look on.
     if history.ops_of(&["final-read"]).next().is_some() {
         all.push((LAGGING_READS.name, "allowed".into(), "wrong"));
@@ -103,7 +126,6 @@ fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
     if history.header.workload == "mutex" {
         all.push(("model", "reentrant-mutex".into(), "mutex"));
     }
-    all.extend(unwritten(history).map(|value| (INITIAL.name, value, INITIAL.default)));
     all
 }
 
@@ -145,56 +167,6 @@ fn no_register(checker: &dyn Checker, history: &History) -> Option<&'static str>
         "reads return lists of written values, so this is not a register history; use \
          `causal-reverse`",
     )
-}
-
-/// The first value that somebody saw in a register before anybody had been asked to write it.
-fn unwritten(history: &History) -> Option<Value> {
-    let mut asked: FxHashSet<String> = FxHashSet::default();
-    for event in history.events() {
-        let is_ok = event.kind() == Kind::Ok;
-        let may_happen =
-            event.kind() == Kind::Invoke && event.op().outcome() != history::Outcome::Fail;
-        if !is_ok && !may_happen {
-            continue;
-        }
-        let asks = match event.kind() {
-            Kind::Ok => event.partner().unwrap_or(event),
-            _ => event,
-        };
-        let key = asks.key().map_or(Value::Null, |key| key.to_json());
-        for (part, value, is_write) in accesses(&event.to_event(), &asks.to_event()) {
-            let name = format!("{key} {part} {value}");
-            if may_happen && is_write {
-                asked.insert(name);
-            } else if is_ok && !is_write && !value.is_null() && !asked.contains(&name) {
-                return Some(value);
-            }
-        }
-    }
-    None
-}
-
-/// What an event says of registers: which of them, the value, and whether that is written or was
-/// there.
-fn accesses(event: &Event, asks: &Event) -> Vec<(Value, Value, bool)> {
-    let item = |value: &Value, at: usize| value.get(at).cloned().unwrap_or_default();
-    match event.f.as_str() {
-        "read" => vec![(Value::Null, event.value.clone(), false)],
-        "write" => vec![(Value::Null, asks.value.clone(), true)],
-        "cas" => vec![
-            (Value::Null, item(&asks.value, 0), false),
-            (Value::Null, item(&asks.value, 1), true),
-        ],
-        "txn" => {
-            let parts = event.value.as_array().into_iter().flatten();
-            let access = |part: &Value| {
-                let is_write = matches!(part.get(0)?.as_str()?, "w" | "write");
-                Some((item(part, 1), item(part, 2), is_write))
-            };
-            parts.filter_map(access).collect()
-        }
-        _ => Vec::new(),
-    }
 }
 
 #[cfg(test)]
@@ -357,5 +329,26 @@ mod tests {
         assert_eq!(check(versioned, &[]), Verdict::Valid);
         let wrong = versioned.replace("[7 [1 3]], :process 1", "[7 [1 4]], :process 1");
         assert_eq!(check(&wrong, &[]), Verdict::Invalid);
+    }
+
+    #[test]
+    fn each_key_may_have_begun_with_a_value_of_its_own() {
+        let leftover = r#"
+            {:process 0 :type :invoke :f :read :value ["a" nil]} {:process 0 :type :ok :f :read :value ["a" 70]}
+            {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 80]}
+            {:process 0 :type :invoke :f :cas :value ["b" 80 2]} {:process 0 :type :ok :f :cas :value ["b" 80 2]}
+            {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 2]}"#;
+        let not_empty = [("starts_empty", false.into())];
+        says(&check(leftover, &[]), "--param starts_empty=false");
+        assert_eq!(check(leftover, &not_empty), Verdict::Valid);
+        assert_eq!(
+            check(leftover, &[("initial", Value::Null)]),
+            Verdict::Invalid
+        );
+        for wrong in [r#"["b" 80]}"#, r#"["b" 90]}"#] {
+            let stale = leftover.replace(r#"["b" 2]}"#, wrong);
+            assert_eq!(check(&stale, &[]), Verdict::Invalid);
+            assert_eq!(check(&stale, &not_empty), Verdict::Invalid);
+        }
     }
 }

@@ -53,6 +53,7 @@ pub(crate) const SESSIONS: Param = Param {
 pub(crate) const PARAMS: &[Param] = &[
     SESSIONS,
     params::INITIAL,
+    params::STARTS_EMPTY,
     params::READS,
     params::NIL_READS,
     params::FAILS,

@@ -75,6 +75,7 @@ impl Checker for Sequential {
             SCOPE,
             registers::SESSIONS,
             crate::params::INITIAL,
+            crate::params::STARTS_EMPTY,
             crate::params::READS,
             crate::params::NIL_READS,
             crate::params::FAILS,

@@ -4,6 +4,7 @@
 //! operations gets no verdict until the user maps them.
 
 use history::{FUNCTIONS, History, Meaning, Outcome};
+use rustc_hash::FxHashSet;
 use serde_json::Value;
 
 use crate::params::{FAILS, READS};
@@ -86,8 +87,23 @@ fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool
     is_read || has_meaning && (reads_meanings || is_passive)
 }
 
-/// Withholds the verdict if the checker skipped operations.
-pub(crate) fn guard(checker: &dyn Checker, history: &History, found: Checked) -> Checked {
+/// Whether operations of `function` cannot explain a violation among those that are `known`:
+/// they use other keys, or the checker that interprets them uses none of the known functions.
+fn is_separate(history: &History, function: &str, theirs: &[&str], known: &[&str]) -> bool {
+    let keys: FxHashSet<_> = history.ops_of(&[function]).map(|op| op.key_id()).collect();
+    let shared = history.ops().filter(|op| keys.contains(&op.key_id()));
+    !shared
+        .map(|op| op.f())
+        .any(|f| known.contains(&f) && theirs.contains(&f))
+}
+
+/// Withholds the verdict if the checker skipped operations that no other `requested` one interprets.
+pub(crate) fn guard(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    found: Checked,
+) -> Checked {
     // The workload of a run declares its functions and chooses what is checked.
     if history.header.is_of_run() {
         return found;
@@ -102,8 +118,17 @@ pub(crate) fn guard(checker: &dyn Checker, history: &History, found: Checked) ->
         _ => None,
     };
     let Some(known) = known else { return found };
+    let is_covered = |f: &str| {
+        let mut lists = requested
+            .iter()
+            .filter_map(|other| listed(other.functions_of(&history.header)));
+        lists.any(|theirs| {
+            theirs.contains(&f)
+                && (found.verdict != Verdict::Invalid || is_separate(history, f, theirs, &known))
+        })
+    };
     let skipped = effective(history, |f| {
-        !known.contains(&f) && !is_declared(checker, history, f)
+        !known.contains(&f) && !is_declared(checker, history, f) && !is_covered(f)
     });
     if skipped.is_empty() {
         return found;
@@ -152,6 +177,23 @@ mod tests {
                 of_run.header = of_run.header.with_end();
                 assert!(is_decided(&of_run), "{name}");
             }
+        }
+    }
+
+    #[test]
+    fn a_function_of_another_requested_checker_is_not_skipped() {
+        let [linearizable, ids] =
+            ["linearizable", "unique-ids"].map(|name| crate::find(name).unwrap());
+        for (read, verdict) in [(1, Verdict::Valid), (2, Verdict::Invalid)] {
+            let text = format!(
+                "0-1 A write x 1 -> 1\n2-3 A generate - null -> 7\n4-5 A read x null -> {read}"
+            );
+            let history = script::history("register", &text);
+            let check = |requested: &[&dyn Checker]| {
+                crate::run_beside(linearizable, requested, &history, &Budget::unlimited()).verdict
+            };
+            assert!(matches!(check(&[linearizable]), Verdict::Unknown(_)));
+            assert_eq!(check(&[linearizable, ids]), verdict);
         }
     }
 }

@@ -41,6 +41,9 @@ pub struct Inspection {
     pub peers: BTreeSet<IpAddr>,
     /// All addresses of the host.
     pub host_addresses: BTreeSet<IpAddr>,
+    /// The TCP addresses that it listens on, in its own network namespace.
+    #[serde(default)]
+    pub listening: BTreeSet<std::net::SocketAddr>,
 }
 
 /// What a node attaches to.

@@ -31,6 +31,11 @@ pub(crate) trait Nodes: Debug + Send + Sync {
         None
     }
 
+    /// See [`Cluster::container`](crate::Cluster::container).
+    fn container(&self, _node: &str) -> Option<(&crate::Image, Vec<&'static str>)> {
+        None
+    }
+
     /// Takes everything down and waits until it is gone.
     async fn destroy(&mut self) -> Result<(), Error>;
 }

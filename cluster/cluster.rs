@@ -92,6 +92,12 @@ impl Cluster {
         self.made.image()
     }
 
+    /// The image of a node that is a container, and the engine's options that relax its confinement.
+    #[must_use]
+    pub fn container(&self, node: &str) -> Option<(&crate::Image, Vec<&'static str>)> {
+        self.made.container(node)
+    }
+
     /// The network between the nodes.
     #[must_use]
     pub fn network(&self) -> &Network {

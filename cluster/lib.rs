@@ -42,14 +42,16 @@ mod vitals;
 use std::process::ExitCode;
 
 pub use agent::actions;
-pub use backends::containers::{ContainerLauncher, Image, images, sweep};
+pub use backends::containers::{ContainerLauncher, Image, Privileges, images, sweep};
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;
 pub use backends::vm::suspension::Guest;
-pub use backends::{create, create_attached, create_for, create_isolating, own_program};
+pub use backends::{
+    create, create_attached, create_for, create_isolating, create_with, own_program,
+};
 pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
 pub use error::{Error, Refusal, RefusalKind};
@@ -67,7 +69,7 @@ pub use protocol::{
 };
 pub use remedy::Remedy;
 pub use rhythm::{BEAT, Rhythm};
-pub use spec::{Backend, ClusterSpec, Engine, Machine, Role};
+pub use spec::{Backend, ClusterSpec, Engine, Machine, NodeNeeds, Role};
 pub use traffic::{LinkTraffic, Traffic};
 pub use vitals::{Gap, Vitals};
 

@@ -430,6 +430,19 @@ impl Node {
         Ok(piece)
     }
 
+    /// The next bytes of a log file, at most a megabyte; none if it has no more yet. Bytes with the
+    /// same number continue each other, and a rotation or truncation begins a new number.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it exists and cannot be read.
+    pub async fn follow(&self, path: &str) -> Result<(u64, Bytes), Error> {
+        let path = path.to_owned();
+        self.inner
+            .peer
+            .call(Request::Follow { path }, Bytes::new())
+            .await
+    }
+
     /// Copies the files with this ending to this machine, if they are on another.
     pub(crate) async fn fetch_all(&self, ending: &str) -> Result<(), Error> {
         let Some(copies) = &self.inner.copies else {

@@ -175,6 +175,10 @@ pub(crate) enum Request {
         offset: u64,
         len: u64,
     },
+    /// The generation of a followed file, a `u64`. Its next bytes are the blob.
+    Follow {
+        path: String,
+    },
     /// The paths of all files with this ending, a list of strings.
     Find {
         ending: String,

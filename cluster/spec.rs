@@ -1,10 +1,13 @@
 //! The cluster specification: node names and backend.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::actions::Action;
+use crate::backends::containers::Privileges;
 use crate::backends::vm::image::GuestImage;
 use crate::error::Error;
 
@@ -25,6 +28,22 @@ pub struct ClusterSpec {
     /// Folders of this machine that the nodes see, beside their own: [`Cluster::seen`] says where.
     /// They are absolute paths, and hold what they will hold.
     pub shared: Vec<PathBuf>,
+}
+
+/// What the nodes need besides their [`ClusterSpec`]. Each backend reads what concerns it.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct NodeNeeds {
+    /// The actions that they will run.
+    pub actions: Vec<Action>,
+    /// On SSH hosts, the nodes that get their own network namespace and address.
+    pub isolated: Vec<String>,
+    /// What containers need besides the privileges of the actions.
+    pub privileges: Privileges,
+    /// The container images that differ from the backend's, by node.
+    pub images: BTreeMap<String, String>,
+    /// Further host names in containers, by node.
+    pub host_names: BTreeMap<String, Vec<String>>,
 }
 
 /// The most nodes that one network can address.
@@ -77,7 +96,7 @@ pub enum Backend {
 pub struct Engine {
     /// `docker`, `podman`, or whatever understands their command line.
     pub command: String,
-    /// The image of all nodes. It needs no part of schism.
+    /// The image of the nodes. It needs no part of schism.
     pub image: String,
 }
 

@@ -201,7 +201,7 @@ impl HistoryBuilder {
     }
 
     /// The finished history, in which every value of a client's operation is a pair of a key and
-    /// the value proper.
+    /// the value proper, or for `cas` a key and two values.
     pub(crate) fn finish_keyed(mut self) -> History {
         let unasked = |history: &History, index: usize| {
             let event = history.event(index);
@@ -217,6 +217,11 @@ impl HistoryBuilder {
                     let key = self.key(key);
                     keys.put(index, Some(key));
                     packed.push(value.bits());
+                }
+                Some(&[key, old, new]) if !unasked(&self.history, index) => {
+                    let key = self.key(key);
+                    keys.put(index, Some(key));
+                    packed.push(self.history.values.pack_list(&[old, new]).bits());
                 }
                 _ => {
                     keys.put(index, self.history.keys.get(index));

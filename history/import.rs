@@ -195,7 +195,7 @@ impl Importer {
         }
         let time = self.time(draft.time);
         if open.is_some() || kind == Kind::Invoke {
-            self.observe(kind, value);
+            self.observe(kind, function, value);
         }
         let row = Row {
             time,
@@ -399,7 +399,7 @@ impl Importer {
     }
 
     /// Looks whether values may still be pairs of a key and a value.
-    fn observe(&mut self, kind: Kind, value: Option<Packed>) {
+    fn observe(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
         let Some(value) = value else {
             return;
         };
@@ -420,6 +420,10 @@ impl Importer {
                 };
                 self.shape.keyed_read |= kind == Kind::Invoke && is_unknown(*second);
             }
+            // `[key, old, new]`.
+            Some([key, _, _])
+                if !key.is_null()
+                    && self.builder.history().function_names.name(function) == "cas" => {}
             _ => self.shape.pairs = false,
         }
     }

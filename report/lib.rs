@@ -35,6 +35,7 @@ mod counts;
 mod fingerprint;
 pub mod html;
 pub mod index;
+pub mod inventory;
 mod label;
 mod link;
 mod logs;

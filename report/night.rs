@@ -41,6 +41,8 @@ pub const NIGHT: &str = "night.json";
 pub const ATTEMPTS: &str = "attempts";
 /// The result of a run.
 pub const RESULT: &str = "result.json";
+/// What `merge` could not read in its inputs, as a JSON list.
+pub(crate) const SKIPPED: &str = "skipped.json";
 /// A result that is larger is no result.
 const BYTES_MAX: u64 = 64 << 20;
 /// An id has at most so many parts.
@@ -143,6 +145,15 @@ impl SuitePlan {
     /// The file and what went wrong.
     pub fn write(&self, dir: &Path) -> Result<(), Error> {
         Identity::default().write(self, dir)
+    }
+
+    /// The cells that belong to other shards.
+    pub fn of_other_shards(&self) -> impl Iterator<Item = &String> {
+        let is_other = |place| self.shard.is_some_and(|shard| !shard.has(place));
+        let cells = self.cells.iter().enumerate();
+        cells
+            .filter(move |(place, _)| is_other(*place))
+            .map(|(_, cell)| cell)
     }
 
     /// The cells that were to run here.
@@ -257,6 +268,15 @@ impl Night {
                 None
             }
         };
+        match read_file(&dir.join(SKIPPED)) {
+            Ok(None) => {}
+            Ok(Some(text)) => {
+                skipped.extend(serde_json::from_slice(&text).unwrap_or_else(|error| {
+                    vec![format!("{}: {error}", dir.join(SKIPPED).display())]
+                }))
+            }
+            Err(why) => skipped.push(why),
+        }
         // Nights of before there were plans have as many cells as results.
         let planned = planned.or_else(|| {
             let first = runs.iter().min_by_key(|run| run.result.started)?;
@@ -418,14 +438,16 @@ impl Night {
         attempts.filter(move |run| run.result.cell == cell)
     }
 
-    /// The one verdict. What was interrupted or is absent is to be run again.
+    /// The verdict. An interrupted or absent cell must run again, and an unreadable file may have
+    /// held a violation.
     pub fn exit(&self) -> Exit {
         let outcomes = self.runs.iter().map(|run| match run.result.counts_as() {
             Outcome::Interrupted => Outcome::HarnessFailed,
             outcome => outcome,
         });
         let absent = self.absent().into_iter().map(|_| Outcome::HarnessFailed);
-        Exit::of(outcomes.chain(absent))
+        let damaged = self.skipped.iter().map(|_| Outcome::HarnessFailed);
+        Exit::of(outcomes.chain(absent).chain(damaged))
     }
 
     /// How many cells count as what, those that are absent included; 0 is said, too.
@@ -507,7 +529,14 @@ fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &
 fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, String> {
     let path = dir.join(RESULT);
     let Some(text) = read_file(&path)? else {
-        return Ok(None);
+        // Only a run that reached a verdict has a report.
+        return match ["report.md", "report.html"].map(|report| dir.join(report).is_file()) {
+            [true, true] => Err(format!(
+                "{}: missing, although the run has reports",
+                path.display()
+            )),
+            _ => Ok(None),
+        };
     };
     let why = |why: &dyn fmt::Display| format!("{}: {why}", path.display());
     let result = RunResult::from_json(&text).map_err(|error| why(&error))?;

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
 
+use crate::inventory::has_only_own_files;
 use crate::night::identity::Identity;
-use crate::night::{ATTEMPTS, Night, folders};
+use crate::night::{Night, folders};
 use crate::result::{Exit, Outcome};
 use crate::results::{PUBLISHED, is_night, is_suite};
 
@@ -48,35 +49,13 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
                 || may_run
                 || is_red(&night)
                 || is_named(&night, &published)
-                || has_foreign_files(&dir, &night))
+                || !has_only_own_files(&dir, &night))
             {
                 prunable.push(dir);
             }
         }
     }
     Ok(prunable)
-}
-
-/// Whether somebody put a file of their own beside the summary or a result.
-fn has_foreign_files(dir: &Path, night: &Night) -> bool {
-    const OWN: &str = "night.json summary.json summary.md index.html junit.xml metrics.prom result.json plan.toml \
-                       smallest.toml history.jsonl history.jsonl.zst faults.jsonl report.html report.md system.path .lock";
-    let foreign = |dir: PathBuf| {
-        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-        entries.filter(|entry| !OWN.split(' ').any(|name| entry.file_name() == name))
-    };
-    let cells = night
-        .planned
-        .cells
-        .iter()
-        .map(String::as_str)
-        .chain([ATTEMPTS]);
-    let mut runs = night.runs.iter().chain(&night.attempts);
-    foreign(dir.to_owned()).any(|entry| {
-        !cells
-            .clone()
-            .any(|cell| Path::new(cell).starts_with(entry.file_name()))
-    }) || runs.any(|run| foreign(dir.join(&run.dir)).any(|entry| entry.path().is_file()))
 }
 
 /// Whether any of its runs was violated, known or not, or cannot be read.

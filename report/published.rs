@@ -56,6 +56,8 @@ pub const CLAIMS: &str = "claims.toml";
 pub const SYSTEM_SOURCE: &str = "system.path";
 /// The reason in [`Report::absent`] for a cell that should have run.
 pub const NO_RESULT: &str = "it was planned, but did not finish";
+/// The reason in [`Report::absent`] for a cell of a shard that was not published.
+pub const OTHER_SHARD: &str = "it belongs to another shard";
 /// The runs that a report rests on.
 pub const RUNS: &str = "runs";
 /// The digests of all files of a report.
@@ -78,8 +80,8 @@ pub struct PublishedRun {
 }
 
 /// The former name of [`FileStatus`].
-#[deprecated(note = "use `FileStatus`")]
-pub type Fate = FileStatus;
+// A type alias would not let `use Fate::*` import the variants.
+pub use FileStatus as Fate;
 
 /// The former name of [`PublishedRun`].
 #[deprecated(note = "use `PublishedRun`")]
@@ -176,7 +178,7 @@ impl Report {
     pub fn html(&self) -> String {
         let title = self.title();
         let body = html! {
-            header.(if self.withheld.is_empty() { "dull" } else { "warn" }) { div {
+            header.(if self.withheld.is_empty() && self.of_other_shards() == 0 { "dull" } else { "warn" }) { div {
                 h1 { (title) }
                 p { (self.tally()) }
             } }
@@ -194,6 +196,14 @@ impl Report {
         let blocks = document::markdown(&self.blocks());
         let title = crate::markdown::text(&self.title());
         format!("# {title}\n\n{}\n\n{blocks}", self.tally())
+    }
+
+    /// How many cells are missing because only some shards were published.
+    fn of_other_shards(&self) -> usize {
+        self.absent
+            .values()
+            .filter(|why| *why == OTHER_SHARD)
+            .count()
     }
 
     fn title(&self) -> String {

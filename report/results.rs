@@ -3,7 +3,8 @@
 //! ```text
 //! results/<suite>/<UTC time>-<id>/          one call of `schism run`
 //!     <cell>/                               one run: result.json, plan.toml, history.jsonl,
-//!                                           faults.jsonl, nodes/<node>/*.log, report.html, report.md
+//!                                           faults.jsonl, nodes/<node>/*.log, report.html, report.md,
+//!                                           files.json (the list of these files)
 //!     night.json                            the planned cells
 //!     index.html, summary.md                human-readable summaries
 //!     summary.json, junit.xml, metrics.prom machine-readable summaries

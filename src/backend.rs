@@ -1,5 +1,6 @@
 //! Maps backend names and images, as users write them, to cluster backends.
 
+mod needs;
 mod probe;
 
 use std::path::PathBuf;
@@ -7,6 +8,7 @@ use std::path::PathBuf;
 use cluster::{Backend, Engine, GuestImage};
 use systems::System;
 
+pub use self::needs::needs;
 pub use self::probe::{client_line, client_uses_host, look};
 use crate::suite::Cell;
 
@@ -90,12 +92,27 @@ pub fn name(backend: &Backend) -> &str {
 /// # Errors
 /// What is missing, and how to get it.
 pub async fn have_images(cells: &[Cell]) -> Result<(), cluster::Error> {
-    let mut known = Vec::new();
-    for Cell { backend, .. } in cells {
-        if known.contains(&backend) {
-            continue;
+    let mut backends = Vec::new();
+    for cell in cells {
+        let images = cell
+            .system
+            .roles()
+            .iter()
+            .filter_map(|role| role.image.clone());
+        let of_roles = images.filter_map(|image| match &cell.backend {
+            Backend::Containers(engine) => Some(Backend::Containers(Engine {
+                image,
+                ..engine.clone()
+            })),
+            _ => None,
+        });
+        for backend in std::iter::once(cell.backend.clone()).chain(of_roles) {
+            if !backends.contains(&backend) {
+                backends.push(backend);
+            }
         }
-        known.push(backend);
+    }
+    for backend in backends {
         match backend {
             Backend::Containers(engine) => engine.have_image().await?,
             Backend::Guests(image) => image.check()?,

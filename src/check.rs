@@ -94,8 +94,13 @@ pub fn judge_again(history: &History, properties: Vec<Property>, run: &RunResult
 
 /// Runs one checker. In the history of a run, each kind of violation is a result of its own, so
 /// that a known one cannot hide another.
-fn results(checker: &dyn Checker, history: &History, budget: &Budget) -> Vec<Checked> {
-    let mut first = checkers::run(checker, history, budget);
+fn results(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    budget: &Budget,
+) -> Vec<Checked> {
+    let mut first = checkers::run_beside(checker, requested, history, budget);
     let Some(found) = first
         .counterexample
         .take_if(|_| history.header.asserts.is_some())
@@ -138,10 +143,10 @@ pub async fn run(
     for &checker in selected {
         let budget = Arc::new(Budget::new(u64::MAX, limits.bytes));
         let history = history.clone();
-        let own = budget.clone();
+        let (own, requested) = (budget.clone(), selected.to_vec());
         let task = tokio::task::spawn_blocking(move || {
             let begin = clock.now();
-            let checked = results(checker, &history, &own);
+            let checked = results(checker, &requested, &history, &own);
             (checked, clock.now() - begin)
         });
         let watchdog = tokio::spawn(async move {

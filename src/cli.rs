@@ -86,6 +86,15 @@ pub enum Command {
     Clean(CleanArgs),
     /// Run a built-in client, with JSON lines on standard input and output.
     Client(ClientArgs),
+    /// Print a variable of a Compose environment file; converted systems use it.
+    #[command(hide = true)]
+    EnvFile {
+        /// The variable.
+        name: String,
+        /// The file, after those whose variables it may refer to.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
     /// Run a lock holder between the harness and a system's client.
     #[command(hide = true)]
     Holder(HolderArgs),
@@ -554,6 +563,9 @@ pub struct ClientTestArgs {
     /// The container or VM image for the nodes.
     #[arg(long, value_name = "NAME")]
     pub image: Option<String>,
+    /// How many servers to start; by default the `nodes` of system.toml, or one.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub nodes: Option<u8>,
     /// Only these workloads; by default all that the client supports, or lock and register for a
     /// command.
     #[arg(long, value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]

@@ -84,6 +84,7 @@ fn main() -> ExitCode {
         Command::Docs(args) => commands::docs::docs(&args),
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
+        Command::EnvFile { name, files } => commands::init::env_file(&name, &files),
         Command::ClientTest(args) => with_runtime(commands::client_test::client_test(args)),
         Command::Image(args) => with_runtime(commands::image::image(args)),
         Command::Clean(args) => with_runtime(commands::clean::clean(args)),

@@ -3,9 +3,12 @@
 //! A broken pipe is not an error: after `schism run suite.toml | head -3` nothing more can be
 //! printed, but the suite continues and the exit code reflects its verdict. `println!` would panic.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{ErrorKind, Write};
+use std::sync::LazyLock;
 
+use regex::Regex;
 use report::printable;
 
 /// Prints a line to standard output. Colours are left out where they are not wanted.
@@ -15,6 +18,31 @@ pub fn line(text: impl Display) {
 
 /// Prints to standard output as it is, without an end of the line.
 pub fn print(text: impl Display) {
+    write_to_stdout(without_commands(&text.to_string()));
+}
+
+/// Prints a line of data or a GitHub Actions workflow command. No other output can form one.
+pub fn verbatim(line: &str) {
+    write_to_stdout(format_args!("{line}\n"));
+}
+
+/// The text with a backslash in everything that GitHub Actions would obey: `::` at the start of a
+/// line, and `##[` anywhere. Messages quote checkers, logs and clients.
+fn without_commands(text: &str) -> Cow<'_, str> {
+    static COMMAND: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?mR)^((?:\s|\x1b\[[0-9;]*m)*:):").expect("a valid pattern"));
+    let text = match text.contains("::") {
+        true => COMMAND.replace_all(text, r"$1\:"),
+        false => text.into(),
+    };
+    match text.contains("##[") && std::env::var_os("GITHUB_ACTIONS").is_some() {
+        // In JSON, this is the same string.
+        true => text.replace("##[", r"##\u005b").into(),
+        false => text,
+    }
+}
+
+fn write_to_stdout(text: impl Display) {
     let mut out = anstream::stdout().lock();
     let printed = write!(out, "{text}").and_then(|()| out.flush());
     match printed {
@@ -33,7 +61,11 @@ pub fn error(text: impl Display) {
 /// Prints a line for people to standard error, where no data is.
 pub fn remark(text: impl Display) {
     // There is nobody left to complain to.
-    let _ = writeln!(anstream::stderr(), "{text}");
+    let _ = writeln!(
+        anstream::stderr(),
+        "{}",
+        without_commands(&text.to_string())
+    );
 }
 
 /// Logs `tracing` events to standard error from now on.
@@ -48,4 +80,14 @@ pub fn enable_verbose() {
 /// Whether `--verbose` was given.
 pub fn is_verbose() -> bool {
     tracing::enabled!(tracing::Level::INFO)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_line_begins_with_a_workflow_command() {
+        let text = "::error::a\nb::c\n \x1b[1m::stop-commands::d\r::e";
+        let expected = ":\\:error::a\nb::c\n \x1b[1m:\\:stop-commands::d\r:\\:e";
+        assert_eq!(super::without_commands(text), expected);
+    }
 }

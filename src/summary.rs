@@ -60,14 +60,14 @@ impl GithubErrors {
     /// Tells of a run, if it is red.
     pub fn tell(&self, run: &RunResult) {
         if Exit::of([run.counts_as()]) != Exit::Passed {
-            output::line(github::error(&run.cell, &run.sentence));
+            output::verbatim(&github::error(&run.cell, &run.sentence));
         }
     }
 
     /// Tells of the cells that are missing.
     pub fn tell_absent(&self, night: &Night) {
         for cell in night.absent() {
-            output::line(github::error(cell, &night.why_absent(cell)));
+            output::verbatim(&github::error(cell, &night.why_absent(cell)));
         }
     }
 }
@@ -79,7 +79,7 @@ impl Reporter for GithubErrors {
                 // It is run again.
                 CellEvent::Finished(run) if run.missed_its_violation() => {}
                 CellEvent::Finished(run) => self.tell(run),
-                CellEvent::Trouble(why) => output::line(github::error(id, why)),
+                CellEvent::Trouble(why) => output::verbatim(&github::error(id, why)),
                 _ => {}
             },
             Event::SuiteEnded(ended) => {

@@ -4,27 +4,28 @@
 //! then set in the environment of services and clients. If a process prints it, it is replaced with
 //! `*` in displayed text and in the run's directory before either is read.
 
+mod masking;
+
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::OnceLock;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
 use memchr::memmem;
 use tokio::process::Command;
 
-/// Shorter ones would be found, and overwritten, where nobody meant them.
-pub(crate) const LEAST_BYTES: usize = 8;
-const READ_BYTES: usize = 1 << 20;
+use self::masking::Mask;
+
+/// The shortest secret. A shorter one would also mask unrelated text.
+pub const LEAST_BYTES: usize = 8;
 
 /// Why there is no secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     /// The line failed.
-    #[error("the secret `{name}`: `{line}` {why}")]
+    #[error("the secret or variable `{name}`: `{line}` {why}")]
     Line {
         /// Its name.
         name: String,
@@ -56,6 +57,9 @@ pub enum SecretError {
 #[derive(Clone)]
 pub struct Secrets {
     variables: Vec<(String, String)>,
+    /// The variables of `[environment]`, which are passed on like secrets but not masked.
+    unmasked: Vec<String>,
+    mask: OnceLock<Option<Mask>>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -70,19 +74,22 @@ impl Secrets {
     pub const fn none() -> Secrets {
         Secrets {
             variables: Vec::new(),
+            unmasked: Vec::new(),
+            mask: OnceLock::new(),
         }
     }
 
-    /// Runs the lines that print them, in this folder.
+    /// Runs the commands that print secrets and `unmasked` variables, in this directory.
     ///
     /// # Errors
     /// [`SecretError`].
     pub(crate) async fn ask(
         lines: &BTreeMap<String, String>,
+        unmasked: &BTreeMap<String, String>,
         dir: &Path,
     ) -> Result<Secrets, SecretError> {
         let mut variables = Vec::new();
-        for (name, line) in lines {
+        for (name, line) in lines.iter().chain(unmasked) {
             let failed = |why: String| SecretError::Line {
                 name: name.clone(),
                 line: line.clone(),
@@ -94,6 +101,7 @@ impl Secrets {
             )]
             let said = Command::new("/bin/sh")
                 .args(["-c", line])
+                .env("SCHISM", std::env::current_exe().unwrap_or_default())
                 .current_dir(dir)
                 .stdin(Stdio::null())
                 .stderr(Stdio::inherit())
@@ -107,12 +115,16 @@ impl Secrets {
             let secret = String::from_utf8(said.stdout)
                 .map_err(|_| failed("printed invalid UTF-8".to_owned()))?;
             let secret = secret.trim_end_matches(['\r', '\n']).to_owned();
-            if secret.len() < LEAST_BYTES {
+            if secret.len() < LEAST_BYTES && lines.contains_key(name) {
                 return Err(SecretError::Short(name.clone()));
             }
             variables.push((variable(name), secret));
         }
-        Ok(Secrets { variables })
+        Ok(Secrets {
+            variables,
+            unmasked: unmasked.keys().map(|name| variable(name)).collect(),
+            mask: OnceLock::new(),
+        })
     }
 
     /// The same, with these variables added or replaced.
@@ -121,6 +133,7 @@ impl Secrets {
             self.variables.retain(|(name, _)| *name != variable.0);
             self.variables.push(variable);
         }
+        self.mask.take();
         self
     }
 
@@ -129,19 +142,29 @@ impl Secrets {
         &self.variables
     }
 
+    /// The variables that are secret.
+    pub(crate) fn masked(&self) -> impl Iterator<Item = &(String, String)> {
+        self.variables
+            .iter()
+            .filter(|(name, _)| !self.unmasked.contains(name))
+    }
+
+    /// Whether there is nothing to mask.
+    pub fn is_empty(&self) -> bool {
+        self.masked().next().is_none()
+    }
+
+    fn mask(&self) -> Option<&Mask> {
+        let secrets = self.masked().map(|(_, secret)| secret.as_str());
+        self.mask.get_or_init(|| Mask::of(secrets)).as_ref()
+    }
+
     /// The same text with stars for secrets.
     pub fn hide(&self, text: String) -> String {
-        if self.variables.is_empty() {
-            return text;
+        match self.mask() {
+            Some(mask) => mask.text(&text),
+            None => text,
         }
-        let mut bytes = text.into_bytes();
-        for form in self.forms() {
-            let found: Vec<usize> = memmem::find_iter(&bytes, &form).collect();
-            for at in found {
-                bytes[at..at + form.len()].fill(b'*');
-            }
-        }
-        String::from_utf8(bytes).expect("whole characters became stars")
     }
 
     /// Overwrites the secrets in all files of a folder. What links point to is not of the folder.
@@ -149,10 +172,9 @@ impl Secrets {
     /// # Errors
     /// Which file may still have them, and why.
     pub fn hide_in(&self, dir: &Path) -> Result<(), (String, io::Error)> {
-        if self.variables.is_empty() {
+        let Some(mask) = self.mask() else {
             return Ok(());
-        }
-        let forms = self.forms();
+        };
         let mut dirs = vec![dir.to_owned()];
         while let Some(dir) = dirs.pop() {
             let at = |path: &Path| {
@@ -165,53 +187,18 @@ impl Secrets {
                 if kind.is_dir() {
                     dirs.push(path);
                 } else if kind.is_file() {
-                    overwrite(&path, &forms).map_err(at(&path))?;
+                    mask.file(&path).map_err(at(&path))?;
                 }
             }
         }
         Ok(())
     }
 
-    /// The bytes that give a secret away: as it is, and as it stands in JSON, in an address, and
-    /// within Base64, as in a header of HTTP.
-    fn forms(&self) -> Vec<Vec<u8>> {
-        let mut forms = Vec::new();
-        for (_, secret) in self
-            .variables
-            .iter()
-            .filter(|(_, secret)| !secret.is_empty())
-        {
-            let json = serde_json::to_string(secret).unwrap_or_default();
-            let escaped = json.trim_matches('"').as_bytes().to_vec();
-            forms.push(secret.clone().into_bytes());
-            let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-            let in_address = secret.bytes().map(|byte| match plain(byte) {
-                true => char::from(byte).to_string(),
-                false => format!("%{byte:02X}"),
-            });
-            forms.push(escaped);
-            forms.push(in_address.collect::<String>().into_bytes());
-            // What comes before it decides where each character begins; those at the ends are
-            // shared.
-            for before in 0..3 {
-                let shifted = [&vec![0; before], secret.as_bytes()].concat();
-                let text = STANDARD_NO_PAD.encode(&shifted);
-                let whole = (before * 8).div_ceil(6)..shifted.len() * 8 / 6;
-                forms.push(text[whole].as_bytes().to_vec());
-            }
-        }
-        forms.sort_unstable();
-        forms.dedup();
-        // The longest first: a part of it may be another.
-        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
-        forms
-    }
-
     /// Refuses a file that holds one of them.
     pub(crate) fn refuse_in(&self, file: &str, content: &[u8]) -> Result<(), SecretError> {
         let held =
             |(_, secret): &&(String, String)| memmem::find(content, secret.as_bytes()).is_some();
-        match self.variables.iter().find(held) {
+        match self.masked().find(held) {
             Some((name, _)) => Err(SecretError::InFolder {
                 name: name.clone(),
                 file: file.to_owned(),
@@ -231,46 +218,19 @@ pub(crate) fn variable(name: &str) -> String {
     name.to_ascii_uppercase().replace('-', "_")
 }
 
-/// Overwrites what it finds where it stands: no file changes its length.
-fn overwrite(path: &Path, forms: &[Vec<u8>]) -> io::Result<()> {
-    let longest = forms.iter().map(Vec::len).max().unwrap_or_default();
-    let file = File::open(path)?;
-    let mut to_write = None;
-    let (mut buffer, mut from) = (vec![0; READ_BYTES.max(2 * longest)], 0);
-    loop {
-        let mut read = 0;
-        while read < buffer.len() {
-            match file.read_at(&mut buffer[read..], from + read as u64)? {
-                0 => break,
-                more => read += more,
-            }
-        }
-        for form in forms {
-            for at in memmem::find_iter(&buffer[..read], form) {
-                let file = match &mut to_write {
-                    Some(file) => file,
-                    none => none.insert(File::options().write(true).open(path)?),
-                };
-                file.write_all_at(&vec![b'*'; form.len()], from + at as u64)?;
-            }
-        }
-        if read < buffer.len() {
-            return Ok(());
-        }
-        // One may stand across the border.
-        from += (read - longest) as u64;
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD_NO_PAD;
+
+    use super::masking::READ_BYTES;
     use super::*;
 
     async fn ask(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
         let lines = lines
             .iter()
             .map(|&(name, line)| (name.to_owned(), line.to_owned()));
-        Secrets::ask(&lines.collect(), Path::new("/")).await
+        Secrets::ask(&lines.collect(), &BTreeMap::new(), Path::new("/")).await
     }
 
     #[tokio::test]

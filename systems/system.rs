@@ -4,9 +4,11 @@
 mod functions;
 pub mod hooks;
 mod instance;
+pub(crate) mod layout;
 mod parameters;
 pub mod roles;
 pub mod services;
+mod time_zone;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -61,8 +63,13 @@ struct Raw {
     roles: Option<roles::RawRoles>,
     #[serde(default)]
     services: BTreeMap<String, Spanned<Shorthand<String, ServiceDefinition>>>,
+    port: Option<Shorthand<u16, Vec<u16>>>,
+    nodes: Option<Spanned<usize>>,
     #[serde(default)]
-    port: u16,
+    start_order: Vec<layout::Names>,
+    #[serde(default)]
+    hosts: BTreeMap<String, layout::Names>,
+    confined: Option<bool>,
     #[serde(default)]
     extra_ports: Vec<NonZeroU16>,
     #[serde(default)]
@@ -77,6 +84,8 @@ struct Raw {
     bad_log: Vec<Spanned<String>>,
     #[serde(default)]
     secrets: BTreeMap<String, Spanned<String>>,
+    #[serde(default)]
+    environment: BTreeMap<String, Spanned<String>>,
     data: Option<Spanned<String>>,
     #[serde(default)]
     faults: BTreeMap<Spanned<String>, hooks::CustomFault>,
@@ -119,7 +128,8 @@ pub struct System {
     /// All secrets, once `setup` has generated its own.
     generated: OnceLock<Secrets>,
     files: Vec<(String, Text)>,
-    port: u16,
+    layout: layout::Layout,
+    is_confined: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
     packages: Vec<String>,
@@ -127,6 +137,7 @@ pub struct System {
     version: Option<Text>,
     bad_log: Vec<String>,
     secret_lines: BTreeMap<String, String>,
+    environment_lines: BTreeMap<String, String>,
     secrets: Arc<OnceCell<Secrets>>,
     data: Option<Spanned<String>>,
     faults: BTreeMap<Spanned<String>, hooks::CustomFault>,
@@ -165,6 +176,7 @@ impl System {
             .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
         let at = |span, message: String| SpecError::at(path, &source, span, message);
         let services = services::read(name, &mut raw, &at)?;
+        let layout = layout::Layout::take(&mut raw);
         let client = match raw.client {
             Some(client) => client,
             None if raw.events.is_some() => Spanned::new(0..0, NO_CLIENT.to_owned()),
@@ -184,14 +196,29 @@ impl System {
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             bad_log.push(pattern.into_inner());
         }
-        for (secret, line) in &raw.secrets {
+        for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
             if crate::secrets::is_reserved(secret) {
                 let message =
-                    format!("`{secret}` is a reserved environment variable: rename the secret");
+                    format!("`{secret}` is a reserved environment variable: use another name");
                 return Err(at(line.span(), message));
             }
         }
-        let secrets = raw.secrets.into_iter();
+        if let Some((name, line)) = raw
+            .environment
+            .iter()
+            .find(|(name, _)| raw.secrets.contains_key(*name))
+        {
+            return Err(at(
+                line.span(),
+                format!("`{name}` is also in `[secrets]`: remove one"),
+            ));
+        }
+        let commands = |table: BTreeMap<String, Spanned<String>>| {
+            table
+                .into_iter()
+                .map(|(name, line)| (name, line.into_inner()))
+                .collect()
+        };
         let system = System {
             name: name.to_owned(),
             is_built_in,
@@ -212,16 +239,16 @@ impl System {
                 .into_iter()
                 .map(|(file, text)| (file, text.into()))
                 .collect(),
-            port: raw.port,
+            layout,
+            is_confined: raw.confined.unwrap_or(true),
             extra_ports: raw.extra_ports,
             defaults,
             packages: raw.packages,
             from: raw.from,
             version: raw.version.map(Text::from),
             bad_log,
-            secret_lines: secrets
-                .map(|(name, line)| (name, line.into_inner()))
-                .collect(),
+            secret_lines: commands(raw.secrets),
+            environment_lines: commands(raw.environment),
             secrets: Arc::default(),
             data: raw.data,
             faults: raw.faults,
@@ -229,7 +256,8 @@ impl System {
             source,
         };
         system.validate_placement()?;
-        system.validate(3, &system.defaults)?;
+        system.validate_layout()?;
+        system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;
         system.validate_hooks()?;
         Ok(system)
     }
@@ -280,14 +308,41 @@ impl System {
         lines.collect::<Vec<_>>().join("; ")
     }
 
-    /// The port that clients talk to; 0 if only they know.
+    /// The client port of the first server; see [`System::port_of`].
     pub fn port(&self) -> u16 {
-        self.port
+        self.port_of("n1")
+    }
+
+    /// False if it declares that it needs containers without the engine's confinement.
+    pub fn is_confined(&self) -> bool {
+        self.is_confined
+    }
+
+    /// Whether one of its files has one of these words, such as the name of a program.
+    pub fn mentions(&self, words: &[&str]) -> bool {
+        let mut all = self
+            .folder
+            .files()
+            .flat_map(|(_, content)| content.split(|byte| !byte.is_ascii_alphanumeric()));
+        all.any(|word| words.iter().any(|other| other.as_bytes() == word))
     }
 
     /// Every TCP port that its nodes are declared to listen on.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
-        let client_port = NonZeroU16::new(self.port).into_iter();
+        let client_ports = self
+            .layout
+            .ports
+            .iter()
+            .copied()
+            .filter_map(NonZeroU16::new);
+        client_ports
+            .chain(self.extra_ports.iter().copied())
+            .map(NonZeroU16::get)
+    }
+
+    /// Those of [`System::ports`] that one server listens on.
+    pub fn ports_of(&self, node: &str) -> impl Iterator<Item = u16> + use<'_> {
+        let client_port = NonZeroU16::new(self.port_of(node)).into_iter();
         client_port
             .chain(self.extra_ports.iter().copied())
             .map(NonZeroU16::get)
@@ -338,7 +393,7 @@ impl System {
             let dir = Path::new(&self.path).parent();
             let dir = dir.filter(|dir| !dir.as_os_str().is_empty() && !self.is_built_in);
             let dir = dir.unwrap_or(Path::new("."));
-            let secrets = Secrets::ask(&self.secret_lines, dir).await?;
+            let secrets = Secrets::ask(&self.secret_lines, &self.environment_lines, dir).await?;
             for (file, content) in self.folder.files() {
                 secrets.refuse_in(&file.display().to_string(), content)?;
             }
@@ -350,7 +405,10 @@ impl System {
 
     /// Its secrets with empty values, for a client that is started only for its handshake.
     pub(crate) fn empty_secrets(&self) -> Secrets {
-        let names = self.secret_lines.keys();
+        let names = self
+            .secret_lines
+            .keys()
+            .chain(self.environment_lines.keys());
         let variables = names.map(|name| crate::secrets::variable(name));
         let variables = variables.chain(self.generated_variables());
         Secrets::none().with(variables.map(|name| (name, String::new())))
@@ -379,7 +437,7 @@ impl System {
             member: None,
             server: Some(server),
             cluster,
-            port: self.port,
+            ports: &self.layout.ports,
             schism,
         };
         let mut files = Vec::new();
@@ -420,7 +478,7 @@ impl System {
             member: None,
             server: None,
             cluster: &[],
-            port: self.port,
+            ports: &self.layout.ports,
             schism,
         };
         self.fill(line, place, params)

@@ -12,6 +12,7 @@ use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatt
 use params::{Params, parse_duration};
 
 use crate::Server;
+use crate::system::layout::port_in;
 
 /// A place where something is started: what templates may name besides parameters.
 #[derive(Debug, Clone, Copy)]
@@ -22,8 +23,8 @@ pub(crate) struct Place<'a> {
     pub(crate) cluster: &'a [Server],
     /// The node that a membership hook adds or removes.
     pub(crate) member: Option<&'a Server>,
-    /// The port of the system.
-    pub(crate) port: u16,
+    /// The client port of all servers, or of each.
+    pub(crate) ports: &'a [u16],
     /// The executable of schism, as the node sees it.
     pub(crate) schism: &'a str,
 }
@@ -143,7 +144,7 @@ fn context(place: Place<'_>, params: &Params) -> BTreeMap<String, Value> {
         .collect();
     names.insert("params".to_owned(), Value::from_object(all));
     names.insert("schism".to_owned(), place.schism.into());
-    names.insert("port".to_owned(), place.port.into());
+    names.insert("port".to_owned(), port_in(place.ports, "n1").into());
     let Some(server) = place.server else {
         return names;
     };
@@ -155,19 +156,19 @@ fn context(place: Place<'_>, params: &Params) -> BTreeMap<String, Value> {
     if let Some(member) = place.member {
         names.insert(
             "member".to_owned(),
-            Value::from_object(of_node(0, member, place.port)),
+            Value::from_object(of_node(0, member, place.ports)),
         );
     }
     let nodes = place.cluster.iter().enumerate();
-    let nodes = nodes.map(|(at, server)| Value::from_object(of_node(at, server, place.port)));
+    let nodes = nodes.map(|(at, server)| Value::from_object(of_node(at, server, place.ports)));
     names.insert("nodes".to_owned(), nodes.collect());
     let at = |other: &Server| other.name == server.name;
     let at = place.cluster.iter().position(at).unwrap_or(0);
-    names.extend(of_node(at, server, place.port));
+    names.extend(of_node(at, server, place.ports));
     names
 }
 
-pub(crate) fn of_node(at: usize, server: &Server, port: u16) -> BTreeMap<String, Value> {
+pub(crate) fn of_node(at: usize, server: &Server, ports: &[u16]) -> BTreeMap<String, Value> {
     // A node keeps its number when the membership changes.
     let number = server
         .name
@@ -179,7 +180,7 @@ pub(crate) fn of_node(at: usize, server: &Server, port: u16) -> BTreeMap<String,
         ("ip", server.addr.to_string().into()),
         ("index", number.unwrap_or(at + 1).into()),
         ("dir", server.dir.display().to_string().into()),
-        ("port", port.into()),
+        ("port", port_in(ports, &server.name).into()),
     ];
     facts.map(|(name, value)| (name.to_owned(), value)).into()
 }
@@ -249,7 +250,7 @@ mod tests {
             member: None,
             server: Some(&cluster[1]),
             cluster: &cluster,
-            port: 7,
+            ports: &[7],
             schism: "/bin/schism",
         };
         render(text, place, &params, BTreeMap::new())

@@ -20,6 +20,9 @@ pub struct ClientChecks {
     pub update_prepares: bool,
     /// A function that returns the number of the latest update to its key.
     pub read_back: Option<&'static str>,
+    /// A workload whose client may have all functions of this one, with other meanings. For a client
+    /// that supports both, failed steps show only that it was not written for this one.
+    pub resembles: Option<&'static str>,
 }
 
 impl ClientChecks {
@@ -30,6 +33,7 @@ impl ClientChecks {
             update,
             update_prepares: false,
             read_back: None,
+            resembles: None,
         }
     }
 

@@ -81,7 +81,9 @@ After healing, the counter is read, with up to twenty attempts, and then through
             call(ADD, 3).by(3).succeeds("add by another thread"),
             call(READ, Value::Null).returns("read of the sum", [json!(5)]),
         ];
-        Some(ClientChecks::new(steps, |number| call(ADD, number)))
+        let mut checks = ClientChecks::new(steps, |number| call(ADD, number));
+        checks.resembles = Some("set");
+        Some(checks)
     }
 
     fn params(&self) -> &'static [Param] {

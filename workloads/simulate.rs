@@ -106,8 +106,8 @@ pub enum StopReason {
 }
 
 /// The former name of [`StopReason`].
-#[deprecated(note = "use `StopReason`")]
-pub type Ended = StopReason;
+// A type alias would not let `use Ended::*` import the variants.
+pub use StopReason as Ended;
 
 /// What happened in a simulation.
 #[derive(Debug, Clone, PartialEq)]

@@ -59,7 +59,7 @@ pub const STARTS_EMPTY: Param = Param {
     name: "starts_empty",
     takes: Takes::Flag,
     default: "true; unknown for imported histories",
-    about: "`false`: elements observed but never added count as initial contents",
+    about: "`false`: elements and values that are observed before any operation adds them count as initial contents",
 };
 
 /// Which functions read a register.
@@ -134,8 +134,8 @@ pub enum ParamError {
 }
 
 /// The former name of [`ParamError`].
-#[deprecated(note = "use `ParamError`")]
-pub type Refused = ParamError;
+// A type alias would not let `use Refused::*` import the variants.
+pub use ParamError as Refused;
 
 fn unread(name: &str, reader: Option<&str>, suggestion: Option<&str>) -> String {
     match reader {

@@ -10,6 +10,7 @@ pub(crate) mod attached;
 mod blocking;
 pub(crate) mod clock;
 mod files;
+mod follow;
 mod freeze;
 pub(crate) mod links;
 mod machine;
@@ -129,6 +130,7 @@ fn run(
             links: Arc::default(),
             own_clock,
             actions: actions::Actions::default(),
+            followers: Arc::default(),
             waits: Arc::clone(&waits),
             wire: Arc::clone(&wire),
         });
@@ -231,6 +233,7 @@ struct Agent {
     links: Arc<links::Links>,
     own_clock: machine::OwnClock,
     actions: actions::Actions,
+    followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::Follower>>>,
     /// Held by whoever waits for children, or for processes that it has stopped.
     waits: Arc<tokio::sync::Mutex<()>>,
     wire: Arc<Wire>,
@@ -298,6 +301,21 @@ impl Agent {
                 let path = files::inside(&self.dir, &path)?;
                 let bytes = blocking(move || files::read(&path, offset, len)).await?;
                 return Ok((raw(&()), bytes));
+            }
+            Request::Follow { path } => {
+                let (path, followers) = (
+                    files::inside(&self.dir, &path)?,
+                    Arc::clone(&self.followers),
+                );
+                let read = move || {
+                    let read = crate::lock::lock(&followers)
+                        .entry(path.clone())
+                        .or_default()
+                        .read(&path);
+                    read.map_err(Refusal::io(format!("follow {}", path.display())))
+                };
+                let (generation, bytes) = blocking(read).await?;
+                return Ok((raw(&generation), bytes));
             }
             Request::Tail { path, lines } => {
                 let path = files::inside(&self.dir, &path)?;

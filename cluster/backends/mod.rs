@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use crate::actions::Action;
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::spec::{Backend, ClusterSpec};
+use crate::spec::{Backend, ClusterSpec, NodeNeeds};
 
 /// Makes a cluster. It needs a tokio runtime that outlives it.
 ///
@@ -44,11 +44,25 @@ pub async fn create_isolating(
     actions: &[Action],
     isolated: &[String],
 ) -> Result<Cluster, Error> {
+    let needs = NodeNeeds {
+        actions: actions.to_vec(),
+        isolated: isolated.to_vec(),
+        privileges: containers::Privileges::UNCONFINED,
+        ..NodeNeeds::default()
+    };
+    create_with(spec, &needs).await
+}
+
+/// Like [`create_isolating`], but containers keep the engine's confinement except as `needs` says.
+///
+/// # Errors
+/// As [`create`].
+pub async fn create_with(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluster, Error> {
     spec.check()?;
     match &spec.backend {
         Backend::Local => local::create(spec).await,
-        Backend::Containers(engine) => containers::create(spec, engine, actions).await,
-        Backend::Machines(machines) => machines::create(spec, machines, isolated, &[]).await,
+        Backend::Containers(engine) => containers::create(spec, engine, needs).await,
+        Backend::Machines(machines) => machines::create(spec, machines, &needs.isolated, &[]).await,
         Backend::Guests(image) => vm::create(spec, image).await,
     }
 }

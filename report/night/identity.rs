@@ -63,6 +63,11 @@ pub fn supersedes(dir: &Path, latest: &Path) -> bool {
     }
 }
 
+/// Whether `night.json` is there and whole.
+pub(super) fn is_readable(dir: &Path) -> bool {
+    parse::<SuitePlan>(dir).is_some() && parse::<Identity>(dir).is_some()
+}
+
 fn parse<T: serde::de::DeserializeOwned>(dir: &Path) -> Option<T> {
     serde_json::from_slice(&read_file(&dir.join(NIGHT)).ok()??).ok()
 }

@@ -9,10 +9,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::identity::Identity;
+use super::identity::{self, Identity};
 use super::membership::{self, Part};
-use super::{NIGHT, Night, SuitePlan, folders, place};
-use crate::results::{Error, is_night, is_suite, short_id};
+use super::unfinished::SUMMARY;
+use super::{NIGHT, Night, SKIPPED, SuitePlan, folders, place};
+use crate::results::{Error, is_night, is_suite, short_id, write_whole};
 
 /// How deep below the given directories suite runs are looked for.
 const DEPTH_MAX: usize = 6;
@@ -34,7 +35,8 @@ pub enum MergeError {
 /// The folders of nights among these and below them.
 pub fn find(dirs: &[PathBuf]) -> Vec<PathBuf> {
     fn below(dir: &Path, depth: usize, found: &mut Vec<PathBuf>) {
-        if dir.join(NIGHT).is_file() {
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
+        if dir.join(NIGHT).is_file() || is_night(&name) && dir.join(SUMMARY).is_file() {
             found.push(dir.to_owned());
         } else if depth > 0 {
             for name in folders(dir) {
@@ -72,8 +74,17 @@ pub fn merge_run(
             missing.display()
         )));
     }
-    let mut skipped = Vec::new();
-    let mut found = find(dirs);
+    let (mut found, unidentified): (Vec<_>, Vec<_>) = find(dirs)
+        .into_iter()
+        .partition(|dir| identity::is_readable(dir));
+    let describe = |dir: &PathBuf| {
+        let path = dir.join(NIGHT);
+        format!(
+            "{}: missing or damaged, so its shard cannot be merged",
+            path.display()
+        )
+    };
+    let mut skipped: Vec<String> = unidentified.iter().map(describe).collect();
     found.retain(|dir| run_id.is_none() || Identity::read(dir).run_id.as_deref() == run_id);
     let mut parts = read(found, &mut skipped);
     parts.sort_by_key(|part| (part.night.planned.started, part.night.name.clone()));
@@ -94,16 +105,23 @@ pub fn merge_run(
     }
     membership::check(&parts).map_err(MergeError::Suites)?;
     let _lock = lock(&target).map_err(Error::of(&target))?;
-    parts.extend(read(find(std::slice::from_ref(&target)), &mut Vec::new()));
+    parts.extend(read(find(std::slice::from_ref(&target)), &mut skipped));
     membership::check(&parts).map_err(MergeError::Suites)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
     add_runs(&target, &parts)
         .and_then(|()| promote(&target))
         .map_err(Error::of(&target))?;
-    let mut night =
+    if !skipped.is_empty() {
+        // Whoever reads or merges the result again must not see a pass either.
+        let distinct = BTreeSet::from_iter(skipped);
+        write_whole(
+            &target.join(SKIPPED),
+            &serde_json::to_vec_pretty(&distinct).map_err(Error::from)?,
+        )?;
+    }
+    let night =
         Night::read(&target).ok_or_else(|| MergeError::NoNight(target.display().to_string()))?;
-    night.skipped.extend(skipped);
     Ok((target, night))
 }
 

@@ -25,6 +25,15 @@ enum Conclusion {
 impl Report {
     pub(super) fn answer(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let mut blocks = Vec::new();
+        if let others @ 1.. = self.of_other_shards() {
+            let cells = text::plural(others as u64, "cell");
+            blocks.push(Block::Text(vec![
+                open("This report is partial:"),
+                Span::Text(format!(
+                    "it lacks {cells} of other shards. `schism merge` combines shards."
+                )),
+            ]));
+        }
         if !self.withheld.is_empty() {
             let cells = text::plural(self.withheld.len() as u64, "cell");
             let text = format!(

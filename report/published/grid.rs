@@ -20,6 +20,11 @@ fn distinct<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     items.filter(|item| seen.insert(*item)).collect()
 }
 
+/// Whether a cell is absent because its suite excludes it.
+fn is_exclusion(why: &str) -> bool {
+    ![NO_RESULT, super::OTHER_SHARD].contains(&why)
+}
+
 impl Report {
     pub(super) fn grid(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let cells = trials
@@ -53,7 +58,7 @@ impl Report {
         } else {
             self.list(trials)
         };
-        let excluded = self.absent.iter().filter(|(_, why)| *why != NO_RESULT);
+        let excluded = self.absent.iter().filter(|(_, why)| is_exclusion(why));
         let reasons = distinct(excluded.map(|(_, why)| why.as_str())).join("; ");
         let note = (!reasons.is_empty())
             .then(|| Block::Text(vec![Span::Below(format!("Not applicable: {reasons}."))]));
@@ -98,7 +103,7 @@ impl Report {
         match self.absent.iter().find(|(start, _)| id.starts_with(*start)) {
             _ if !cell.is_empty() => cell,
             _ if self.withheld.contains(&id) => vec![open("withheld")],
-            Some((_, why)) if why != NO_RESULT => vec![Span::Below("not applicable".to_owned())],
+            Some((_, why)) if is_exclusion(why) => vec![Span::Below("not applicable".to_owned())],
             _ => vec![open("not run")],
         }
     }

@@ -48,6 +48,22 @@ impl Definitions {
         failure.map_or(Ok(plan), Err)
     }
 
+    /// The paths of their files in the report.
+    ///
+    /// # Errors
+    /// The directory that cannot be read.
+    pub fn files(&self) -> Result<Vec<String>, Error> {
+        let mut all = Vec::new();
+        for (published, source) in &self.0 {
+            all.extend(
+                files(source)?
+                    .iter()
+                    .map(|file| format!("{published}/{file}")),
+            );
+        }
+        Ok(all)
+    }
+
     /// Copies them into a report, and removes unchanged copies that it no longer needs.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Read-only checks of the running cluster, before any cell runs.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -143,6 +144,7 @@ async fn check_services(
             continue;
         };
         let place = format!("{}, on {}", node.name(), host.name());
+        let mut owned = BTreeSet::new();
         for service in services {
             let checked = check_service(node, service, stops).await;
             let seen = checked.map_err(|(exit, why)| (exit, format!("{place}: {why}")))?;
@@ -151,26 +153,98 @@ async fn check_services(
                 "{place} is process {} ({})",
                 seen.main.pid, seen.main.command
             ));
+            let ports = owned_ports(node, service, &seen).await;
+            let ports = ports.map_err(|why| environment(format!("{place}: {why}")))?;
+            if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
+                output::remark(format_args!(
+                    "warning: {place} listens on no port of system.toml, so nothing shows that it \
+                     belongs to this cluster; list its port in `extra-ports`"
+                ));
+            }
+            owned.extend(ports);
             found.push((place, node, seen));
         }
-        if cell.system.port() != 0 {
-            let connected = node
-                .connect(
-                    SocketAddr::new(node.addr(), cell.system.port()),
-                    COMMAND_WITHIN,
-                )
-                .await;
-            connected.map_err(|error| {
-                environment(format!(
-                    "{error}; check `address` in the machines file and `port` in system.toml"
-                ))
-            })?;
-        }
+        check_port(node, cell.system.port_of(node.name()), &owned, &place).await?;
     }
     if effects().any(|effect| !effect.hits_programs()) {
         check_network(&found).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
+}
+
+/// The ports on which connections to the node's address reach a service.
+async fn owned_ports(
+    node: &Node,
+    service: &Service,
+    seen: &Inspection,
+) -> Result<BTreeSet<u16>, String> {
+    let addresses = match &service.published_ports {
+        _ if seen.uses_host_network => seen.listening.clone(),
+        Some(script) => published_addresses(&run(node, script).await?),
+        None => BTreeSet::new(),
+    };
+    let reachable = addresses
+        .iter()
+        .filter(|address| address.ip().is_unspecified() || address.ip() == node.addr());
+    Ok(reachable.map(SocketAddr::port).collect())
+}
+
+/// The host's TCP addresses in the output of `docker port`.
+fn published_addresses(output: &str) -> BTreeSet<SocketAddr> {
+    let addresses = output
+        .lines()
+        .filter_map(|line| line.split_once("/tcp -> "));
+    // Docker 20 omits the brackets of an IPv6 address.
+    let parse = |text: &str| {
+        let (ip, port) = text.trim().rsplit_once(':')?;
+        Some(SocketAddr::new(
+            ip.trim_matches(['[', ']']).parse().ok()?,
+            port.parse().ok()?,
+        ))
+    };
+    addresses
+        .filter_map(|(_, address)| parse(address))
+        .collect()
+}
+
+/// Requires that the tested port answers and belongs to the services that faults would hit.
+async fn check_port(
+    node: &Node,
+    port: u16,
+    owned: &BTreeSet<u16>,
+    place: &str,
+) -> Result<(), InspectError> {
+    if port == 0 {
+        output::remark(format_args!(
+            "warning: {place}: system.toml has no `port`, so nothing shows that clients reach these services"
+        ));
+        return Ok(());
+    }
+    let address = SocketAddr::new(node.addr(), port);
+    node.connect(address, COMMAND_WITHIN)
+        .await
+        .map_err(|error| {
+            environment(format!(
+                "{error}; check `address` in the machines file and `port` in system.toml"
+            ))
+        })?;
+    if owned.contains(&port) {
+        return Ok(());
+    }
+    let ports: Vec<String> = owned.iter().map(u16::to_string).collect();
+    let ports = if ports.is_empty() {
+        "none".to_owned()
+    } else {
+        ports.join(", ")
+    };
+    Err((
+        Exit::Usage,
+        format!(
+            "{place}: {address} belongs to another process than the attached services (their ports: {ports}), so \
+             faults would hit the wrong one\nhint: name the service that listens there, or correct `port` in \
+             system.toml; if a unit runs a container, use `container`"
+        ),
+    ))
 }
 
 async fn check_service(
@@ -241,5 +315,16 @@ pub async fn run(node: &Node, script: &str) -> Result<String, String> {
         (true, _) => Ok(output.stdout),
         (false, Some(line)) => Err(line.to_owned()),
         (false, None) => Err(format!("the command {output}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn published_ports_are_those_of_the_host() {
+        let output = "2379/tcp -> 0.0.0.0:12379\n2379/tcp -> :::12379\n53/udp -> 0.0.0.0:53\n80/tcp -> [::1]:81\n";
+        let addresses = super::published_addresses(output);
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        assert_eq!(addresses, ["0.0.0.0:12379", "[::]:12379", "[::1]:81"]);
     }
 }

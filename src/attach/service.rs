@@ -26,6 +26,8 @@ pub struct Service {
     pub(super) check_log: String,
     /// A script that fails if stopping the service could not be undone.
     pub(super) check_stop: Option<String>,
+    /// For a container, a script that prints its published ports, as `2379/tcp -> 0.0.0.0:12379`.
+    pub(super) published_ports: Option<String>,
     /// Whether it runs other programs than those installed on the host.
     pub is_container: bool,
 }
@@ -33,6 +35,23 @@ pub struct Service {
 /// Text as one word of a shell script.
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// A script that fails if a user's script has a syntax error or begins with a missing program.
+fn check_script(key: &str, script: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
+    let program = script
+        .split_whitespace()
+        .next()
+        .filter(|word| word.chars().all(is_plain));
+    let program = program.unwrap_or("true");
+    format!(
+        r#"sh -n -c {} || exit
+        case {program} in /*) [ -x {program} ] ;; */*) [ -x /{program} ] ;; *) command -v -- {program} >/dev/null ;; esac ||
+            {{ echo '`{key}` runs {program}, which is not an executable' >&2; exit 1; }}
+        "#,
+        quote(script)
+    )
 }
 
 impl RawService {
@@ -75,6 +94,8 @@ impl RawService {
                 &quote(container),
             ),
             (None, None, (Some(start), Some(stop), Some(pid))) if log.is_some() => Service {
+                check_stop: Some(check_script("start", &start) + &check_script("stop", &stop)),
+                published_ports: None,
                 control: ServiceControl {
                     name,
                     pid,
@@ -83,7 +104,6 @@ impl RawService {
                 },
                 follow_log: String::new(),
                 check_log: String::new(),
-                check_stop: None,
                 is_container: false,
             },
             _ => {
@@ -127,10 +147,26 @@ impl Service {
                 r#"if [ "$(systemctl show -p Transient --value {unit})" = yes ]; then
                     echo 'a transient unit cannot be started again' >&2; exit 1
                 fi
+                require() {{
+                    value=$(systemctl show -p "$1" --value {unit})
+                    [ "${{value:-$2}}" = "$2" ] || {{ echo "the unit has $1=$value, $3" >&2; exit 1; }}
+                }}
+                require LoadState loaded 'and cannot be started again'
+                require CanStart yes 'and cannot be started again'
+                require CanStop yes 'and cannot be stopped'
+                for action in FailureAction SuccessAction StartLimitAction; do
+                    require "$action" none 'which would affect the whole host'
+                done
+                program=$(systemctl show -p ExecStart --value {unit} | sed -n '1s/^{{ path=\(\/[^;]*\) ;.*/\1/p')
+                main=$(systemctl show -p MainPID --value {unit})
+                if [ -n "$program" ] && [ ! -x "$program" ] && [ ! -x "/proc/$main/root$program" ]; then
+                    echo "its program $program no longer exists" >&2; exit 1
+                fi
                 for other in $(systemctl show -p RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo --value {unit}); do
                     if systemctl -q is-active -- "$other"; then echo "$other would stop too, and stay down" >&2; exit 1; fi
                 done"#
             )),
+            published_ports: None,
             is_container: false,
         }
     }
@@ -160,7 +196,64 @@ impl Service {
                 r#"[ "$({})" = false ] || {{ echo 'the container was started with --rm, and would be deleted' >&2; exit 1; }}"#,
                 inspect(".HostConfig.AutoRemove")
             )),
+            published_ports: Some(format!("{engine} port {container}")),
             is_container: true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The error of a service's `check_stop`, where `systemctl show` reports this property.
+    #[expect(clippy::disallowed_methods, reason = "runs the script under test")]
+    fn refusal(table: &str, (property, value): (&str, &str)) -> Option<String> {
+        let service = toml::from_str::<RawService>(table)
+            .unwrap()
+            .resolve("db")
+            .unwrap();
+        let mock = format!("systemctl() {{ [ \"$3\" != {property} ] || echo '{value}'; }}");
+        let script = format!("{mock}\n{}", service.check_stop.unwrap());
+        let output = std::process::Command::new("sh")
+            .args(["-ec", &script])
+            .output()
+            .unwrap();
+        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    #[test]
+    fn a_unit_that_could_not_be_started_again_is_refused() {
+        let unit = "unit = 'db'";
+        assert_eq!(
+            refusal(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
+            None
+        );
+        for (property, reason) in [
+            (("CanStart", "no"), "CanStart=no"),
+            (("LoadState", "masked"), "LoadState=masked"),
+            (("FailureAction", "reboot"), "whole host"),
+            (
+                ("ExecStart", "{ path=/no/db ; argv[]=db }"),
+                "/no/db no longer",
+            ),
+        ] {
+            assert!(
+                refusal(unit, property).unwrap().contains(reason),
+                "{reason}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_start_command_that_cannot_run_is_refused() {
+        let table =
+            |start: &str| format!("start = '{start}'\nstop = 'exit 9'\npid = 'x'\nlog = '/l'");
+        for start in ["false", "A=1 db", "if x; then y; fi"] {
+            assert_eq!(refusal(&table(start), ("-", "")), None, "{start}");
+        }
+        for start in ["no-such-program start", "/etc/passwd", "if x; then y"] {
+            assert!(refusal(&table(start), ("-", "")).is_some(), "{start}");
         }
     }
 }

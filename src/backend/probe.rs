@@ -21,9 +21,14 @@ fn host_clients() -> MutexGuard<'static, BTreeSet<(String, String)>> {
 
 /// Whether [`look`] found that a system's client needs the host's programs in this cluster.
 pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
-    cluster.image().is_some_and(|image| {
-        host_clients().contains(&(image.name.clone(), system.folder().digest()))
-    })
+    cluster
+        .image()
+        .is_some_and(|image| needs_host_view(system, &image.name))
+}
+
+/// The same for an image.
+pub(super) fn needs_host_view(system: &System, image: &str) -> bool {
+    host_clients().contains(&(image.to_owned(), system.folder().digest()))
 }
 
 /// Adapts the command of a system's client to a cluster.
@@ -67,13 +72,18 @@ pub async fn look(
     }
     let launcher = ContainerLauncher::new(engine, None).await;
     let launcher = launcher.map_err(|error| client_error(error.to_string()))?;
-    let shell = |dir: &Path, secrets: &Secrets| {
-        launcher.shell(
-            dir,
-            within,
-            secrets.env().iter().map(|(name, _)| name.as_str()),
-        )
+    let shell_with = |privileges| {
+        let launcher = launcher.clone().with_privileges(privileges);
+        move |dir: &Path, secrets: &Secrets| {
+            launcher.shell(
+                dir,
+                within,
+                secrets.env().iter().map(|(name, _)| name.as_str()),
+            )
+        }
     };
+    let mut privileges = super::needs::privileges_of(system);
+    let shell = shell_with(privileges);
     let (version, client) = tokio::join!(
         system.probe_version(version_line, within, &shell),
         system.probe_client(&client_line, within, &shell),
@@ -98,8 +108,9 @@ pub async fn look(
             engine.image
         )));
     }
+    privileges.host_view = true;
     let client = match system
-        .probe_client(&in_host_view(&client_line), within, &shell)
+        .probe_client(&in_host_view(&client_line), within, &shell_with(privileges))
         .await
     {
         Err(LookError::Client { error: on_host, .. }) => {

@@ -1,5 +1,5 @@
-//! `schism client-test`: starts one node of a system and tests every operation of its client,
-//! including how it responds when the node is partitioned or killed during an operation.
+//! `schism client-test`: starts a system and tests every operation of its client, including how it
+//! responds when the servers are partitioned or killed during an operation.
 //!
 //! This tests only the client. It gives no verdict about the system.
 
@@ -10,7 +10,7 @@ mod session;
 use std::error::Error;
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
+use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, Node, NodeEventKind};
 use report::result::Exit;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL};
 use tempfile::TempDir;
@@ -118,13 +118,15 @@ fn print_checks(cell: &Cell, checks: &[Check]) -> Exit {
     Exit::Violation
 }
 
-/// A cell with one node, one client, and nothing to do.
+/// A cell with one client and no faults.
 fn cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
     let system = match super::is_folder(&args.system) && !args.system.contains('/') {
         true => format!("./{}", args.system),
         false => args.system.clone(),
     };
     let loaded = systems::find(&system).or_else(|| systems::System::load(system.as_ref()).ok());
+    let declared = loaded.as_ref().and_then(|loaded| loaded.default_nodes());
+    let nodes = args.nodes.map(usize::from).or(declared).unwrap_or(1);
     if loaded.is_some_and(|loaded| loaded.events().is_some()) {
         output::error(format_args!(
             "{system} is observed through `[events]`, and has no client operations to test"
@@ -147,7 +149,7 @@ fn cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         ("workload", "register".into()),
         ("system", toml::Value::from(system)),
         ("system-params", params.into()),
-        ("nodes", 1.into()),
+        ("nodes", (nodes as i64).into()),
     ] {
         cell.insert(key.to_owned(), value);
     }
@@ -186,7 +188,7 @@ fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String>
     })
 }
 
-/// A running server node and a client node.
+/// Running servers and a client node.
 struct TestCluster<'a> {
     cell: &'a Cell,
     layout: Layout,
@@ -243,7 +245,9 @@ impl TestCluster<'_> {
             what: String::new(),
             error,
         };
-        let cluster = cluster::create(&spec).await.map_err(unmade)?;
+        let cluster = cluster::create_with(&spec, &backend::needs(cell))
+            .await
+            .map_err(unmade)?;
         deploy::locate(cell, dir.path(), &cluster);
         let client = deploy::client(
             &cell.system,
@@ -281,12 +285,25 @@ impl TestCluster<'_> {
             let mut session = Session {
                 workload: workload.name(),
                 talk,
+                server: self.server().await,
                 results: Results::new(workload.name()),
                 checks: &mut checks,
             };
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
             session.unknown_function().await;
             session.steps(&declared.steps, slack).await;
+            if let Some(other) = declared.resembles.and_then(workloads::find)
+                && wanted.is_empty()
+                && session.wrong()
+                && indispensable(&session.talk.hello().can, other).is_empty()
+            {
+                let (name, other) = (workload.name(), other.name());
+                output::remark(format_args!(
+                    "{name} is left out: the client has its function names, but for {other}; `--workload {name}` tests it anyway"
+                ));
+                checks.retain(|check| check.workload != name);
+                continue;
+            }
             // Faults would only add consequences of the same mistake.
             if !session.wrong() {
                 self.silence(&mut session, &declared).await?;
@@ -313,6 +330,7 @@ impl TestCluster<'_> {
         let mut session = Session {
             workload: RESOURCE,
             talk,
+            server: None,
             results: Results::new(RESOURCE),
             checks,
         };
@@ -320,6 +338,25 @@ impl TestCluster<'_> {
         session.guarded().await;
         self.end(session).await;
         Ok(())
+    }
+
+    /// With several servers, the leader, because others may decline requests; else the first.
+    async fn server(&self) -> Option<String> {
+        self.layout.servers.get(1)?;
+        let elected = async {
+            while !deploy::has_leader(&self.observers).await {
+                tokio::time::sleep(SHORT / 10).await;
+            }
+        };
+        // Without a leader, the checks fail and say why.
+        let _ = tokio::time::timeout(BACK_WITHIN, elected).await;
+        for observer in &self.observers {
+            let status = observer.lock().await.status(false, SHORT).await;
+            if let Some(leader) = status.as_ref().ok().and_then(|status| status.leader()) {
+                return Some(leader.to_owned());
+            }
+        }
+        self.layout.servers.first().cloned()
     }
 
     async fn greet(&self, workload: &str) -> Result<ClientSession, StageError> {
@@ -337,7 +374,7 @@ impl TestCluster<'_> {
         }
     }
 
-    /// The server does not hear the client, nor the client the server.
+    /// Partitions the client from the servers during an update.
     async fn silence(
         &self,
         session: &mut Session<'_>,
@@ -350,8 +387,9 @@ impl TestCluster<'_> {
             error,
         };
         let mut cut = network.clear_matrix();
-        for (from, to) in [("c1", "n1"), ("n1", "c1")] {
-            cut.set(from, to, LinkPolicy::CUT).map_err(failed)?;
+        for server in &self.layout.servers {
+            cut.set("c1", server, LinkPolicy::CUT).map_err(failed)?;
+            cut.set(server, "c1", LinkPolicy::CUT).map_err(failed)?;
         }
         network.apply(&cut).await.map_err(failed)?;
         let said = session.change(checks, 97, SHORT).await;
@@ -366,22 +404,30 @@ impl TestCluster<'_> {
         Ok(())
     }
 
-    /// The server dies while it is asked.
+    /// Kills the servers during an update.
     async fn death(
         &self,
         session: &mut Session<'_>,
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
-        let node = self.cluster.node("n1");
-        let node = node.ok_or_else(|| StageError::NoNode("n1".to_owned()))?;
-        let services = deploy::service_names(self.cell, "n1");
-        for service in &services {
+        let servers = self
+            .layout
+            .servers
+            .iter()
+            .filter_map(|name| self.cluster.node(name));
+        let services_of = |node| {
+            deploy::service_names(self.cell, Node::name(node))
+                .into_iter()
+                .map(move |service| (node, service))
+        };
+        let services: Vec<_> = servers.flat_map(services_of).collect();
+        for (node, service) in &services {
             let failed = StageError::service(node, service);
             node.freeze(service).await.map_err(failed)?;
         }
         let killed = async {
             tokio::time::sleep(SHORT / 2).await;
-            for service in &services {
+            for (node, service) in &services {
                 let failed = StageError::service(node, service);
                 let signal = nix::libc::SIGKILL;
                 node.kill(service, signal).await.map_err(failed)?;
@@ -390,22 +436,18 @@ impl TestCluster<'_> {
         };
         let (said, killed) = tokio::join!(session.change(checks, 98, 2 * SHORT), killed);
         killed?;
-        for service in &services {
+        for (node, service) in &services {
             let failed = StageError::service(node, service);
             self.supervisor
-                .restart("n1", service)
+                .restart(node.name(), service)
                 .await
                 .map_err(failed)?;
         }
         let ready = async {
-            while self.observers[0]
-                .lock()
-                .await
-                .is_ready(SHORT)
-                .await
-                .is_err()
-            {
-                tokio::time::sleep(SHORT / 10).await;
+            for observer in &self.observers {
+                while observer.lock().await.is_ready(SHORT).await.is_err() {
+                    tokio::time::sleep(SHORT / 10).await;
+                }
             }
         };
         let ready = tokio::time::timeout(2 * BACK_WITHIN, ready).await;
@@ -413,6 +455,7 @@ impl TestCluster<'_> {
             within: format!("{:?}", 2 * BACK_WITHIN),
             why: "the server did not recover after it was killed".to_owned(),
         })?;
+        session.server = self.server().await;
         session.no_answer("when the server is killed", &said);
         session
             .comes_back(checks, "after a restart", 98, &said)
@@ -444,7 +487,9 @@ impl TestCluster<'_> {
             Ok(Some(cluster::Exit::Code(0))) => None,
             Ok(exit) => Some(format!("exited with {exit:?}; expected exit status 0")),
             Err(_) => {
-                let _ = self.cluster.nodes()[1].stop(CLIENT_SERVICE).await;
+                if let Some(client) = self.cluster.node(&self.layout.clients[0]) {
+                    let _ = client.stop(CLIENT_SERVICE).await;
+                }
                 Some("still running after the end of input".to_owned())
             }
         };

@@ -23,6 +23,17 @@ pub fn init(args: &InitArgs) -> Exit {
     create(args).err().unwrap_or(Exit::Passed)
 }
 
+/// Prints a variable of an environment file, for the `[secrets]` and `[environment]` of a conversion.
+pub fn env_file(name: &str, files: &[PathBuf]) -> Exit {
+    match compose::value_in_files(name, files) {
+        Ok(value) => {
+            output::verbatim(&value);
+            Exit::Passed
+        }
+        Err(why) => usage(why),
+    }
+}
+
 fn create(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
     let dir_for = |system: &str| {

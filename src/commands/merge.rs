@@ -23,7 +23,13 @@ pub fn merge(args: &MergeArgs) -> Exit {
     let exit = night.exit();
     summary::write(&dir, &night, exit);
     for why in &night.skipped {
-        output::remark(report::printable(&format!("skipped: {why}")));
+        output::error(format_args!("unreadable: {why}"));
+    }
+    if !night.skipped.is_empty() {
+        output::remark(
+            "hint: a damaged result may have been a violation. Restore it, or judge its run with \
+             `schism check` and move the shard away; then merge into a new directory",
+        );
     }
     if let Some(github) = GithubErrors::if_wanted() {
         night.runs.iter().for_each(|run| github.tell(&run.result));

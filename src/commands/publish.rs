@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use report::night::Night;
 use report::published::{
-    self, ABOUT, CLAIMS, Definitions, Facts, NO_RESULT, PublishedRun, Report, SYSTEM_SOURCE,
+    self, ABOUT, CLAIMS, Definitions, Facts, NO_RESULT, OTHER_SHARD, PublishedRun, Report,
+    SYSTEM_SOURCE,
 };
 use report::result::{Exit, RunResult};
 use report::results::{Error, PUBLISHED};
@@ -26,6 +27,10 @@ pub(super) enum PublishError {
     Foreign(PathBuf),
     #[error("{}: {}", .0.display(), .1)]
     Unconfirmed(PathBuf, String),
+    #[error(
+        "{0}\nhint: a damaged result may have been a violation; restore it, or run the suite again"
+    )]
+    Damaged(String),
     #[error("{path}: {error}")]
     Text {
         path: String,
@@ -48,7 +53,7 @@ pub async fn publish(args: PublishArgs) -> Exit {
                 PublishError::Nothing(_) => Exit::Nothing,
                 PublishError::Foreign(_) | PublishError::Text { .. } => Exit::Usage,
                 PublishError::Unconfirmed(..) => Exit::Inconclusive,
-                PublishError::Files(_) => Exit::Harness,
+                PublishError::Damaged(_) | PublishError::Files(_) => Exit::Harness,
             }
         }
     }
@@ -64,8 +69,12 @@ fn collect(
         let Some(night) = Night::read_or_run(dir) else {
             return Err(PublishError::Nothing(dir.clone()));
         };
-        for why in &night.skipped {
-            output::remark(printable(&format!("skipped: {why}")));
+        if !night.skipped.is_empty() {
+            return Err(PublishError::Damaged(night.skipped.join("\n")));
+        }
+        for cell in night.planned.of_other_shards() {
+            let why = report.absent.entry(cell.clone());
+            why.or_insert_with(|| OTHER_SHARD.to_owned());
         }
         let absent = night.absent().into_iter();
         let absent = absent.map(|cell| (cell.to_owned(), NO_RESULT.to_owned()));
@@ -137,6 +146,13 @@ async fn make(args: &PublishArgs) -> Result<PathBuf, PublishError> {
         )?;
     }
     definitions.write(&out)?;
+    let files = definitions.files()?;
+    if !files.is_empty() {
+        output::remark(printable(&format!(
+            "the report includes these files of your systems; check that they hold no credentials:\n  {}",
+            files.join("\n  ")
+        )));
+    }
     published::forget_others(&out, &report.runs)?;
     report.write(&out)?;
     published::write_sums(&out)?;

@@ -1,38 +1,47 @@
-//! Replaces the host names of services with the names of their nodes.
+//! Replaces the host names of services with the names of their nodes, and lists them for `[hosts]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::Omissions;
-use super::service::Service;
+use super::Group;
+use super::references::REFERENCE_MARK;
 
 /// A host name, an address or any other word.
 pub(super) static WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"[\w.-]+").expect("a valid pattern"));
+static HOST_NAME: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?-u)^[[:alnum:]][\w.-]*$").expect("a valid pattern"));
 static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(
-        r#"(?i)(//|@|(host|hostname|etcd_name|-name|-h|[-_]ip|[-_]join)[= \x00]|\bname: ['"]?)$"#,
+        r#"(?i)(//|@|(host|hostname|etcd_name|-name|server_name|-h|[-_]ip|[-_]join)[= \x00]|(\b|server_)name: ['"]?)$"#,
     )
     .expect("a valid pattern")
 });
 static AFTER_HOST: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^([: \x00]\d{2,5}\b|=http)").expect("a valid pattern"));
 
-/// The numbers of the nodes that have each name.
-type Hosts = BTreeMap<String, BTreeSet<usize>>;
+/// The nodes that have each name.
+pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 
-pub(super) fn rename(services: &mut [Service], omissions: &mut Omissions) {
+/// Returns the names that must still resolve: the image or a variable may use them.
+pub(super) fn rename(groups: &mut [Group]) -> Hosts {
     let mut hosts = Hosts::new();
-    for (number, service) in (1..).zip(&*services) {
-        for alias in &service.aliases {
-            hosts.entry(alias.clone()).or_default().insert(number);
+    let services = || groups.iter().flat_map(|group| &group.services);
+    for service in services() {
+        let qualified = service.qualified_names.iter();
+        let used = qualified.filter(|name| services().any(|other| other.uses(name)));
+        for alias in service.aliases.iter().chain(used) {
+            hosts
+                .entry(alias.clone())
+                .or_default()
+                .insert(service.node.clone());
         }
     }
-    for service in services {
-        let mut replace =
-            |text: &str| replace(text, &hosts, |why| omissions.add(&service.name, why));
+    let nodes: BTreeSet<String> = services().map(|service| service.node.clone()).collect();
+    for service in groups.iter_mut().flat_map(|group| &mut group.services) {
+        let replace = |text: &str| replace(text, &hosts);
         // The neighboring arguments show whether one is a host.
         service.argv = replace(&service.argv.join("\0"))
             .split('\0')
@@ -50,24 +59,33 @@ pub(super) fn rename(services: &mut [Service], omissions: &mut Omissions) {
             *text = replace(text);
         }
     }
+    hosts
+        .retain(|name, _| HOST_NAME.is_match(name) && !nodes.contains(name) && name != "localhost");
+    hosts
 }
 
 /// A name that ends in a digit is replaced anywhere but in a path. One such as `redis` or `master`
 /// has other meanings, and is replaced only where a host is expected.
-fn replace(text: &str, hosts: &Hosts, mut report: impl FnMut(String)) -> String {
+fn replace(text: &str, hosts: &Hosts) -> String {
     let replaced = WORD.replace_all(text, |captures: &Captures<'_>| {
         let found = captures.get(0).expect("the whole match");
         let (before, word, after) = (&text[..found.start()], found.as_str(), &text[found.end()..]);
-        let is_path = (before.ends_with('/') && !before.ends_with("//")) || after.starts_with("://");
-        let Some(nodes) = hosts.get(word).filter(|_| !is_path) else { return word.to_owned() };
-        let is_numbered = word.starts_with(char::is_alphabetic) && word.ends_with(|c: char| c.is_ascii_digit());
-        match nodes.first().filter(|_| nodes.len() == 1) {
-            Some(number) if is_numbered || BEFORE_HOST.is_match(before) || AFTER_HOST.is_match(after) => format!("n{number}"),
-            _ => {
-                report(format!("the ambiguous word `{word}` is unchanged; where it means a host, write a node's name"));
-                word.to_owned()
-            }
-        }
+        let is_path =
+            (before.ends_with('/') && !before.ends_with("//")) || after.starts_with("://");
+        let Some(nodes) = hosts
+            .get(word)
+            .filter(|_| !is_path && !before.ends_with(REFERENCE_MARK))
+        else {
+            return word.to_owned();
+        };
+        let is_numbered =
+            word.starts_with(char::is_alphabetic) && word.ends_with(|c: char| c.is_ascii_digit());
+        let is_host = is_numbered || BEFORE_HOST.is_match(before) || AFTER_HOST.is_match(after);
+        nodes
+            .first()
+            .filter(|_| is_host && nodes.len() == 1)
+            .map_or(word, String::as_str)
+            .to_owned()
     });
     replaced.into_owned()
 }

@@ -1,11 +1,14 @@
 //! Converts a Compose file into a system definition and a suite, for `schism init --from`.
 //!
-//! `select.rs` chooses the services that become nodes, `service.rs` reads them, `hosts.rs` renames
+//! `service.rs` reads the services, `select.rs` groups them into servers and roles, `hosts.rs` renames
 //! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
 
+mod group;
 mod hosts;
 mod product;
+mod references;
 mod render;
+mod script;
 mod select;
 mod service;
 mod variables;
@@ -16,12 +19,14 @@ use std::path::Path;
 use params::SpecError;
 use systems::init::{Files, Language};
 
-use product::Product;
+use group::Group;
 use service::Service;
 use variables::Variables;
+pub use variables::value_in_files;
 
 /// The remedy for features that span several files.
-const FLATTEN: &str = "convert the output of `docker compose config` instead";
+const FLATTEN: &str =
+    "convert the output of `docker compose config --no-interpolate --no-env-resolution` instead";
 
 /// The result of a conversion.
 pub struct Conversion {
@@ -72,7 +77,7 @@ struct Project<'a> {
     omissions: Omissions,
 }
 
-/// Converts a file. `wanted` names the services that become nodes, and `language` asks for a
+/// Converts a file. `wanted` names the services that become servers, and `language` asks for a
 /// client scaffold even if there is a built-in client.
 ///
 /// # Errors
@@ -116,7 +121,8 @@ fn convert_source(
         .to_lowercase();
     let mut variables =
         Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, why))?;
-    let root = yaml::parse(source, &mut |text| variables.expand(text))?;
+    let mut root = yaml::parse(source, &mut |text| variables.expand(text))?;
+    resolve_structure(&mut root, 0, &variables)?;
     let name = root
         .text_of("name")
         .map(str::to_owned)
@@ -128,34 +134,54 @@ fn convert_source(
         variables,
         omissions: Omissions::default(),
     };
-    let mut services = Vec::new();
-    for (name, node) in project.select(&root, wanted)? {
-        services.extend(project.read_service(name, node)?);
+    let mut groups = project.select(&root, wanted)?;
+    if let Some(product) = groups[0].product {
+        product.adapt(&mut groups[0].services, &mut project.omissions);
     }
-    let product = Product::of_image(&services[0].image);
-    if let Some(product) = product {
-        product.adapt(&mut services, &mut project.omissions);
-    }
-    hosts::rename(&mut services, &mut project.omissions);
-    project.list_the_rest(path, &root, &services);
+    group::assign_names(&mut groups);
+    let hosts = hosts::rename(&mut groups);
+    project.list_the_rest(path, &root, &groups);
+    let references = &project.variables.references;
     Ok(render::render(
-        &services,
-        product,
+        &groups,
+        &hosts,
+        references,
         language,
         project.omissions,
     ))
 }
 
+/// Replaces references by their values, except in what a service is started with. Images, ports and
+/// the like must be known now.
+fn resolve_structure(
+    node: &mut yaml::Node,
+    depth: usize,
+    variables: &Variables,
+) -> Result<(), ComposeError> {
+    const SERVICE_KEYS: usize = 2;
+    match &mut node.value {
+        yaml::Value::Map(entries) if depth <= SERVICE_KEYS => {
+            let is_kept = |key: &str| {
+                depth == SERVICE_KEYS && ["environment", "command", "entrypoint"].contains(&key)
+            };
+            let mut others = entries.iter_mut().filter(|(key, _)| !is_kept(key));
+            others.try_for_each(|(_, node)| resolve_structure(node, depth + 1, variables))
+        }
+        _ => yaml::expand_values(node, &mut |text| Ok(variables.references.resolve(text))),
+    }
+}
+
 impl Project<'_> {
-    fn list_the_rest(&mut self, path: &Path, root: &yaml::Node, services: &[Service]) {
-        for Service { name, image, .. } in services
-            .iter()
-            .filter(|other| other.image != services[0].image)
-        {
-            self.omissions.add(
-                name,
-                format!("`image` {image}: all nodes use {}", services[0].image),
-            );
+    fn list_the_rest(&mut self, path: &Path, root: &yaml::Node, groups: &[Group]) {
+        for Group { services, .. } in groups {
+            let first = &services[0].image;
+            for Service { name, image, .. } in services.iter().filter(|other| other.image != *first)
+            {
+                self.omissions.add(
+                    name,
+                    format!("`image` {image}: its whole role uses {first}"),
+                );
+            }
         }
         for (key, _) in root.entries() {
             if !matches!(key.as_str(), "services" | "name" | "version") && !key.starts_with("x-") {
@@ -196,7 +222,7 @@ fn read_text(path: &Path) -> Result<String, SpecError> {
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
         _ => str::from_utf8(&bytes).ok().map(str::to_owned),
     };
-    let text = text.filter(|text| !text.contains(['\0', variables::SECRET_MARK]));
+    let text = text.filter(|text| !text.contains(['\0', references::REFERENCE_MARK]));
     let text = text.ok_or_else(|| {
         SpecError::at(
             &path.display().to_string(),

@@ -1,16 +1,81 @@
-//! The products whose built-in client works with a cluster from a Compose file.
+//! The built-in systems whose client can test a cluster from a Compose file.
 
 use regex::Regex;
 
 use super::Omissions;
 use super::service::Service;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Product {
-    Etcd,
-    ZooKeeper,
-    Redis,
+/// A built-in system. Its patterns match the settings of a service, in any case.
+#[derive(Debug)]
+pub(super) struct Product {
+    pub(super) name: &'static str,
+    /// The last words of the names of its images and programs.
+    words: &'static [&'static str],
+    default_port: u16,
+    /// Captures the client port.
+    port: Option<&'static str>,
+    /// Captures a setting that the client does not support.
+    unsupported: Option<&'static str>,
+    /// What the client expects of the servers, and a Compose file may not provide.
+    expects: Option<&'static str>,
+    /// If the client uses only n1: matches the settings of a replica.
+    replica: Option<&'static str>,
 }
+
+const REDIS_PORT: &str = r"(?:--port |^port |^(?:redis|valkey)_port_number=)(\d+)";
+const REDIS_UNSUPPORTED: &str = r"(requirepass|(?:redis|valkey)_password|tls.port)";
+const POSTGRES_PORT: &str = r"(?:\s-p |^pgport=|\s-c port=|^postgresql_port_number=)(\d+)";
+
+const PRODUCTS: &[Product] = &[
+    Product::new("conclave", &["conclave"], 7100),
+    Product::new("etcd", &["etcd"], 2379)
+        .port(r"listen.client.urls[=: ]+\S+?:(\d+)")
+        .unsupported(r"(etcd_root_password|client.urls[=: ]+https)"),
+    Product::new("zookeeper", &["zookeeper"], 2181)
+        .port(r"(?:(?:^|\s|=|zookeeper_|zoo_)client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)(?:[^\w:.]|$)")
+        .unsupported(r"(zoo_enable_auth=yes|secure_?client_?port|zoo_tls_client_enable=(?:true|yes))"),
+    Product::new("redis-cluster", &["redis-cluster", "valkey-cluster"], 6379)
+        .port(REDIS_PORT)
+        .unsupported(REDIS_UNSUPPORTED)
+        .expects("a cluster that has been created"),
+    Product::new("redis-sentinel", &["redis-sentinel", "valkey-sentinel"], 6379)
+        .unsupported(REDIS_UNSUPPORTED)
+        .expects("a server and a Sentinel on each node"),
+    Product {
+        replica: Some("(replicaof|slaveof|_master_host|_primary_host)"),
+        ..Product::new("redis", &["redis", "valkey"], 6379).port(REDIS_PORT).unsupported(REDIS_UNSUPPORTED)
+    },
+    Product::new("consul", &["consul"], 8500)
+        .port(r"-http-port[= ](\d+)")
+        .unsupported(r"(-https-port|\bacl\b)")
+        .expects("only servers, which listen with `-client 0.0.0.0`"),
+    Product::new("hashicorp-vault", &["vault"], 8200)
+        .port(r"listen.address[= ]\S*:(\d+)")
+        .unsupported("(tls_cert_file)")
+        .expects("an unsealed cluster, a key-value engine and the secret `token`"),
+    Product::new("kafka", &["kafka", "cp-server", "kafka-native"], 9092)
+        .port(r"^kafka_(?:cfg_)?listeners=(?:\S*,)?plaintext://[^:]*:(\d+)")
+        .unsupported(r"listeners=\S*(sasl_\w+|\bssl)://")
+        .expects("`kcat` on this host, the topic `set`, and brokers numbered from 1"),
+    Product::new("mongodb", &["mongo", "mongod", "mongodb"], 27017)
+        .port(r"(?:--port[= ]|^mongodb_port_number=)(\d+)")
+        .unsupported("(root_password|--auth|--keyfile|--tlsmode)")
+        .expects("an initiated replica set"),
+    Product::new("nats", &["nats"], 4222)
+        .port(r"(?:--port[= ]|\s-p |^port[:= ]+)(\d+)")
+        .unsupported("(--auth|--pass|--tls|^authorization)")
+        .expects("JetStream, and server names equal to the node names"),
+    Product::new("patroni", &["patroni", "spilo"], 5432)
+        .expects("the user `postgres` without a password, and its tables"),
+    Product {
+        replica: Some("(pg_basebackup|primary_conninfo|replication_mode=(?:slave|replica))"),
+        ..Product::new("postgres", &["postgres", "postgresql"], 5432)
+            .port(POSTGRES_PORT)
+            .expects("the user `postgres` without a password, and its tables")
+    },
+    Product::new("keepalived", &["keepalived"], 8000)
+        .expects("a virtual address, and a service on each node that answers with its name"),
+];
 
 /// An image's name without its tag and digest.
 pub(super) fn repository(image: &str) -> &str {
@@ -23,86 +88,164 @@ pub(super) fn repository(image: &str) -> &str {
 /// The first group of a pattern in a service's settings, in any case.
 fn setting(service: &Service, pattern: &str) -> Option<String> {
     let pattern = Regex::new(&format!("(?im){pattern}")).expect("a valid pattern");
-    Some(pattern.captures(&service.settings())?[1].to_owned())
+    Some(pattern.captures(&service.settings)?[1].to_owned())
 }
 
 impl Product {
-    pub(super) fn of_image(image: &str) -> Option<Product> {
-        match repository(image)
-            .trim_end_matches("-server")
-            .rsplit(['/', '-', '_'])
-            .next()?
-        {
-            "etcd" => Some(Product::Etcd),
-            "zookeeper" => Some(Product::ZooKeeper),
-            "redis" | "valkey" => Some(Product::Redis),
-            _ => None,
+    const fn new(name: &'static str, words: &'static [&'static str], default_port: u16) -> Product {
+        Product {
+            name,
+            words,
+            default_port,
+            port: None,
+            unsupported: None,
+            expects: None,
+            replica: None,
         }
     }
 
-    /// The name of its built-in system.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Product::Etcd => "etcd",
-            Product::ZooKeeper => "zookeeper",
-            Product::Redis => "redis",
+    const fn port(self, pattern: &'static str) -> Product {
+        Product {
+            port: Some(pattern),
+            ..self
         }
     }
 
-    /// Makes the services fit the built-in client, and lists what that client cannot do.
-    pub(super) fn adapt(self, services: &mut [Service], omissions: &mut Omissions) {
-        const UNSUPPORTED: &str = r"(requirepass|(?:redis|valkey|etcd_root)_password|zoo_enable_auth=yes|client.urls[=: ]+https|tls.port|cluster.enabled[= ]yes)";
+    const fn unsupported(self, pattern: &'static str) -> Product {
+        Product {
+            unsupported: Some(pattern),
+            ..self
+        }
+    }
+
+    const fn expects(self, what: &'static str) -> Product {
+        Product {
+            expects: Some(what),
+            ..self
+        }
+    }
+
+    /// The product of an image or a program, such as `bitnami/etcd:3.5` or `/bin/redis-server`.
+    pub(super) fn named(name: &str) -> Option<&'static Product> {
+        const EDITIONS: &[&str] = &["server", "community", "enterprise", "stack"];
+        let name = repository(name).rsplit('/').next()?.to_lowercase();
+        let mut words: Vec<&str> = name.split(['-', '_']).collect();
+        loop {
+            let name = format!("-{}", words.join("-"));
+            let matches = |product: &&Product| {
+                product
+                    .words
+                    .iter()
+                    .any(|word| name.ends_with(&format!("-{word}")))
+            };
+            if let Some(product) = PRODUCTS.iter().find(matches) {
+                return Some(product);
+            }
+            words
+                .pop()
+                .filter(|word| EDITIONS.contains(word) || word.parse::<u32>().is_ok())?;
+        }
+    }
+
+    /// The product that a service runs, by its program or else its image.
+    pub(super) fn of(service: &Service) -> Option<&'static Product> {
+        let program = service.plain_argv.iter().find(|word| *word != "entrypoint");
+        let product = program
+            .and_then(|word| Product::named(word))
+            .or(Product::named(&service.image))?;
+        match product.name == "redis" && setting(service, "(cluster.enabled[= ]yes)").is_some() {
+            true => Product::named("redis-cluster"),
+            false => Some(product),
+        }
+    }
+
+    /// Whether its client uses one server, however the others are started.
+    pub(super) fn has_one_primary(&self) -> bool {
+        self.replica.is_some()
+    }
+
+    /// Makes the servers fit the built-in client, and lists what that client cannot do.
+    pub(super) fn adapt(&self, services: &mut [Service], omissions: &mut Omissions) {
+        let name = self.name;
         for service in &mut *services {
             service.port = Some(self.client_port(service));
-            if self == Product::Etcd {
+            if matches!(name, "etcd" | "nats") {
                 // The client reports the leader by its member name.
                 service.aliases.extend(setting(
                     service,
-                    r#"(?:\s--?name[= ]|^etcd_name=|^name: )['"]?([\w.-]+)"#,
+                    r#"(?:\s--?(?:server_)?name[= ]|^etcd_name=|^(?:server_)?name: )['"]?([\w.-]+)"#,
                 ));
             }
-            if let Some(found) = setting(service, UNSUPPORTED) {
-                omissions.add(&service.name, format!("`{found}`: the built-in client supports no passwords, TLS or Redis Cluster; adapt `client`"));
+            if let Some(found) = self
+                .unsupported
+                .and_then(|pattern| setting(service, pattern))
+            {
+                omissions.add(&service.name, format!("`{found}`: the built-in client supports neither TLS nor passwords; adapt `client`"));
             }
         }
-        if self == Product::Redis && services.len() > 1 {
-            services.sort_by_cached_key(|service| {
-                setting(service, "(replicaof|slaveof|_master_host|_primary_host)").is_some()
-            });
-            omissions.add("client", "it uses only n1, the primary; for failover see `schism init --from redis-sentinel`");
+        if let Some(what) = self.expects {
+            omissions.add(
+                "client",
+                format!("it expects {what}; `schism init --from {name}` shows how to set that up"),
+            );
+        }
+        if let Some(replica) = self.replica.filter(|_| services.len() > 1) {
+            services.sort_by_cached_key(|service| setting(service, replica).is_some());
+            omissions.add("client", "it uses only n1, the primary; for failover see the systems `redis-sentinel` and `patroni`");
         }
     }
 
-    fn client_port(self, service: &Service) -> u16 {
-        let (pattern, default) = match self {
-            Product::Etcd => (r"listen.client.urls[=: ]+\S+?:(\d+)", 2379),
-            Product::ZooKeeper => (
-                r"(?:client_?port=|zoo_port(?:_number)?=|:\w+;(?:[\w.]+:)?)(\d+)",
-                2181,
-            ),
-            Product::Redis => (
-                r"(?:--port |^port |^(?:redis|valkey)_port_number=)(\d+)",
-                6379,
-            ),
-        };
-        setting(service, pattern)
-            .and_then(|port| port.parse().ok())
-            .unwrap_or(default)
+    pub(super) fn client_port(&self, service: &Service) -> u16 {
+        let port = self
+            .port
+            .and_then(|pattern| setting(service, pattern)?.parse().ok());
+        port.unwrap_or(self.default_port)
     }
 
     /// The configured election timeout, or else the customary one.
-    pub(super) fn election_timeout_ms(self, service: &Service) -> Option<u64> {
+    pub(super) fn election_timeout_ms(&self, service: &Service) -> Option<u64> {
         let number = |name: &str, default: u32| {
-            u64::from(
-                setting(service, &format!(r"{name}[=: ]+(\d+)"))
-                    .and_then(|text| text.parse().ok())
-                    .unwrap_or(default),
-            )
+            let text = setting(service, &format!(r"{name}[=: ]+(\d+)"));
+            u64::from(text.and_then(|text| text.parse().ok()).unwrap_or(default))
         };
-        match self {
-            Product::Etcd => Some(number("election.timeout", 1000)),
-            Product::ZooKeeper => Some(number("tick_?time", 2000) * number("sync_?limit", 5)),
-            Product::Redis => None,
+        match self.name {
+            "etcd" => Some(number("election.timeout", 1000)),
+            "zookeeper" => Some(number("tick_?time", 2000) * number("sync_?limit", 5)),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_built_in_system_of_another_project_is_recognized() {
+        // These are applications, or other uses of a product.
+        let others = [
+            "id-service",
+            "kubernetes-lease",
+            "locked-job",
+            "nats-streams",
+            "postgres-lease",
+        ];
+        for name in systems::SYSTEMS.iter().map(|system| system.name()) {
+            let product = Product::named(&format!("schism/{name}")).map(|product| product.name);
+            assert_eq!(product, Some(name).filter(|_| !others.contains(&name)));
+        }
+        for (image, name) in [
+            ("mongodb/mongodb-community-server:7.0", Some("mongodb")),
+            ("confluentinc/cp-server", Some("kafka")),
+            ("localhost:5000/zalando/spilo-16@sha256:1", Some("patroni")),
+            ("mongo-express", None),
+            ("provectuslabs/kafka-ui", None),
+        ] {
+            assert_eq!(
+                Product::named(image).map(|product| product.name),
+                name,
+                "{image}"
+            );
         }
     }
 }

@@ -1,142 +1,288 @@
-//! Writes `system.toml` and `suite.toml`. Text from the Compose file is escaped for the shell, for
-//! the template engine and for TOML, in that order.
+//! Writes `system.toml` and `suite.toml`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use regex::Captures;
+use params::Params;
 use systems::init::{self, Files, LANGUAGES, Language};
+use systems::secrets::LEAST_BYTES;
 use toml::{Table, Value};
 
-use super::hosts::WORD;
+use super::group::{self, Group};
+use super::hosts::{Hosts, WORD};
 use super::product::Product;
+use super::references::{References, is_credential};
+use super::script::Scripts;
 use super::service::Service;
-use super::variables::SECRET_MARK;
 use super::{Conversion, Omissions};
+use crate::preflight::clients::indispensable;
 
-/// The script writes to absolute paths, which on other backends are the host's.
-const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this system needs its image: use the docker or podman backend' >&2; exit 1; }\n";
+/// The first of these that a built-in client supports is the workload of the suite.
+const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
+
+/// The part of a system that belongs to its client.
+struct Client {
+    keys: Table,
+    params: Table,
+    files: Files,
+    /// `None` for a scaffold.
+    workload: Option<&'static str>,
+}
 
 pub(super) fn render(
-    services: &[Service],
-    product: Option<Product>,
+    groups: &[Group],
+    hosts: &Hosts,
+    references: &References,
     language: Option<&Language>,
     mut omissions: Omissions,
 ) -> Conversion {
-    let (mut keys, mut files) = client(product, language, &mut omissions);
-    let first = &services[0];
-    keys.extend(
-        first
-            .port
-            .map(|port| ("port".to_owned(), i64::from(port).into())),
+    let (servers, product) = (&groups[0].services, groups[0].product);
+    let mut client = client(product, language, &mut omissions);
+    client
+        .keys
+        .insert("nodes".to_owned(), (servers.len() as i64).into());
+    client
+        .keys
+        .extend(port(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
+    let stages = group::start_order(groups);
+    if !stages.is_empty() {
+        client.keys.insert("start-order".to_owned(), stages.into());
+    }
+    let mut scripts = Scripts::new(groups);
+    let mut system = client.keys.to_string() + &services(groups, &mut scripts);
+    let nodes = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().cloned()).into();
+    system += &table(
+        "hosts",
+        hosts
+            .iter()
+            .map(|(name, its)| (name.clone(), nodes(its)))
+            .collect(),
     );
-    if first.port.is_none() {
-        omissions.add(
-            &first.name,
-            "no client port is declared: set `port` in system.toml",
-        );
-    }
-    for service in services
-        .iter()
-        .filter(|service| service.port.is_some() && service.port != first.port)
-    {
-        omissions.add(
-            &service.name,
-            "its client port differs from n1's: make all nodes listen on `port`",
-        );
-    }
-    let mut script = Script {
-        services,
-        files: BTreeMap::new(),
-        secrets: BTreeSet::new(),
-    };
-    let mut system = format!("{keys}start = {}\n", multiline(&script.start()));
-    if let Some(ms) = product.and_then(|product| product.election_timeout_ms(first)) {
+    system += &table("params", client.params);
+    if let Some(ms) = product.and_then(|product| product.election_timeout_ms(&servers[0])) {
         system += &format!(
             "\n[params]\nelection-timeout = \"{ms}ms\"  # sets fault durations only: keep it equal to the servers' setting\n"
         );
     }
-    if !script.secrets.is_empty() {
-        system += "\n[secrets]\n";
-    }
-    for name in &script.secrets {
-        system += &format!("{} = \"printenv {name}\"\n", name.to_lowercase());
-        omissions.add(
-            name,
-            "the value is a secret: export it before running schism",
-        );
-    }
-    if !script.files.is_empty() {
+    if !scripts.files.is_empty() {
         system += "\n[files]\n";
     }
-    for (name, text) in &script.files {
+    for (name, text) in &scripts.files {
         system += &format!("\"{name}\" = {}\n", multiline(text));
     }
-    let summary = summary(services, &omissions);
+    let mut files = client.files;
+    files.push((
+        "suite.toml".to_owned(),
+        suite(servers, product, client.workload),
+    ));
+    let is_public =
+        |value: &str| system.contains(value) || files.iter().any(|(_, text)| text.contains(value));
+    let tables = reference_tables(&scripts.references, references, is_public, &mut omissions);
+    list_fixed_addresses(groups, &scripts.references, references, &mut omissions);
+    let summary = summary(groups, &omissions);
     let comment: String = summary
         .lines()
         .flat_map(|line| ["# ", line, "\n"])
         .collect();
     files.push((
         "system.toml".to_owned(),
-        format!("# Converted from a Compose file.\n#\n{comment}\n{system}"),
-    ));
-    files.push((
-        "suite.toml".to_owned(),
-        suite(services, product.filter(|_| language.is_none())),
+        format!("# Converted from a Compose file.\n#\n{comment}\n{system}{tables}"),
     ));
     Conversion {
-        product: product.map(Product::name),
+        product: product.map(|product| product.name),
         files,
         summary,
     }
 }
 
-/// The keys and files of the built-in client, or of a scaffold.
+/// A TOML table with its header; nothing if it is empty.
+fn table(name: &str, entries: Table) -> String {
+    match entries.is_empty() {
+        true => String::new(),
+        false => format!("\n[{name}]\n{entries}"),
+    }
+}
+
+/// The client port of all servers, or of each.
+fn port(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
+    let Some(first) = servers.iter().find_map(|server| server.port) else {
+        omissions.add(
+            &servers[0].name,
+            "no client port is declared: set `port` in system.toml",
+        );
+        return None;
+    };
+    let ports: Vec<i64> = servers
+        .iter()
+        .map(|server| server.port.unwrap_or(first).into())
+        .collect();
+    Some(match ports.iter().all(|&port| port == i64::from(first)) {
+        true => ports[0].into(),
+        false => ports.into(),
+    })
+}
+
+/// `start` for servers alone, or else `[services]` and `[roles]`.
+fn services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
+    let mut start =
+        |group: &Group| format!("start = {}\n", multiline(&scripts.start(&group.services)));
+    if let [servers] = groups {
+        return start(servers);
+    }
+    let mut text = String::new();
+    for (at, (group, is_needed)) in groups.iter().zip(group::needed(groups)).enumerate() {
+        let role = &group.role;
+        if at == 0 {
+            text += &format!("\n[services.server]\n{}", start(group));
+            continue;
+        }
+        let mut keys = Table::new();
+        keys.insert("nodes".to_owned(), (group.services.len() as i64).into());
+        keys.insert("image".to_owned(), group.services[0].image.as_str().into());
+        if !is_needed {
+            keys.insert("quorum".to_owned(), 0.into());
+        }
+        if let Some(port) = group
+            .port()
+            .filter(|_| groups.iter().any(|other| other.starts_after(group)))
+        {
+            keys.insert("ports".to_owned(), vec![i64::from(port)].into());
+        }
+        text += &table(&format!("roles.{role}"), keys);
+        text += &format!("\n[services.{role}]\non = \"{role}\"\n{}", start(group));
+    }
+    text
+}
+
+/// `[secrets]` for the credentials that can be masked, and `[environment]` for the other references.
+fn reference_tables(
+    used: &BTreeSet<String>,
+    references: &References,
+    is_public: impl Fn(&str) -> bool,
+    omissions: &mut Omissions,
+) -> String {
+    let (mut secrets, mut environment) = (Table::new(), Table::new());
+    for (name, reference) in references.0.iter().filter(|(name, _)| used.contains(*name)) {
+        let value = &reference.value;
+        let can_mask = value.len() >= LEAST_BYTES && !is_public(value);
+        let (table, what) = match (is_credential(&reference.variable, value), can_mask) {
+            (true, true) => (
+                &mut secrets,
+                "the value is a secret: each run reads it again, and masks it",
+            ),
+            (true, false) => (
+                &mut environment,
+                "each run reads the value again, but it is too short or common to be masked",
+            ),
+            (false, _) => (
+                &mut environment,
+                "each run reads the value again; to mask it, move it to `[secrets]`",
+            ),
+        };
+        table.insert(name.to_lowercase(), reference.command.as_str().into());
+        omissions.add(&reference.variable, what);
+    }
+    table("secrets", secrets) + &table("environment", environment)
+}
+
+/// Lists the references whose values name a node by its static address, which cannot be replaced.
+fn list_fixed_addresses(
+    groups: &[Group],
+    used: &BTreeSet<String>,
+    references: &References,
+    omissions: &mut Omissions,
+) {
+    let services = groups.iter().flat_map(|group| &group.services);
+    let addresses: BTreeSet<&str> = services
+        .flat_map(|service| &service.addresses)
+        .map(String::as_str)
+        .collect();
+    for reference in used.iter().filter_map(|name| references.0.get(name)) {
+        if WORD
+            .find_iter(&reference.value)
+            .any(|word| addresses.contains(word.as_str()))
+        {
+            omissions.add(
+                &reference.variable,
+                "its value has a static address, but nodes get other ones: use a host name",
+            );
+        }
+    }
+}
+
+/// The built-in client, or a scaffold.
 fn client(
-    product: Option<Product>,
+    product: Option<&Product>,
     language: Option<&Language>,
     omissions: &mut Omissions,
-) -> (Table, Files) {
+) -> Client {
     let Some(system) = product
         .filter(|_| language.is_none())
-        .and_then(|product| systems::find(product.name()))
+        .and_then(|product| systems::find(product.name))
     else {
         omissions.add(
             "client",
-            "it is a scaffold: adapt it to your system's API (see `schism docs systems`)",
+            "it is a scaffold: adapt it to your system's API (see `schism docs systems`), or observe an application with `[events]`",
         );
         let language = language.unwrap_or(&LANGUAGES[0]);
-        return (
-            Table::from_iter([("client".to_owned(), language.command().into())]),
-            language.files(),
-        );
+        return Client {
+            keys: Table::from_iter([("client".to_owned(), language.command().into())]),
+            params: Table::new(),
+            files: language.files(),
+            workload: None,
+        };
     };
-    let mut keys: Table = system
-        .folder()
-        .text("system.toml")
+    let definition = system.folder().text("system.toml");
+    let mut keys: Table = definition
         .and_then(|text| text.parse().ok())
         .unwrap_or_default();
-    keys.retain(|key, _| matches!(key, "client" | "bad-log"));
-    let packages: Vec<_> = system
+    let mut params = keys
+        .get("params")
+        .and_then(Value::as_table)
+        .cloned()
+        .unwrap_or_default();
+    let command = keys
+        .get("client")
+        .and_then(Value::as_str)
+        .unwrap_or_default();
+    params.retain(|name, _| command.contains(&name.replace('-', "_")));
+    keys.retain(|key, _| matches!(key, "client" | "bad-log" | "functions"));
+    let packages = system
         .packages()
         .iter()
-        .filter(|name| name.starts_with("python3"))
-        .cloned()
-        .collect();
+        .filter(|name| name.starts_with("python3"));
+    let packages: Vec<String> = packages.cloned().collect();
     if !packages.is_empty() {
         keys.insert("packages".to_owned(), packages.into());
     }
     let mut files = init::files_of(&system);
     files.retain(|(name, _)| !name.ends_with(".toml"));
-    (keys, files)
+    let can = system.functions().unwrap_or_default();
+    let is_supported = |name: &&str| {
+        workloads::find(name).is_some_and(|workload| indispensable(&can, workload).is_empty())
+    };
+    let workload = WORKLOADS.iter().copied().find(is_supported);
+    Client {
+        keys,
+        params,
+        files,
+        workload,
+    }
 }
 
-fn summary(services: &[Service], omissions: &Omissions) -> String {
-    let nodes: Vec<_> = (1..)
-        .zip(services)
-        .map(|(number, service)| format!("n{number} = {}", service.name))
-        .collect();
-    let mut lines = vec![format!("Nodes: {}", nodes.join(", "))];
+fn summary(groups: &[Group], omissions: &Omissions) -> String {
+    let nodes = |group: &Group| {
+        let nodes = group
+            .services
+            .iter()
+            .map(|service| format!("{} = {}", service.node, service.name));
+        nodes.collect::<Vec<_>>().join(", ")
+    };
+    let mut lines = vec![format!("Nodes: {}", nodes(&groups[0]))];
+    lines.extend(
+        groups[1..]
+            .iter()
+            .map(|group| format!("Role {}: {}", group.role, nodes(group))),
+    );
     if !omissions.0.is_empty() {
         lines.push("Not carried over, or to be reviewed:".to_owned());
     }
@@ -152,140 +298,6 @@ fn summary(services: &[Service], omissions: &Omissions) -> String {
         .collect()
 }
 
-/// The start script, and the files and secrets that it uses.
-struct Script<'a> {
-    services: &'a [Service],
-    files: BTreeMap<String, String>,
-    secrets: BTreeSet<String>,
-}
-
-impl Script<'_> {
-    fn start(&mut self) -> String {
-        let (services, mut script) = (self.services, CONTAINER_GUARD.to_owned());
-        let is_shared = |(name, value): &(&String, &String)| {
-            services
-                .iter()
-                .all(|service| service.environment.get(*name) == Some(*value))
-        };
-        script += &self.exports(services[0].environment.iter().filter(is_shared));
-        for (number, service) in (1..).zip(services) {
-            script += &format!(
-                "{{% {} index == {number} %}}\n",
-                if number == 1 { "if" } else { "elif" }
-            );
-            script += &self.exports(service.environment.iter().filter(|entry| !is_shared(entry)));
-            script += &self.command(service);
-        }
-        script
-            + "{% else %}\necho 'the Compose file has no service for {{name}}: lower `nodes`' >&2; exit 1\n{% endif %}\n"
-    }
-
-    fn exports<'a>(&mut self, variables: impl Iterator<Item = (&'a String, &'a String)>) -> String {
-        variables
-            .map(|(name, value)| format!("export {name}=") + &self.word(value) + "\n")
-            .collect()
-    }
-
-    fn command(&mut self, service: &Service) -> String {
-        let mut script = String::new();
-        let mut words: Vec<_> = service.argv.iter().map(|word| self.word(word)).collect();
-        for (target, text) in &service.files {
-            let (file, path) = (self.file(target, text), self.word(target));
-            let is_script = text.starts_with("#!");
-            // An argument can point into the node's directory, which any USER may read.
-            if let Some(word) = words.iter_mut().find(|word| **word == path && !is_script) {
-                *word = format!("{{{{dir | quote}}}}/{file}");
-                continue;
-            }
-            // Only at the first start: the service may rewrite the file.
-            let chmod = if is_script {
-                format!(" && chmod +x {path}")
-            } else {
-                String::new()
-            };
-            script += &format!(
-                "[ -e mounted ] || {{ mkdir -p \"$(dirname {path})\" && cp {file} {path}{chmod}; }} || exit\n"
-            );
-        }
-        if !script.is_empty() {
-            script += ": >mounted\n";
-        }
-        if let Some(dir) = &service.working_dir {
-            script += &format!("mkdir -p {0} && cd {0} || exit\n", self.word(dir));
-        }
-        script += "exec";
-        for (word, original) in words.iter().zip(&service.argv) {
-            script += if original.starts_with("--") {
-                " \\\n    "
-            } else {
-                " "
-            };
-            script += word;
-        }
-        script + "\n"
-    }
-
-    /// Adds an entry to `[files]`, and returns its name.
-    fn file(&mut self, target: &str, text: &str) -> String {
-        let text = self.template(text);
-        let base = target
-            .rsplit('/')
-            .next()
-            .unwrap_or(target)
-            .replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
-        let mut names = (1..=self.files.len() + 1).map(|number| format!("mount{number}-{base}"));
-        let name = names
-            .find(|name| self.files.get(name).is_none_or(|other| *other == text))
-            .expect("there are more names than files");
-        self.files.insert(name.clone(), text);
-        name
-    }
-
-    /// A template for one shell word.
-    fn word(&mut self, text: &str) -> String {
-        let mut word = String::new();
-        for (index, part) in text.split(SECRET_MARK).enumerate() {
-            if index % 2 == 1 && super::variables::is_shell_name(part) {
-                self.secrets.insert(part.to_owned());
-                word += &format!("\"${part}\"");
-            } else if !text.is_empty()
-                && part
-                    .chars()
-                    .all(|c| c.is_ascii_alphanumeric() || "_-./:,=".contains(c))
-            {
-                word += part;
-            } else {
-                word += &format!("'{}'", part.replace('\'', r#"'"'"'"#));
-            }
-        }
-        self.template(&word)
-    }
-
-    /// A template that gives this text, with the nodes' addresses in place of static ones.
-    fn template(&self, text: &str) -> String {
-        let mut parts = text.split('{');
-        let mut escaped = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let may_open_tag = part.is_empty()
-                || part.starts_with(|c: char| "%#".contains(c) || c.is_ascii_digit());
-            escaped += if may_open_tag { r#"{{ "{" }}"# } else { "{" };
-            escaped += part;
-        }
-        let replaced = WORD.replace_all(&escaped, |word: &Captures<'_>| {
-            match self
-                .services
-                .iter()
-                .position(|service| service.addresses.iter().any(|address| *address == word[0]))
-            {
-                // A definition must render with any number of nodes.
-                Some(at) => format!("{{{{nodes[{at}].ip if nodes[{at}] is defined}}}}"),
-                None => word[0].to_owned(),
-            }
-        });
-        replaced.into_owned()
-    }
-}
-
 /// A TOML string, as a literal block if possible.
 fn multiline(text: &str) -> String {
     match text.contains("'''") || text.contains(|c: char| c.is_control() && !"\n\t".contains(c)) {
@@ -295,8 +307,20 @@ fn multiline(text: &str) -> String {
 }
 
 /// It asserts safety properties only, because the real timeouts may be set inside the image.
-fn suite(services: &[Service], product: Option<Product>) -> String {
-    let (image, nodes) = (Value::from(services[0].image.as_str()), services.len());
+fn suite(
+    servers: &[Service],
+    product: Option<&Product>,
+    built_in_workload: Option<&str>,
+) -> String {
+    let (image, nodes) = (Value::from(servers[0].image.as_str()), servers.len());
+    let workload = built_in_workload.unwrap_or(WORKLOADS[0]);
+    let checkers = workloads::find(workload).and_then(|workload| {
+        Some(workload.checkers(&Params::resolve(workload.params(), []).ok()?))
+    });
+    let asserts: Vec<&str> = ["crash", "log-pattern"]
+        .into_iter()
+        .chain(checkers.into_iter().flatten().take(1))
+        .collect();
     let mut suite = format!(
         r#"name = ""
 jobs = 1
@@ -305,25 +329,25 @@ jobs = 1
 system = "."
 backend = "docker"
 image = {image}
-nodes = {nodes}
-workload = "register"
-asserts = ["crash", "log-pattern", "linearizable"]
-"#
+workload = "{workload}"
+asserts = {}
+"#,
+        Value::from(asserts)
     );
-    if product.is_none() {
+    if built_in_workload.is_none() {
         suite += "workload-params = { cas-ratio = 0.0 }\n";
     }
     let mut cell = |id: &str, fault: &str| {
         suite += &format!("\n[[cell]]\nid = \"{id}\"\nfaults = [{{ {fault} }}]\n")
     };
     cell("killed", r#"fault = "kill", target = "all""#);
-    match product {
-        Some(Product::Etcd) | None if nodes > 2 => {
-            cell("isolated-leader", r#"fault = "cut", target = "isolate""#)
-        }
+    match product.filter(|_| built_in_workload.is_some()) {
         // Stale reads at a deposed leader are a documented limit of ZooKeeper.
-        Some(Product::ZooKeeper) if nodes > 2 => {
+        Some(product) if nodes > 2 && product.name == "zookeeper" => {
             cell("killed-leader", r#"fault = "kill", target = "leader""#)
+        }
+        product if nodes > 2 && !product.is_some_and(Product::has_one_primary) => {
+            cell("isolated-leader", r#"fault = "cut", target = "isolate""#)
         }
         _ => cell("paused", r#"fault = "freeze", target = "n1""#),
     }

@@ -1,80 +1,116 @@
-//! Chooses the services that become nodes: all nodes of a cell share one image.
+//! Groups the services by what they run, and chooses the group that becomes the servers.
 
+use std::collections::BTreeSet;
+
+use super::hosts::WORD;
 use super::product::{Product, repository};
+use super::service::Service;
 use super::yaml::Node;
-use super::{ComposeError, FLATTEN, Project};
+use super::{ComposeError, FLATTEN, Group, Project};
 
-/// Words in the names of services that have the servers' image but another job.
+/// Words in the names of services that do a job and exit, or would fail over behind the client.
 const HELPER_WORDS: &[&str] = &[
-    "init", "setup", "creator", "cli", "client", "backup", "sentinel",
+    "init", "setup", "creator", "cli", "client", "backup", "migrate", "sentinel",
 ];
 const HELPER_PROGRAMS: &[&str] = &[
     "etcdctl",
     "redis-cli",
     "zkCli.sh",
+    "mongosh",
     "redis-sentinel",
     "--sentinel",
 ];
+const SCRIPT_ENDINGS: &[&str] = &[".py", ".js", ".rb", ".sh", ".jar"];
 
 type Entry = (String, Node);
 
 impl Project<'_> {
-    /// At least one service, in the order of the nodes.
-    pub(super) fn select<'a>(
+    /// The servers, and then the roles. `wanted` names the servers, if the user did.
+    pub(super) fn select(
         &mut self,
-        root: &'a Node,
+        root: &Node,
         wanted: &[String],
-    ) -> Result<Vec<&'a Entry>, ComposeError> {
-        let all = root.get("services").map_or(&[][..], Node::entries);
-        let extends = all.iter().find_map(|(_, service)| service.get("extends"));
-        if let Some(node) = root.get("include").or(extends) {
-            return Err(node.error(format!(
-                "`include` and `extends` are not supported: {FLATTEN}"
-            )));
-        }
-        if all.is_empty() {
-            return Err(root.error("expected a Compose file with a mapping `services`"));
-        }
-        if let Some((name, node)) = all.iter().find(|(_, node)| origin(node).is_none()) {
-            return Err(node.error(format!("service `{name}` needs `image` or `build`")));
-        }
-        let chosen = if wanted.is_empty() {
-            detect(all)?
+    ) -> Result<Vec<Group>, ComposeError> {
+        let all = services(root)?;
+        let mut groups = Vec::new();
+        let mut others: Vec<&Entry> = all.iter().filter(|entry| !is_helper(entry, all)).collect();
+        if wanted.is_empty() {
+            for (name, node) in others {
+                add_to_groups(&mut groups, self.read_service(name, node)?);
+            }
+            let servers = likely_servers(&groups).ok_or_else(|| {
+                ComposeError::new(
+                    0,
+                    "no service looks like a server: name them with --service",
+                )
+            })?;
+            groups[..=servers].rotate_right(1);
         } else {
-            named(all, wanted)?
-        };
-        for (name, node) in all
-            .iter()
-            .filter(|(name, _)| chosen.iter().all(|(other, _)| other != name))
-        {
-            self.omissions.add(
-                name,
-                match origin(node) == origin(&chosen[0].1) {
-                    true => "the whole service: it was not selected as a server (see --service)",
-                    false => "the whole service: all nodes use one image (see --service)",
-                },
-            );
+            let mut servers = Vec::new();
+            for (name, node) in named(all, wanted)? {
+                servers.extend(self.read_service(name, node)?);
+            }
+            others.retain(|(name, _)| !wanted.contains(name));
+            let is_used = |groups: &[Group], name: &str| {
+                let mut all = servers
+                    .iter()
+                    .chain(groups.iter().flat_map(|group| &group.services));
+                all.any(|service| service.uses(name))
+            };
+            while let Some(at) = others.iter().position(|(name, _)| is_used(&groups, name)) {
+                let (name, node) = others.remove(at);
+                add_to_groups(&mut groups, self.read_service(name, node)?);
+            }
+            groups.insert(0, Group::of(servers));
         }
-        Ok(chosen)
+        let chosen: BTreeSet<&String> = groups
+            .iter()
+            .flat_map(|group| &group.services)
+            .map(|service| &service.name)
+            .collect();
+        for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
+            self.omissions.add(&entry.0, match is_helper(entry, all) {
+                true => "the whole service: it looks like a job, a tool or a Sentinel; a job belongs in `setup`",
+                false => "the whole service: the servers of --service do not use it",
+            });
+        }
+        Ok(groups)
     }
 }
 
-/// The image's repository, or the build context.
-fn origin(service: &Node) -> Option<&str> {
-    let context = || {
-        service.get("build").map(|build| {
-            build
-                .text()
-                .ok()
-                .or(build.text_of("context"))
-                .unwrap_or(".")
-        })
+fn services(root: &Node) -> Result<&[Entry], ComposeError> {
+    let all = root.get("services").map_or(&[][..], Node::entries);
+    let extends = all.iter().find_map(|(_, service)| service.get("extends"));
+    if let Some(node) = root.get("include").or(extends) {
+        return Err(node.error(format!(
+            "`include` and `extends` are not supported: {FLATTEN}"
+        )));
+    }
+    if all.is_empty() {
+        return Err(root.error("expected a Compose file with a mapping `services`"));
+    }
+    match all.iter().find(|(_, node)| origin(node).is_none()) {
+        Some((name, node)) => Err(node.error(format!("service `{name}` needs `image` or `build`"))),
+        None => Ok(all),
+    }
+}
+
+/// The image's repository, or the build context with its Dockerfile.
+pub(super) fn origin(service: &Node) -> Option<String> {
+    let built = || {
+        let build = service.get("build")?;
+        let context = build
+            .text()
+            .ok()
+            .or(build.text_of("context"))
+            .unwrap_or(".");
+        let variant = ["dockerfile", "target"].map(|key| build.text_of(key).unwrap_or_default());
+        Some(format!("{context} {}", variant.join(" ")))
     };
-    service
-        .text_of("image")
-        .filter(|image| !image.is_empty())
-        .map(repository)
-        .or_else(context)
+    let image = service.text_of("image").filter(|image| !image.is_empty());
+    image
+        .map(|image| repository(image).to_owned())
+        .or_else(built)
 }
 
 fn named<'a>(all: &'a [Entry], wanted: &[String]) -> Result<Vec<&'a Entry>, ComposeError> {
@@ -95,7 +131,7 @@ fn named<'a>(all: &'a [Entry], wanted: &[String]) -> Result<Vec<&'a Entry>, Comp
             .filter(|(_, node)| origin(node) != origin(&entry.1))
         {
             return Err(error(format!(
-                "`{first}` and `{name}` have different images, but all nodes use one"
+                "`{first}` and `{name}` have different images, but all servers use one"
             )));
         }
         chosen.push(entry);
@@ -103,40 +139,84 @@ fn named<'a>(all: &'a [Entry], wanted: &[String]) -> Result<Vec<&'a Entry>, Comp
     Ok(chosen)
 }
 
-/// The largest group with one image; among equals, a known product, and then the first.
-fn detect(all: &[Entry]) -> Result<Vec<&Entry>, ComposeError> {
-    let servers = || all.iter().filter(|entry| !is_helper(entry));
-    let groups = servers().rev().map(|(_, node)| {
-        servers()
-            .filter(|(_, other)| origin(other) == origin(node))
-            .collect::<Vec<_>>()
-    });
-    let best = groups.max_by_key(|group| {
-        (
-            group.len(),
-            origin(&group[0].1).and_then(Product::of_image).is_some(),
-        )
-    });
-    best.ok_or_else(|| {
-        ComposeError::new(
-            0,
-            "no service looks like a server: name them with --service",
-        )
-    })
+/// Adds the replicas of a service to the group with the same image and job, or to a new one.
+fn add_to_groups(groups: &mut Vec<Group>, replicas: Vec<Service>) {
+    let service = &replicas[0];
+    let is_alike = |group: &&mut Group| {
+        let other = &group.services[0];
+        let has_one_primary = group.product.is_some_and(Product::has_one_primary);
+        other.origin == service.origin && (has_one_primary || job(other) == job(service))
+    };
+    match groups.iter_mut().find(is_alike) {
+        Some(group) => group.services.extend(replicas),
+        None => groups.push(Group::of(replicas)),
+    }
 }
 
-fn is_helper((name, service): &Entry) -> bool {
+/// The words of a command that say what it runs: programs, scripts, modules and subcommands, but
+/// not options, their values, addresses, files or the image's main program.
+fn job(service: &Service) -> Vec<&str> {
+    let words: Vec<&str> = service
+        .plain_argv
+        .iter()
+        .flat_map(|word| word.split_whitespace())
+        .collect();
+    let image = service.origin.rsplit('/').next().unwrap_or_default();
+    let mut job = Vec::new();
+    for (at, &word) in words.iter().enumerate() {
+        let previous = at.checked_sub(1).map_or("", |at| words[at]);
+        let is_value = previous.starts_with('-')
+            && !previous.contains('=')
+            && !["-m", "-c", "-jar"].contains(&previous);
+        let is_script = SCRIPT_ENDINGS.iter().any(|ending| word.ends_with(ending));
+        let is_program = ["", "entrypoint", "exec"].contains(&previous);
+        let name = if is_script || is_program {
+            word.rsplit('/').next().unwrap_or(word)
+        } else {
+            word
+        };
+        let is_name = name.starts_with(char::is_alphabetic)
+            && name.chars().all(|c| {
+                c.is_alphabetic() || "-_.".contains(c) || is_program && c.is_ascii_digit()
+            });
+        let is_main = is_program && (name.contains(image) || image.contains(name));
+        if is_name && !(is_value || is_main || ["entrypoint", "exec"].contains(&name)) {
+            job.push(name);
+        }
+    }
+    job
+}
+
+/// The largest group. Among equal ones, the others are taken to serve the one that uses them,
+/// unless that is a single service beside a known product.
+fn likely_servers(groups: &[Group]) -> Option<usize> {
+    let rank = |&(_, group): &(usize, &Group)| {
+        let is_unused = !groups.iter().any(|other| other.uses(group));
+        let size = group.services.len();
+        (
+            size,
+            is_unused && size > 1,
+            group.product.is_some(),
+            is_unused,
+        )
+    };
+    Some(groups.iter().enumerate().rev().max_by_key(rank)?.0)
+}
+
+fn is_helper((name, service): &Entry, all: &[Entry]) -> bool {
     let command = ["entrypoint", "command"]
         .into_iter()
         .flat_map(|key| service.items_of(key));
-    let mut words = command.flat_map(|item| {
-        item.text()
-            .unwrap_or_default()
-            .split([' ', '\n', '/', '"', '\''])
-    });
+    let mut words = command.flat_map(|item| WORD.find_iter(item.text().unwrap_or_default()));
+    let conditions = all
+        .iter()
+        .filter_map(|(_, other)| other.get("depends_on")?.get(name));
     !service.items_of("profiles").is_empty()
+        || conditions
+            .filter_map(|on| on.text_of("condition"))
+            .any(|on| on == "service_completed_successfully")
         || name
             .split(|c: char| !c.is_alphabetic())
             .any(|word| HELPER_WORDS.contains(&word))
-        || words.any(|word| HELPER_PROGRAMS.contains(&word))
+        || words.any(|word| HELPER_PROGRAMS.contains(&word.as_str()))
 }

@@ -2,18 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use super::variables::{is_secret, is_shell_name};
+use super::hosts::WORD;
+use super::references::{REFERENCE_MARK, SPLIT, is_credential};
+use super::variables::is_shell_name;
 use super::yaml::{Node, Value};
 use super::{ComposeError, Project};
 
 const MOUNT_BYTES_MAX: u64 = 256 << 10;
+const TMPFS: &str =
+    "its content would survive a kill, unlike in Compose; delete it at the top of `start`";
 const REPLICAS_MAX: usize = 25;
 
 /// A service that becomes a node.
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) name: String,
+    /// The name of its node, once that is assigned.
+    pub(super) node: String,
     pub(super) image: String,
+    /// What its image is made from; services that share it can share the image.
+    pub(super) origin: String,
+    pub(super) depends_on: Vec<String>,
+    /// Its names with those of its networks appended.
+    pub(super) qualified_names: Vec<String>,
     /// The names by which others know it.
     pub(super) aliases: Vec<String>,
     /// Its static IPv4 addresses.
@@ -21,6 +32,10 @@ pub(super) struct Service {
     pub(super) environment: BTreeMap<String, String>,
     /// The whole command, with `entrypoint` for the image's own.
     pub(super) argv: Vec<String>,
+    /// The same with the values of references, which must not be written anywhere.
+    pub(super) plain_argv: Vec<String>,
+    /// Its command, variables and files as one text to search, likewise.
+    pub(super) settings: String,
     pub(super) working_dir: Option<String>,
     /// The texts of mounted files, by their paths in the container.
     pub(super) files: BTreeMap<String, String>,
@@ -29,8 +44,16 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// Its command, variables and files as one text to search, without comment lines.
-    pub(super) fn settings(&self) -> String {
+    /// Whether it names a host.
+    pub(super) fn uses(&self, host: &str) -> bool {
+        self.depends_on.iter().any(|name| name == host)
+            || WORD
+                .find_iter(&self.settings)
+                .any(|word| word.as_str() == host)
+    }
+
+    /// Its command, variables and files as one text, without comment lines.
+    fn all_settings(&self) -> String {
         let variables = self
             .environment
             .iter()
@@ -53,7 +76,7 @@ fn why_omitted(key: &str, service: &Node) -> Option<&'static str> {
     let has = |key| service.get(key).is_some();
     Some(match key {
         "image" | "command" | "environment" | "env_file" | "volumes" | "hostname"
-        | "container_name" | "scale" => return None,
+        | "container_name" | "scale" | "depends_on" => return None,
         "entrypoint" | "working_dir" if has("entrypoint") && has("working_dir") => return None,
         _ if key.starts_with("x-") || !has(key) => return None,
         "entrypoint" => "it runs in the node's directory instead of the image's WORKDIR",
@@ -61,9 +84,9 @@ fn why_omitted(key: &str, service: &Node) -> Option<&'static str> {
         "build" => "build the image first, with `docker compose build`",
         "ports" | "expose" => "no port is published on the host; use `schism exec`",
         "networks" | "network_mode" | "links" => "all nodes share one emulated network",
-        "depends_on" => "all nodes start together",
         "healthcheck" => "the client's `status` decides when a node is ready",
         "restart" => "an exit that no fault caused counts as a crash",
+        "tmpfs" => TMPFS,
         "user" => "the image's USER applies",
         "deploy" => "only `replicas` applies",
         "secrets" | "configs" => "add them under `[secrets]` or `[files]`",
@@ -99,24 +122,32 @@ impl Project<'_> {
         ]
         .into_iter()
         .chain(aliases);
-        let mut argv = node
-            .get("entrypoint")
-            .map_or_else(|| Ok(vec!["entrypoint".to_owned()]), words)?;
-        argv.extend(
-            node.get("command")
-                .map(words)
-                .transpose()?
-                .unwrap_or_default(),
-        );
+        let mut argv = match node.get("entrypoint") {
+            Some(entrypoint) => self.words(name, entrypoint)?,
+            None => vec!["entrypoint".to_owned()],
+        };
+        if let Some(command) = node.get("command") {
+            argv.extend(self.words(name, command)?);
+        }
+        let aliases: Vec<String> = aliases.flatten().map(str::to_owned).collect();
         if argv.is_empty() {
             return Err(node.error("an empty `entrypoint` needs a `command`"));
         }
-        let service = Service {
+        let mut service = Service {
             name: name.to_owned(),
+            node: String::new(),
+            origin: super::select::origin(node).unwrap_or_default(),
+            depends_on: names(node, "depends_on"),
+            qualified_names: self.qualified(&aliases, node),
+            plain_argv: argv
+                .iter()
+                .map(|word| self.variables.references.resolve(word))
+                .collect(),
+            settings: String::new(),
             image: node
                 .text_of("image")
                 .map_or_else(|| format!("{}-{name}", self.name), str::to_owned),
-            aliases: aliases.flatten().map(str::to_owned).collect(),
+            aliases,
             addresses: networks()
                 .filter_map(|network| network.text_of("ipv4_address"))
                 .map(str::to_owned)
@@ -134,7 +165,100 @@ impl Project<'_> {
                 .chain(node.items_of("expose"))
                 .find_map(container_port),
         };
+        service.settings = self.variables.references.resolve(&service.all_settings());
+        self.list_credentials(&service);
         Ok(vec![service; replicas(node)?])
+    }
+
+    /// `NAME.NETWORK`, with and without the project's prefix.
+    fn qualified(&self, aliases: &[String], node: &Node) -> Vec<String> {
+        let networks = names(node, "networks")
+            .into_iter()
+            .chain(["default".to_owned()]);
+        let networks = networks.flat_map(|network| [format!("{}_{network}", self.name), network]);
+        networks
+            .flat_map(|network| {
+                aliases
+                    .iter()
+                    .map(move |alias| format!("{alias}.{network}"))
+            })
+            .collect()
+    }
+
+    /// Lists the credentials that the Compose file or a mounted file spells out.
+    fn list_credentials(&mut self, service: &Service) {
+        let variables = service
+            .environment
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let words: Vec<&str> = service
+            .argv
+            .iter()
+            .flat_map(|word| word.split([' ', '=']))
+            .collect();
+        let options = words
+            .windows(2)
+            .filter(|pair| pair[0].starts_with('-') && !pair[1].starts_with('-'));
+        let lines = service.files.values().flat_map(|text| text.lines());
+        let entries = lines
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.trim().split_once([' ', '=', ':']));
+        for (name, value) in variables
+            .chain(options.map(|pair| (pair[0], pair[1])))
+            .chain(entries)
+        {
+            if is_credential(name, value.trim()) {
+                let what = format!(
+                    "{name} is plain text in system.toml, which results include; move it to `[secrets]`"
+                );
+                self.omissions.add(&service.name, what);
+            }
+        }
+    }
+
+    /// The words of a command, which is a list or one string.
+    fn words(&mut self, service: &str, node: &Node) -> Result<Vec<String>, ComposeError> {
+        let Value::Text(line) = &node.value else {
+            return node
+                .items()
+                .iter()
+                .map(|item| item.text().map(str::to_owned))
+                .collect();
+        };
+        // In Compose, `#` does not begin a comment.
+        let split = |line: &str| {
+            let words = shell_words::split(&line.replace('#', "\0"))
+                .map_err(|error| node.error(error.to_string()))?;
+            Ok(words
+                .iter()
+                .map(|word| word.replace('\0', "#"))
+                .collect::<Vec<_>>())
+        };
+        let end = first_operator(line).inspect(|_| {
+            self.omissions.add(service, "the command from its first unquoted `;`, `&`, `|`, `<` or `>`, which Compose drops too");
+        });
+        let line = &line[..end.unwrap_or(line.len())];
+        let references = &self.variables.references;
+        let mut words = split(line)?;
+        // Compose substitutes before it splits, so an unquoted variable may be several words.
+        for word in words
+            .iter_mut()
+            .filter(|word| word.contains(REFERENCE_MARK))
+        {
+            let with_value = line.replace(&**word, &references.resolve(word));
+            if split(&with_value)?.len() > split(line)?.len() {
+                let parts = word.split(REFERENCE_MARK).enumerate();
+                let parts = parts.map(|(at, part)| {
+                    if at % 2 == 1 {
+                        format!("{SPLIT}{part}")
+                    } else {
+                        part.to_owned()
+                    }
+                });
+                *word = parts.collect::<Vec<_>>().join(&REFERENCE_MARK.to_string());
+            }
+        }
+        Ok(words)
     }
 
     fn environment(
@@ -151,7 +275,7 @@ impl Project<'_> {
             if path.exists() || file.text_of("required") != Some("false") {
                 environment.extend(
                     self.variables
-                        .read_file(&path)
+                        .refer_to_file(&path)
                         .map_err(|why| file.error(why))?,
                 );
             }
@@ -172,11 +296,9 @@ impl Project<'_> {
                 self.variables.unset.insert(name.to_owned());
             }
         }
-        environment.retain(|name, value| {
+        environment.retain(|name, _| {
             if !is_shell_name(name) {
                 self.omissions.add(service, format!("variable `{name}`: a shell cannot export this name; set it with ENV in the image"));
-            } else if is_secret(name, value) {
-                self.omissions.add(service, format!("{name} is plain text in system.toml, which results include; move it to `[secrets]`"));
             }
             is_shell_name(name)
         });
@@ -202,6 +324,7 @@ impl Project<'_> {
                 || volume.text_of("type") == Some("bind")
             {
                 true => self.mounted_text(source),
+                false if volume.text_of("type") == Some("tmpfs") => Err(TMPFS),
                 false => Err(
                     "data stays in the container, where it survives kills; disk faults need `data` in system.toml",
                 ),
@@ -265,18 +388,33 @@ fn assignments(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
     }
 }
 
-fn words(node: &Node) -> Result<Vec<String>, ComposeError> {
-    let Value::Text(line) = &node.value else {
-        return node
-            .items()
-            .iter()
-            .map(|item| item.text().map(str::to_owned))
-            .collect();
-    };
-    // In Compose, `#` does not begin a comment.
-    let words = shell_words::split(&line.replace('#', "\0"))
-        .map_err(|error| node.error(error.to_string()))?;
-    Ok(words.iter().map(|word| word.replace('\0', "#")).collect())
+/// The keys of a mapping, or the items of a list.
+fn names(service: &Node, key: &str) -> Vec<String> {
+    let keys = service
+        .get(key)
+        .into_iter()
+        .flat_map(Node::entries)
+        .map(|(name, _)| name.as_str());
+    let items = service
+        .items_of(key)
+        .iter()
+        .filter_map(|item| item.text().ok());
+    keys.chain(items).map(str::to_owned).collect()
+}
+
+/// The position of the first shell operator outside quotes.
+fn first_operator(line: &str) -> Option<usize> {
+    let (mut quote, mut chars) = (None, line.char_indices());
+    while let Some((at, c)) = chars.next() {
+        match (quote, c) {
+            (None | Some('"'), '\\') => drop(chars.next()),
+            (None, '"' | '\'') => quote = Some(c),
+            (None, ';' | '&' | '|' | '<' | '>') => return Some(at),
+            _ if quote == Some(c) => quote = None,
+            _ => {}
+        }
+    }
+    None
 }
 
 fn container_port(port: &Node) -> Option<u16> {

@@ -1,49 +1,54 @@
 //! Compose's variable interpolation and environment files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Encloses the name of a secret in place of its value. It is a Unicode noncharacter.
-pub(super) const SECRET_MARK: char = '\u{fdd0}';
+use super::references::{Reference, References};
+
 const NESTING_MAX: usize = 32;
+/// These describe the conversion, not a later run.
+const LITERAL: &[&str] = &["COMPOSE_PROJECT_NAME", "PWD", "HOME"];
 
 /// The variables of the process environment, and then those of environment files.
 #[derive(Default)]
 pub(super) struct Variables {
     from_files: BTreeMap<String, String>,
+    /// The project's `.env`, if it has one.
+    project_file: Option<PathBuf>,
+    /// Whether variables expand to references instead of values.
+    is_referring: bool,
+    pub(super) references: References,
     /// Variables that were used without a value or a default.
     pub(super) unset: BTreeSet<String>,
 }
 
-/// Whether a variable looks like a credential.
-pub(super) fn is_secret(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    [
-        "PASSWORD",
-        "PASSWORDS",
-        "PASSWD",
-        "PASS",
-        "SECRET",
-        "TOKEN",
-        "_KEY",
-    ]
-    .iter()
-    .any(|end| name.ends_with(end))
-        && !name.ends_with("CLUSTER_TOKEN")
-        && is_shell_name(&name)
-        && !matches!(value, "" | "yes" | "no" | "true" | "false")
-        && !value.contains(SECRET_MARK)
+/// The value that the last of these environment files gives a variable. It may refer to earlier ones.
+///
+/// # Errors
+/// Why a file cannot be read, or that the variable is not in it.
+pub fn value_in_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
+    let (mut variables, mut value) = (Variables::default(), None);
+    for file in files {
+        let entries = variables.read_file(file)?;
+        value = entries
+            .iter()
+            .rfind(|(other, _)| other == name)
+            .map(|(_, value)| value.clone());
+        variables.from_files.extend(entries);
+    }
+    let last = files.last().map(|file| file.display().to_string());
+    value.ok_or_else(|| format!("{} does not set {name}", last.unwrap_or_default()))
+}
+
+/// The command that prints a variable of environment files.
+fn file_command<'a>(name: &str, files: impl Iterator<Item = &'a Path>) -> String {
+    let files = files.map(|file| systems::quote(&file.to_string_lossy()));
+    let words: Vec<String> = std::iter::once(systems::quote(name)).chain(files).collect();
+    format!(r#""$SCHISM" env-file {}"#, words.join(" "))
 }
 
 pub(super) fn is_shell_name(name: &str) -> bool {
     !name.is_empty() && split_name(name).1.is_empty()
-}
-
-fn concealed(name: &str, value: String) -> String {
-    match is_secret(name, &value) {
-        true => format!("{SECRET_MARK}{}{SECRET_MARK}", name.to_ascii_uppercase()),
-        false => value,
-    }
 }
 
 fn split_name(text: &str) -> (&str, &str) {
@@ -67,7 +72,9 @@ fn split_braced(text: &str) -> Result<(&str, &str), String> {
             _ => {}
         }
     }
-    Err("`${` has no closing brace; write `$$` for a literal `$`".to_owned())
+    // A default may contain an opening brace of its own.
+    let unclosed = || "`${` has no closing brace; write `$$` for a literal `$`".to_owned();
+    text.rsplit_once('}').ok_or_else(unclosed)
 }
 
 impl Variables {
@@ -80,15 +87,51 @@ impl Variables {
         if path.is_file() {
             let entries = variables.read_file(&path)?;
             variables.from_files.extend(entries);
+            variables.project_file = Some(path);
         }
+        variables.is_referring = true;
         Ok(variables)
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<String> {
-        let value = std::env::var(name)
-            .ok()
-            .or_else(|| self.from_files.get(name).cloned());
-        value.map(|value| concealed(name, value))
+    pub(super) fn get(&mut self, name: &str) -> Option<String> {
+        let in_file = self.from_files.get(name);
+        let value = std::env::var(name).ok().or(in_file.cloned())?;
+        if !self.is_referring || LITERAL.contains(&name) {
+            return Some(value);
+        }
+        let mut command = format!("printenv {}", systems::quote(name));
+        if in_file.is_some() {
+            command += &format!(
+                " || {}",
+                file_command(name, self.project_file.as_deref().into_iter())
+            );
+        }
+        let variable = name.to_owned();
+        Some(self.references.add(Reference {
+            variable,
+            value,
+            command,
+        }))
+    }
+
+    /// The entries of a service's `env_file`, as references.
+    pub(super) fn refer_to_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
+        self.is_referring = false;
+        let entries = self.read_file(path);
+        self.is_referring = true;
+        let project_file = self.project_file.as_deref().filter(|file| *file != path);
+        let refer = |(variable, value): (String, String)| {
+            let command = file_command(&variable, project_file.into_iter().chain([path]));
+            (
+                variable.clone(),
+                self.references.add(Reference {
+                    variable,
+                    value,
+                    command,
+                }),
+            )
+        };
+        Ok(entries?.into_iter().map(refer).collect())
     }
 
     pub(super) fn expand(&mut self, mut text: &str) -> Result<String, String> {
@@ -137,7 +180,7 @@ impl Variables {
     }
 
     /// The entries of an environment file, which may refer to earlier ones.
-    pub(super) fn read_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
+    fn read_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
         let text = super::read_text(path).map_err(|error| error.in_words())?;
         let (outer, mut entries) = (self.from_files.clone(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
@@ -152,7 +195,7 @@ impl Variables {
             let value = self
                 .file_value(value)
                 .map_err(|why| format!("{}:{number}: {why}", path.display()))?;
-            let (name, value) = (name.trim().to_owned(), concealed(name.trim(), value));
+            let name = name.trim().to_owned();
             self.from_files.insert(name.clone(), value.clone());
             entries.push((name, value));
         }

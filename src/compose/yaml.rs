@@ -1,5 +1,5 @@
 //! Builds a tree from the events of a YAML parser, with aliases and merge keys resolved. Scalars
-//! stay text, and every node keeps its line.
+//! are text, and every node keeps its line.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,24 @@ pub(super) fn parse(
     Ok(root)
 }
 
-fn expand_values(
+/// An unquoted scalar as Compose passes it on: `True` is `true`, `0755` is `493`, and `1.10` is `1.1`.
+fn normalized(text: &str) -> String {
+    let radix = |prefix: &str, radix| i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok();
+    let is_decimal = text.contains('.') && text.chars().all(|c| c.is_ascii_digit() || c == '.');
+    match text {
+        "True" | "TRUE" | "False" | "FALSE" => text.to_lowercase(),
+        _ if is_decimal => text
+            .parse::<f64>()
+            .map_or(text.to_owned(), |number| number.to_string()),
+        _ => radix("0x", 16)
+            .or(radix("0o", 8))
+            .or(radix("0", 8))
+            .map_or(text.to_owned(), |number| number.to_string()),
+    }
+}
+
+/// Passes each string value through `expand`.
+pub(super) fn expand_values(
     node: &mut Node,
     expand: &mut dyn FnMut(&str) -> Result<String, String>,
 ) -> Result<(), ComposeError> {
@@ -152,6 +169,9 @@ impl Builder<'_> {
                 if matches!(&*text, "" | "~" | "null" | "Null" | "NULL") =>
             {
                 (Value::Null, anchor, None)
+            }
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+                (Value::Text(normalized(&text)), anchor, None)
             }
             Event::Scalar(text, _, anchor, tag) => (Value::Text(text.into_owned()), anchor, tag),
             Event::SequenceStart(anchor, tag) => {

@@ -1,6 +1,8 @@
 //! Compares the functions that a cell needs with those that its clients support. `run` and `plan`
 //! refuse the same cells; they differ only in how they learn the functions.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use cluster::Backend;
@@ -22,9 +24,12 @@ pub struct ClientReview {
     /// The clients whose functions are unknown, and why.
     pub warnings: Vec<String>,
     may_start: bool,
-    /// The functions of each client so far, by the digest of its system and its parameters.
-    known: Vec<(String, Params, Option<Vec<String>>)>,
+    /// The functions of each client so far.
+    known: BTreeMap<ClientKey, Option<Vec<String>>>,
 }
+
+/// The name and directory of a system, and its client's command.
+type ClientKey = (String, Option<PathBuf>, String);
 
 /// Checks the clients of a suite without a cluster. With `may_start`, clients of the local backend
 /// are started for their handshake, unless a built-in definition lists their functions.
@@ -59,9 +64,12 @@ impl ClientReview {
             let why = "it was not started; list its `functions` in system.toml";
             return declared.or_else(|| self.unknown(system, why));
         }
-        let digest = system.folder().digest();
-        let mut known = self.known.iter();
-        if let Some((.., can)) = known.find(|(other, with, _)| *other == digest && with == params) {
+        let key = (
+            system.name().to_owned(),
+            system.directory(),
+            system.client_line(params, "schism").unwrap_or_default(),
+        );
+        if let Some(can) = self.known.get(&key) {
             return can.clone();
         }
         let exe = own_executable().unwrap_or_else(|_| "schism".to_owned());
@@ -74,7 +82,7 @@ impl ClientReview {
             // A suite may be planned on a host that will not run it.
             Err(error) => declared.or_else(|| self.unknown(system, &error.to_string())),
         };
-        self.known.push((digest, params.clone(), can.clone()));
+        self.known.insert(key, can.clone());
         can
     }
 

@@ -14,5 +14,5 @@ pub use programs::{
     EVENTS, HELPERS, Programs, VERSION, client, copy, executable_on, log_of, own_executable,
     running, service_names, shell,
 };
-pub use readiness::{Observers, settle};
+pub use readiness::{Observers, has_leader, settle};
 pub use startup::{HELLO_WITHIN, start};

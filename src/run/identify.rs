@@ -1,7 +1,7 @@
 //! Identifies the system under test by its reported version and the digests of its executables.
 //! Both are read on the first server once all servers are ready.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,7 +36,21 @@ impl Run {
             true => "host",
             false => "image",
         };
+        let mut options = BTreeSet::new();
+        for node in cluster.nodes() {
+            options.extend(
+                cluster
+                    .container(node.name())
+                    .into_iter()
+                    .flat_map(|(_, options)| options),
+            );
+        }
+        let options = Vec::from_iter(options).join(" ");
         let facts = [
+            (
+                "container-privileges",
+                if options.is_empty() { "none" } else { &options },
+            ),
             ("image", image.name.as_str()),
             ("image-id", &image.id),
             ("image-user", user),
@@ -45,6 +59,18 @@ impl Run {
         self.image = facts
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
+        for role in self
+            .cell
+            .system
+            .roles()
+            .iter()
+            .filter(|role| role.image.is_some())
+        {
+            if let Some((image, _)) = cluster.container(&role.nodes[0]) {
+                let value = format!("{} ({})", image.name, image.id);
+                self.image.insert(format!("image-of-{}", role.name), value);
+            }
+        }
         let digest = image.id.trim_start_matches("sha256:").to_owned();
         self.programs.insert("container image".to_owned(), digest);
     }

@@ -16,7 +16,7 @@ pub async fn keep_up(spec: RunSpec<'_>, listener: Listener) -> Vec<String> {
     let mut run = Run::new(spec);
     run.listener = Some(listener);
     run.live().await;
-    run.hide_secrets();
+    run.hide_secrets(None);
     run.stages
         .into_iter()
         .filter_map(|stage| stage.error)
@@ -48,7 +48,7 @@ impl Run {
 
     fn announce(&self) {
         let rows = self.nodes.iter().map(|node| {
-            let address = match self.cell.system.port() {
+            let address = match self.cell.system.port_of(&node.name) {
                 port @ 1.. if self.layout.servers.contains(&node.name) => {
                     format!("{}:{port}", node.addr)
                 }

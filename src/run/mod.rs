@@ -35,6 +35,7 @@ pub mod observe;
 mod observed;
 mod ports;
 pub mod recorder;
+mod secrets;
 mod settle;
 mod state;
 pub mod supervisor;
@@ -93,10 +94,14 @@ pub async fn run(spec: RunSpec<'_>) -> RunResult {
     match run.written.drawn(run.seed) {
         Ok(cell) => {
             run.cell = cell;
+            let permissions = std::fs::metadata(&run.dir).map(|dir| dir.permissions());
             run.live().await;
-            run.hide_secrets();
+            run.hide_secrets(permissions.ok());
         }
         Err(error) => run.failed("plan", error.to_string()),
+    }
+    if let Err(error) = report::inventory::record(&run.dir) {
+        run.notes.push(error.to_string());
     }
     let history = run.read_history();
     let result = run.conclude(history, clock).await;
@@ -194,10 +199,8 @@ impl Run {
 
     /// The stages that need a cluster. A failure is in `stages` afterwards.
     async fn live(&mut self) {
-        for system in [self.cell.system.clone(), self.cell.resource.clone()] {
-            if let Err(error) = system.ask_secrets().await {
-                return self.failed("system", error.to_string());
-            }
+        if let Err(why) = self.fetch_secrets().await {
+            return self.failed("system", why);
         }
         if let Err(why) = self.check_health().await {
             return self.failed("system", why);
@@ -220,19 +223,14 @@ impl Run {
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
             _ => CLUSTER_WITHIN,
         };
-        let actions: Vec<_> = self
-            .written
-            .actions()
-            .into_iter()
-            .map(|(_, action)| action)
-            .collect();
-        let isolated = crate::machines::isolated(&self.written);
+        let needs = crate::backend::needs(&self.written);
         let made = async {
             match self.cell.attach {
                 Some(_) => {
-                    cluster::create_attached(&spec, &isolated, &self.cell.attached_nodes()).await
+                    cluster::create_attached(&spec, &needs.isolated, &self.cell.attached_nodes())
+                        .await
                 }
-                None => cluster::create_isolating(&spec, &actions, &isolated).await,
+                None => cluster::create_with(&spec, &needs).await,
             }
         };
         let made = tokio::time::timeout(within, made).await;
@@ -301,26 +299,6 @@ impl Run {
         self.systems()
             .map(|(system, dir)| deploy::copy(system, &self.dir.join(dir)))
             .collect()
-    }
-
-    /// Overwrites the secrets of the systems in all that was written and said so far: everything
-    /// else is made of that.
-    fn hide_secrets(&mut self) {
-        let cell = self.cell.clone();
-        for secrets in [cell.system.secrets(), cell.resource.secrets()] {
-            let stages = self.stages.iter_mut();
-            for said in stages
-                .filter_map(|stage| stage.error.as_mut())
-                .chain(&mut self.notes)
-                .chain(self.faults.iter_mut().map(|fault| &mut fault.evidence))
-            {
-                *said = secrets.hide(std::mem::take(said));
-            }
-            if let Err((file, error)) = secrets.hide_in(&self.dir) {
-                let why = format!("cannot redact {file}, which may contain secrets: {error}");
-                self.failed("secrets", why);
-            }
-        }
     }
 
     /// Everything between the cluster's coming up and its going down.

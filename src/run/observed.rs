@@ -5,11 +5,13 @@
 
 mod aim;
 mod departures;
+mod followed;
 mod grants;
 mod line;
 mod log;
 mod merge;
 mod source;
+mod timestamp;
 
 use std::time::Duration;
 

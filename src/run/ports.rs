@@ -29,7 +29,7 @@ pub async fn ensure_free(cell: &Cell, layout: &Layout, cluster: &Cluster) -> Res
             _ if cell.is_attached(node.name()) => continue,
             Some(role) => role.ports.clone(),
             None if layout.clients.iter().any(|client| client == node.name()) => continue,
-            None => cell.definition(node.name()).ports().collect(),
+            None => cell.definition(node.name()).ports_of(node.name()).collect(),
         };
         wanted.extend(
             ports

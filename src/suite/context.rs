@@ -1,6 +1,10 @@
 //! The source text of a spec, and helpers that read its values. Errors carry a location and a hint.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use checkers::params::ParamError;
 use params::{Param, Params, SpecError, did_you_mean, parse_duration};
@@ -8,17 +12,60 @@ use serde_json::{Map, Value};
 use systems::System;
 use toml::Spanned;
 
+use super::names::CellIds;
 use super::raw::RawParams;
 
 /// The text of a spec.
 pub(super) struct Context<'a> {
     pub(super) path: &'a str,
     pub(super) source: &'a str,
+    /// The ids of the cells so far.
+    pub(super) ids: RefCell<CellIds>,
+    /// The systems that they use, by directory.
+    pub(super) systems: RefCell<BTreeMap<PathBuf, Arc<System>>>,
+    /// The warnings about each valid configuration so far. Cells share few, and rendering is slow.
+    reviews: RefCell<BTreeMap<Configuration, Vec<String>>>,
+}
+
+/// The address of a system, a number of nodes, and parameters as JSON.
+type Configuration = (*const System, usize, String);
+
+impl<'a> Context<'a> {
+    pub(super) fn new(path: &'a str, source: &'a str) -> Context<'a> {
+        Context {
+            path,
+            source,
+            ids: RefCell::default(),
+            systems: RefCell::default(),
+            reviews: RefCell::default(),
+        }
+    }
 }
 
 impl Context<'_> {
     pub(super) fn at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
         SpecError::at(self.path, self.source, span, message)
+    }
+
+    /// Validates the templates of a system, and returns its warnings.
+    pub(super) fn review(
+        &self,
+        system: &Arc<System>,
+        nodes: usize,
+        params: &Params,
+    ) -> Result<Vec<String>, SpecError> {
+        let key = (
+            Arc::as_ptr(system),
+            nodes,
+            serde_json::to_string(params).unwrap_or_default(),
+        );
+        if let Some(warnings) = self.reviews.borrow().get(&key) {
+            return Ok(warnings.clone());
+        }
+        system.validate(nodes, params)?;
+        let warnings = system.warnings(nodes, params);
+        self.reviews.borrow_mut().insert(key, warnings.clone());
+        Ok(warnings)
     }
 
     pub(super) fn lookup<'a, T>(

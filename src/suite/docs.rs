@@ -384,6 +384,8 @@ Explicit values take precedence. The `plan.toml` of a run has the values that we
 const MATRIX: &str = r#"
 ## A matrix
 
+A suite may have up to 100,000 cells, counted before `without` removes any.
+
 ```toml
 [[matrix]]
 etcd = { system = "etcd" }

@@ -107,7 +107,7 @@ pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
 }
 
 fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecError> {
-    let context = Context { path, source };
+    let context = Context::new(path, source);
     let mut raw: RawSuite = toml::from_str(source)
         .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
     let name = raw.name.get_ref().clone();
@@ -134,8 +134,10 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
         }
         let included = read(&here.join(include.get_ref()), true)?;
         for cell in included.cells {
-            let others = suite.cells.iter().map(|cell| cell.id.as_str());
-            names::check_cell(&cell.id, others)
+            context
+                .ids
+                .borrow_mut()
+                .add(&cell.id)
                 .map_err(|why| context.at(include.span(), format!("cell `{}`: {why}", cell.id)))?;
             let suite_name = suite.name.clone();
             suite.cells.push(Cell {
@@ -169,9 +171,9 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
             span: span.clone(),
             raw: cell.over(&raw.defaults),
         };
-        let cell = context.cell(&suite, &origin.raw, span, &mut usage)?;
+        let (cell, warnings) = context.cell(&suite, &origin.raw, span, &mut usage)?;
         suite.origins.insert(cell.id.clone(), origin);
-        suite.warnings.extend(cell.warnings());
+        suite.warnings.extend(warnings);
         suite.cells.push(cell);
     }
     suite.warnings.extend(usage.check(&context)?);

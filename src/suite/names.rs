@@ -1,5 +1,9 @@
 //! Validates suite names and cell ids, each of which must name a directory inside the results.
 
+use std::collections::BTreeMap;
+
+use super::raw::CELLS_MAX;
+
 /// The longest name, in characters: folders and files below it have names, too.
 const CHARS_MAX: usize = 120;
 
@@ -10,6 +14,7 @@ const TAKEN: &[&str] = &[
     "junit.xml",
     "metrics.prom",
     "night.json",
+    "skipped.json",
     "summary.json",
     "summary.md",
 ];
@@ -35,6 +40,8 @@ pub enum NameError {
     Case(String),
     #[error("the results directory would overlap with that of cell `{0}`")]
     Inside(String),
+    #[error("a suite may have at most {CELLS_MAX} cells: split it")]
+    TooMany,
 }
 
 /// Whether a suite may have this name.
@@ -52,10 +59,7 @@ pub fn check_suite(name: &str) -> Result<(), NameError> {
 ///
 /// # Errors
 /// Why it may not.
-pub fn check_cell<'a>(
-    id: &str,
-    others: impl IntoIterator<Item = &'a str>,
-) -> Result<(), NameError> {
+fn check_cell<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !id.chars().all(fits) {
         return Err(NameError::Characters);
@@ -85,6 +89,29 @@ pub fn check_cell<'a>(
         }
     }
     Ok(())
+}
+
+/// The ids of a suite's cells, by their directories in lower case.
+#[derive(Default)]
+pub struct CellIds(BTreeMap<String, String>);
+
+impl CellIds {
+    /// Adds an id.
+    ///
+    /// # Errors
+    /// Why a cell cannot have it.
+    pub fn add(&mut self, id: &str) -> Result<(), NameError> {
+        if self.0.len() == CELLS_MAX {
+            return Err(NameError::TooMany);
+        }
+        let own = format!("{}/", id.to_ascii_lowercase());
+        // No directory here is inside another, so only a neighbor in order can overlap.
+        let before = self.0.range(..own.clone()).next_back();
+        let neighbors = before.into_iter().chain(self.0.range(own.clone()..).next());
+        check_cell(id, neighbors.map(|(_, other)| other.as_str()))?;
+        self.0.insert(own, id.to_owned());
+        Ok(())
+    }
 }
 
 fn check_length(name: &str) -> Result<(), NameError> {

@@ -3,7 +3,7 @@
 //! Keys that are not declared here are rejected. Values keep their source spans, so that later
 //! errors can point to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
@@ -14,6 +14,9 @@ use toml::Spanned;
 
 /// A table of parameters: names and values with their places.
 pub type RawParams = BTreeMap<Spanned<String>, Spanned<toml::Value>>;
+
+/// The most cells that a suite may have, before `without` removes any.
+pub const CELLS_MAX: usize = 100_000;
 
 /// A byte range of the file.
 type Span = Range<usize>;
@@ -75,6 +78,18 @@ impl RawSuite {
                 "only a `[[cell]]` has an `id`: remove it here".to_owned(),
             ));
         }
+        let mut count = 1_usize;
+        for table in &self.matrix {
+            count = count.saturating_mul(table.len().max(1));
+            if let Some(name) = table.keys().next().filter(|_| count > CELLS_MAX) {
+                return Err((
+                    name.span(),
+                    format!(
+                        "this table brings the matrix to {count} cells, and the limit is {CELLS_MAX}: split the suite"
+                    ),
+                ));
+            }
+        }
         let mut all: Vec<(RawCell, Range<usize>)> = Vec::new();
         for table in std::mem::take(&mut self.matrix) {
             let mut parts: Vec<_> = table.into_iter().collect();
@@ -102,17 +117,12 @@ impl RawSuite {
                 return Err((begin.span(), message));
             }
         }
-        let made = all.len();
-        let mut written = BTreeSet::new();
+        let mut of_matrix: BTreeMap<_, _> = all.iter().map(|(cell, _)| id(cell)).zip(0..).collect();
         for cell in std::mem::take(&mut self.cells) {
             let (span, cell) = (cell.span(), cell.into_inner());
             // A repeated id becomes a cell of its own, and is refused as a duplicate.
-            let is_first = written.insert(id(&cell));
-            match all[..made]
-                .iter_mut()
-                .find(|(other, _)| is_first && id(other) == id(&cell))
-            {
-                Some((other, place)) => (*other, *place) = (cell.over(other), span),
+            match of_matrix.remove(&id(&cell)) {
+                Some(at) => all[at] = (cell.over(&all[at].0), span),
                 None => all.push((cell, span)),
             }
         }

@@ -1,6 +1,7 @@
 //! Resolves a parsed cell: looks up names, validates parameters against the declarations of the
 //! workload, system and faults, and fills in defaults.
 
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::context::Context;
 use super::raw::RawCell;
 use super::schedule::Schedule;
 use super::usage::Usage;
-use super::{Cell, Suite, VAULT, fields, names};
+use super::{Cell, Suite, VAULT, fields};
 use crate::backend;
 
 impl Context<'_> {
@@ -65,7 +66,13 @@ impl Context<'_> {
                     "paths are relative to this file; `schism init` creates a system directory",
                 ));
             }
-            return System::load(&dir);
+            return match self.systems.borrow_mut().entry(dir) {
+                Entry::Occupied(loaded) => Ok(loaded.get().clone()),
+                Entry::Vacant(entry) => {
+                    let system = System::load(entry.key())?;
+                    Ok(entry.insert(system).clone())
+                }
+            };
         }
         let known = systems::SYSTEMS.iter().map(|system| system.name());
         self.lookup("system", name, systems::find(text), known)
@@ -120,35 +127,40 @@ impl Context<'_> {
         Ok((resource, params))
     }
 
-    /// Resolves one cell.
+    /// Resolves one cell, and returns it with its warnings.
     pub(super) fn cell(
         &self,
         suite: &Suite,
         raw: &RawCell,
         span: Range<usize>,
         usage: &mut Usage,
-    ) -> Result<Cell, SpecError> {
+    ) -> Result<(Cell, Vec<String>), SpecError> {
         let id = self.required("id", raw.id.as_ref(), &span)?;
-        let others = suite.cells.iter().map(|cell| cell.id.as_str());
-        names::check_cell(id.get_ref(), others)
+        self.ids
+            .borrow_mut()
+            .add(id.get_ref())
             .map_err(|why| self.at(id.span(), why.to_string()))?;
         let system = self.system(self.required("system", raw.system.as_ref(), &span)?)?;
         let workload = self.workload(raw, &system)?;
         let workload_params = self.params(workload.params(), &raw.workload_params)?;
-        let nodes = self.count(raw.nodes.as_ref(), &fields::NODES)?;
+        let nodes = match (&raw.nodes, system.default_nodes()) {
+            (None, Some(declared)) => declared,
+            (given, _) => self.count(given.as_ref(), &fields::NODES)?,
+        };
         let system_params = self.system_params(&system, &raw.system_params)?;
         let misconfigured = |error: SpecError| {
             self.at(span.clone(), error.message)
                 .help(format!("see {}", error.path))
         };
-        system
-            .validate(nodes, &system_params)
+        let mut warnings = self
+            .review(&system, nodes, &system_params)
             .map_err(misconfigured)?;
         let (resource, resource_params) =
             self.resource(raw, workload.vault(&workload_params), usage)?;
-        resource
-            .validate(1, &resource_params)
-            .map_err(misconfigured)?;
+        warnings.extend(
+            self.review(&resource, 1, &resource_params)
+                .map_err(misconfigured)?,
+        );
         let max_harmed = raw.max_harmed.as_ref();
         let max_harmed = max_harmed.map(|max| self.count(Some(max), &fields::MAX_HARMED));
         let coverage = raw.coverage.clone().unwrap_or_default();
@@ -201,7 +213,12 @@ impl Context<'_> {
         self.faults(raw, &mut cell, usage)?;
         cell.check_role_faults()
             .map_err(|(message, remedy)| self.at(span, message).help(remedy))?;
-        Ok(cell)
+        warnings.extend(cell.warnings());
+        let warnings = warnings
+            .iter()
+            .map(|warning| format!("{}: {warning}", cell.id))
+            .collect();
+        Ok((cell, warnings))
     }
 
     /// An `image` without a `backend` selects one that can run it.

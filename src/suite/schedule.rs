@@ -149,8 +149,7 @@ impl Cell {
 
     /// Warnings about a plan that is allowed, but may show nothing.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.system.warnings(self.nodes, &self.system_params);
-        warnings.extend(self.resource.warnings(1, &self.resource_params));
+        let mut warnings = Vec::new();
         if !self.faults.is_empty()
             && let Ok(plan) = Plan::new(self.roster(), 0, self.faults.clone(), self.max_harmed)
         {
@@ -166,9 +165,6 @@ impl Cell {
             }
         }
         warnings
-            .iter()
-            .map(|warning| format!("{}: {warning}", self.id))
-            .collect()
     }
 
     fn lease_ns(&self) -> Option<u64> {

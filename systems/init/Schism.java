@@ -35,6 +35,10 @@ final class Schism {
             this(f, node, key, value, process, countdown, new ConcurrentHashMap<>());
         }
 
+        Op(String f, String node, String key, Object value, long timeoutMs) {
+            this(f, node, key, value, 0, new Countdown(timeoutMs));
+        }
+
         /**
          * Names the server and the consensus group or shard that serve the operation; either may be null. Call it before
          * sending, so that a failure names them too.

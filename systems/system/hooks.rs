@@ -4,10 +4,13 @@ use std::path::{Component, Path};
 use std::time::Duration;
 
 use params::{Params, SpecError};
+use regex::bytes::RegexSet;
 use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
 
 use super::roles::Placement;
+use super::services::Shorthand;
+pub use super::time_zone::TimeZone;
 use super::{System, Text};
 use crate::Server;
 use crate::template::{BUILT_IN, Place, variable};
@@ -42,7 +45,7 @@ impl Setup {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EventSource {
-    /// A growing file in the node's directory: the input of `run`, or else the events themselves.
+    /// A log file in the node's directory: the input of `run`, or else the events themselves.
     pub follow: Option<String>,
     /// A command that prints the events.
     pub run: Option<Hook>,
@@ -51,6 +54,20 @@ pub struct EventSource {
     pub on: Placement,
     /// The service that holds the lock, where its nodes run several.
     pub service: Option<String>,
+    /// The zone of timestamps that name none.
+    #[serde(rename = "time-zone")]
+    pub time_zone: Option<TimeZone>,
+    /// Matches the lines that are not events.
+    #[serde(default, deserialize_with = "patterns")]
+    pub ignore: RegexSet,
+}
+
+fn patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::Error> {
+    let patterns = match Shorthand::<String, Vec<String>>::deserialize(deserializer)? {
+        Shorthand::Scalar(pattern) => vec![pattern],
+        Shorthand::Full(patterns) => patterns,
+    };
+    RegexSet::new(patterns).map_err(de::Error::custom)
 }
 
 /// A user-defined fault.
@@ -204,7 +221,7 @@ impl System {
             server: Some(context.server),
             cluster: context.members,
             member: context.member,
-            port: self.port,
+            ports: &self.layout.ports,
             schism: context.schism,
         };
         self.fill(&Text::from(hook.0.clone()), place, params)

@@ -63,7 +63,7 @@ impl System {
                 .iter()
                 .filter(|node| role.nodes.contains(&node.name));
             let nodes: Vec<Value> = nodes
-                .map(|node| Value::from_object(of_node(0, node, self.port)))
+                .map(|node| Value::from_object(of_node(0, node, &self.layout.ports)))
                 .collect();
             names.extend(
                 nodes
@@ -122,8 +122,7 @@ impl System {
     /// If `setup` left one empty or too short.
     pub fn set_secrets(&self, all: secrets::Secrets) -> Result<(), SecretError> {
         if let Some((name, _)) = all
-            .env()
-            .iter()
+            .masked()
             .find(|(_, value)| value.len() < secrets::LEAST_BYTES)
         {
             return Err(SecretError::Line {

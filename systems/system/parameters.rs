@@ -123,9 +123,6 @@ impl System {
     /// not refused, because it still labels the result.
     pub fn warnings(&self, nodes: usize, params: &Params) -> Vec<String> {
         let mut warnings = Vec::new();
-        let Ok(rendered) = self.render_all(nodes, params) else {
-            return warnings;
-        };
         for (name, value) in params.iter() {
             let variable = variable(name);
             if self.is_expanded_by_shell(nodes, params, name, value) {
@@ -142,7 +139,10 @@ impl System {
             let others = params.iter().filter(|(other, _)| *other != name);
             let others = others.map(|(name, value)| (name.to_owned(), value.clone()));
             let without = self.render_all(nodes, &others.collect());
-            if without.is_ok_and(|without| without == rendered) {
+            if without.is_ok_and(|without| {
+                self.render_all(nodes, params)
+                    .is_ok_and(|with| with == without)
+            }) {
                 let why = match template::BUILT_IN.contains(&variable.as_str()) {
                     true => "templates have a built-in variable of that name; rename it".to_owned(),
                     false => format!("no template uses `{{{{{variable}}}}}`; use it or remove it"),

@@ -29,6 +29,16 @@ pub struct Role {
     pub quorum: usize,
     /// The TCP ports that they listen on.
     pub ports: Vec<u16>,
+    /// Their image on a container backend, if it is not the cell's.
+    pub image: Option<String>,
+}
+
+/// Whether a role may have this name, unless a parameter has it.
+pub fn is_role_name(name: &str) -> bool {
+    let mut taken = RESERVED.split(' ').chain(BUILT_IN.iter().copied());
+    (1..=24).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_lowercase())
+        && !taken.any(|other| other == name)
 }
 
 #[derive(Debug, Deserialize)]
@@ -38,6 +48,7 @@ pub(super) struct RawRole {
     quorum: Option<usize>,
     #[serde(default)]
     ports: Vec<u16>,
+    image: Option<String>,
 }
 
 pub(super) type RawRoles = BTreeMap<Spanned<String>, Shorthand<usize, RawRole>>;
@@ -83,22 +94,15 @@ pub(super) fn read(
         .collect();
     let role = |(name, role): (Spanned<String>, Shorthand<usize, RawRole>)| {
         let (span, name) = (name.span(), name.into_inner());
-        let mut taken = RESERVED
-            .split(' ')
-            .chain(BUILT_IN.iter().copied())
-            .chain(params.iter().map(|(param, _)| param));
-        if !(1..=24).contains(&name.len())
-            || !name.bytes().all(|byte| byte.is_ascii_lowercase())
-            || taken.any(|other| other == name)
-        {
+        if !is_role_name(&name) || params.iter().any(|(param, _)| param == name) {
             return Err(at(span, format!("`{name}` cannot be a role name")).help(
                 "use up to 24 lowercase letters that name no target, parameter or template variable; \
                  n1, n2, ... have the role `servers`, and the suite's `nodes` sets their number",
             ));
         }
-        let (count, quorum, ports) = match role {
-            Shorthand::Scalar(count) => (count, None, Vec::new()),
-            Shorthand::Full(role) => (role.nodes.unwrap_or(1), role.quorum, role.ports),
+        let (count, quorum, ports, image) = match role {
+            Shorthand::Scalar(count) => (count, None, Vec::new(), None),
+            Shorthand::Full(role) => (role.nodes.unwrap_or(1), role.quorum, role.ports, role.image),
         };
         let quorum = quorum.unwrap_or(count / 2 + 1);
         if !(1..=NODES_MAX).contains(&count) || quorum > count {
@@ -120,6 +124,7 @@ pub(super) fn read(
             nodes,
             quorum,
             ports,
+            image,
         })
     };
     declared.unwrap_or(used).into_iter().map(role).collect()

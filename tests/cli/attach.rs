@@ -257,6 +257,12 @@ fn dry_and_refused_runs_change_nothing() {
         2,
         "does not support `delete-prefix`",
     );
+    let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
+    assert_ends(
+        &finish(staging.spawn(&wrong, "", &["--dry-run"])),
+        2,
+        "belongs to another process",
+    );
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
     assert_ends(
         &finish(staging.spawn(&stopped, "", &[])),

@@ -39,9 +39,21 @@ fn started(dir: &Path, number: usize) -> String {
         &Ran::of(&shell.output().unwrap()).stderr,
         &["needs its image"],
     );
-    shell
-        .env("PATH", ".:/usr/bin:/bin")
-        .env("DB_PASSWORD", "at run time");
+    shell.env("PATH", ".:/usr/bin:/bin");
+    let definition = fs::read_to_string(dir.join("db/system.toml")).unwrap();
+    let definition: toml::Table = definition.parse().unwrap();
+    let tables = ["secrets", "environment"].map(|table| definition.get(table)?.as_table());
+    for (name, command) in tables.into_iter().flatten().flatten() {
+        let mut print = program(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
+        let value = Ran::of(
+            &print
+                .env("SCHISM", env!("CARGO_BIN_EXE_schism"))
+                .output()
+                .unwrap(),
+        );
+        assert_eq!(value.code, 0, "{}", value.stderr);
+        shell.env(name.to_uppercase(), value.stdout.trim_end());
+    }
     Ran::of(&shell.output().unwrap()).stdout
 }
 
@@ -73,7 +85,7 @@ fn etcd_members_become_nodes_and_the_rest_is_listed() {
             &convert(dir, compose, 0),
             &[
                 "n3 = etcd-3\n",
-                "dashboard: the whole",
+                "Role dashboard",
                 "seed: the whole",
                 "etcd-2: `mem_limit`",
                 "`restart`",
@@ -148,7 +160,7 @@ services:
     );
     assert_contains(
         &started(dir, 1),
-        &[r"[a b $V_A a y][$(id) `id` {{{name}}} {% x {# ''' \ é][~/x][--auth=at run time]"],
+        &[r"[a b $V_A a y][$(id) `id` {{{name}}} {% x {# ''' \ é][~/x][--auth=hunter2hunter2]"],
     );
     assert!(
         !fs::read_to_string(dir.join("db/system.toml"))
@@ -179,4 +191,95 @@ fn a_bad_compose_file_is_refused_with_its_line() {
         assert_contains(&error, &["compose.yml:4:", message]);
         assert!(!dir.path().join("db").exists());
     }
+}
+
+#[test]
+fn values_from_environment_files_stay_references() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join(".env"), "V_TAG=7\nV_FLAGS=--mode Marmalade0\n").unwrap();
+    fs::write(
+        dir.join("a.env"),
+        "DB_PWD=Marmalade1\nODD=Marmalade2\nTZ=Marmalade$V_TAG\n",
+    )
+    .unwrap();
+    fs::write(dir.join("b.env"), "ODD=Marmalade3\n").unwrap();
+    let compose = r#"
+services:
+  a: { image: "app:${V_TAG}", env_file: a.env, command: "app ${V_FLAGS} '${V_FLAGS}'" }
+  b: { image: "app:${V_TAG}", env_file: b.env, command: "app --password literal-one; id" }
+"#;
+    let summary = convert(dir, compose, 0);
+    assert_contains(
+        &summary,
+        &[
+            "DB_PWD: the value is a secret",
+            "--password is plain text",
+            "first unquoted",
+        ],
+    );
+    let written = fs::read_to_string(dir.join("db/system.toml")).unwrap();
+    assert!(!(written + &summary).contains("Marmalade"));
+    assert_contains(
+        &started(dir, 1),
+        &[
+            "[app][--mode][Marmalade0][--mode Marmalade0]",
+            "\nODD=Marmalade2\n",
+            "\nTZ=Marmalade7\n",
+        ],
+    );
+    assert_contains(&started(dir, 2), &["[literal-one]\n", "\nODD=Marmalade3\n"]);
+    assert_contains(
+        &fs::read_to_string(dir.join("db/suite.toml")).unwrap(),
+        &["app:7"],
+    );
+}
+
+#[test]
+fn services_with_another_image_or_job_become_roles() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = r#"
+services:
+  cache: { image: "redis:7", networks: [lab] }
+  store1: { image: all, command: etcd --name store1 }
+  store2: { image: all, command: etcd --name store2 }
+  worker: { image: all, command: python -m app.worker, volumes: [{ type: tmpfs, target: /w }] }
+  api-1: &api
+    image: all
+    command: python -m app.api
+    expose: [81]
+    environment: { STORE: "store1:2379", CACHE: "redis://cache.lab:6379", MODE: 0755, ON: True }
+    depends_on: [cache]
+  api-2: { <<: *api, expose: [82] }
+"#;
+    assert_contains(
+        &convert(dir.path(), compose, 0),
+        &[
+            "Nodes: n1 = api-1, n2 = api-2\n",
+            "Role store: store1",
+            "Role worker",
+            "/w: its content would survive",
+        ],
+    );
+    assert_contains(
+        &started(dir.path(), 2),
+        &["CACHE=redis://cache:6379\n", "MODE=493\n", "ON=true\n"],
+    );
+    let system = System::load(&dir.path().join("db")).unwrap();
+    let [cache, worker] = ["cache", "worker"].map(|node| system.role_of(node).unwrap());
+    assert_eq!(
+        (cache.image.as_deref(), &cache.ports[..], cache.quorum),
+        (Some("redis:7"), &[6379][..], 1)
+    );
+    assert_eq!((worker.quorum, system.port_of("n2")), (0, 82));
+    assert!(system.start_stage("cache") < system.start_stage("n1"));
+}
+
+#[test]
+fn a_port_for_tls_is_not_given_to_a_plaintext_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose =
+        "services: { a: { image: zookeeper, environment: [ZOO_CFG_EXTRA=secureClientPort=2281] } }";
+    assert_contains(&convert(dir.path(), compose, 0), &["neither TLS"]);
+    assert_eq!(System::load(&dir.path().join("db")).unwrap().port(), 2181);
 }

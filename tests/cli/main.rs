@@ -10,6 +10,7 @@ mod containers;
 mod custom_checkers;
 mod disks;
 mod docs;
+mod event_files;
 mod host;
 mod init_from;
 mod lifecycle;

@@ -134,3 +134,76 @@ fn rendered_jobs_set_a_run_id_and_keep_paths_as_text() {
         "--run-id",
     );
 }
+
+#[test]
+fn a_damaged_shard_is_not_replaced_by_its_retry() {
+    let dir = workspace();
+    let dir = dir.path();
+    expect(
+        dir,
+        "run bad.toml --shard 2/2 --run-id r --results red",
+        1,
+        "",
+    );
+    expect(
+        dir,
+        "run bad.toml --shard 1/2 --run-id r --results green",
+        0,
+        "",
+    );
+    let (red, green) = (dir.join("red/t/latest"), dir.join("green/t/latest"));
+    // A passing retry of `b`.
+    let retry = fs::read_to_string(green.join("a/result.json")).unwrap();
+    fs::create_dir(green.join("b")).unwrap();
+    fs::write(
+        green.join("b/result.json"),
+        retry.replace(r#""cell": "a""#, r#""cell": "b""#),
+    )
+    .unwrap();
+    expect(dir, "merge green --run-id r --results alone", 0, "PASSED");
+    let damages = [Some(""), Some("{"), None].into_iter();
+    let damages = damages.flat_map(|text| ["night.json", "b/result.json"].map(|file| (file, text)));
+    for (number, (file, text)) in damages.enumerate() {
+        let (path, whole) = (red.join(file), fs::read(red.join(file)).unwrap());
+        match text {
+            Some(text) => fs::write(&path, text).unwrap(),
+            None => fs::remove_file(&path).unwrap(),
+        }
+        expect(
+            dir,
+            &format!("merge red green --run-id r --results m{number}"),
+            4,
+            file,
+        );
+        expect(
+            dir,
+            &format!("merge m{number} --results again{number}"),
+            4,
+            file,
+        );
+        expect(
+            dir,
+            &format!("publish m{number}/t/latest --out report"),
+            4,
+            file,
+        );
+        fs::write(path, whole).unwrap();
+    }
+    expect(dir, "merge red green --run-id r --results whole", 1, "");
+}
+
+#[test]
+fn a_published_shard_says_that_it_is_partial() {
+    let dir = workspace();
+    let dir = dir.path();
+    expect(dir, "run good.toml --shard 1/2", 0, "");
+    expect(dir, "publish results/t/latest --out report", 0, "");
+    let page = fs::read_to_string(dir.join("report/report.md")).unwrap();
+    assert!(
+        page.lines()
+            .take(8)
+            .any(|line| line.contains("This report is partial")),
+        "{page}"
+    );
+    expect(dir, "verify report", 0, "");
+}

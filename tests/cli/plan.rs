@@ -59,3 +59,22 @@ fn built_in_systems_list_the_functions_of_their_clients() {
         assert!(!ran.stderr.contains("disagree"), "{}", ran.stderr);
     }
 }
+
+#[test]
+fn a_matrix_beyond_the_limit_is_refused_before_it_is_expanded() {
+    let dir = tempfile::tempdir().unwrap();
+    let entries: String = (0..10)
+        .map(|number| format!("k{number} = {{}}\n"))
+        .collect();
+    let matrix = format!("[[matrix]]\n{entries}").repeat(30);
+    fs::write(
+        dir.path().join("big.toml"),
+        format!("name = 'big'\n{matrix}"),
+    )
+    .unwrap();
+    assert_says(
+        &schism(dir.path(), &["plan", "big.toml"]),
+        2,
+        &["1000000 cells", "limit is 100000"],
+    );
+}

@@ -346,3 +346,55 @@ coverage = { min-ok = 0 }
     let ran = schism(dir.path(), &["run", "s.toml", "--repeat", "3"]);
     assert_ne!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
 }
+
+#[test]
+fn a_client_is_tested_on_several_servers_that_start_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    let system = r#"
+port = [7100, 7110, 7120]
+start-order = ["n2"]
+client = "{{schism}} client conclave"
+start = '''
+{% if index == 2 %}sleep 0.5; : >../first{% else %}[ -e ../first ] || exit 9{% endif %}
+exec {{schism}} conclave serve --name {{name}} --data-dir data \
+    --peers {% for n in nodes %}{{n.name}}={{n.ip}}:7101{{ "," if not loop.last }}{% endfor %} \
+    --clients {% for n in nodes %}{{n.name}}={{n.ip}}:{{n.port}}{{ "," if not loop.last }}{% endfor %}
+'''"#;
+    fs::create_dir(dir.path().join("own")).unwrap();
+    fs::write(dir.path().join("own/system.toml"), system).unwrap();
+    let test = |more: &[&str]| {
+        schism(
+            dir.path(),
+            &[&["client-test", "own", "--workload", "register"], more].concat(),
+        )
+    };
+    let ran = test(&[]);
+    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    assert!(ran.stdout.contains("after a restart"), "{}", ran.stdout);
+    assert!(test(&["--nodes", "1"]).stderr.contains("exit status 9"));
+}
+
+#[test]
+fn a_client_of_sets_and_registers_is_not_taken_for_one_of_counters() {
+    let dir = tempfile::tempdir().unwrap();
+    // It offers only these functions, and gives `add` and `read` their meanings of sets and registers.
+    let client = r#"sed -u 's/"workload":"counter"/"workload":"set"/' | {{schism}} client conclave |
+        sed -u 's/"can":[^]]*/"can":["add","final-read","read","write","status"/'"#;
+    let system = format!(
+        "port = 7100\nclient = '''{client}'''\nstart = 'exec {{{{schism}}}} conclave serve --name n1 \
+         --data-dir data --peers n1={{{{ip}}}}:7101 --clients n1={{{{ip}}}}:7100'"
+    );
+    fs::create_dir(dir.path().join("own")).unwrap();
+    fs::write(dir.path().join("own/system.toml"), system).unwrap();
+    let ran = schism(dir.path(), &["client-test", "own"]);
+    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    assert!(
+        ran.stdout.contains("set") && !ran.stdout.contains("counter"),
+        "{}",
+        ran.stdout
+    );
+    assert_eq!(
+        schism(dir.path(), &["client-test", "own", "--workload", "counter"]).code,
+        1
+    );
+}

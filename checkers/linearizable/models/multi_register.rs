@@ -21,7 +21,7 @@ impl Model for MultiRegister {
     const METHOD: &'static str = "By search, ordering only concurrent transactions that share a \
                                   register. Registers that never share a transaction with others \
                                   are checked independently.";
-    const PARAMS: &'static [Param] = &[params::INITIAL, params::NIL_READS];
+    const PARAMS: &'static [Param] = &[params::INITIAL, params::STARTS_EMPTY, params::NIL_READS];
 
     /// The registers with another value than that at the beginning, sorted.
     type State = Vec<(u32, u32)>;

@@ -30,6 +30,7 @@ impl Model for Register {
                                   expected value throughout.";
     const PARAMS: &'static [Param] = &[
         params::INITIAL,
+        params::STARTS_EMPTY,
         params::READS,
         params::NIL_READS,
         params::CAS_FAIL,

@@ -1,8 +1,9 @@
-//! Reads how a running service uses the network, to tell whether network faults would reach it.
+//! Reads how a running service uses the network, to tell whether it is the tested server and
+//! whether network faults would reach it.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::control::family;
 use crate::attachment::Inspection;
@@ -23,15 +24,26 @@ pub(super) fn inspect(main: ProcessState) -> Result<Inspection, Refusal> {
             .map(|address| IpAddr::from(address.ip()));
         v4.or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
     });
+    let sockets = sockets(&main)?;
+    let listening = sockets.iter().filter(|socket| socket.is_listening);
     Ok(Inspection {
+        listening: listening.map(|socket| socket.local).collect(),
         uses_host_network: namespace(&main.pid.to_string())? == namespace("self")?,
-        peers: peers(&main)?,
+        peers: sockets.iter().map(|socket| socket.remote.ip()).collect(),
         host_addresses: addresses.collect(),
         main,
     })
 }
 
-fn peers(main: &ProcessState) -> Result<BTreeSet<IpAddr>, Refusal> {
+struct Socket {
+    local: SocketAddr,
+    remote: SocketAddr,
+    is_listening: bool,
+}
+
+/// The TCP sockets of a process and its descendants.
+fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
+    const TCP_LISTEN: &str = "0A";
     let mut open = BTreeSet::new();
     for process in family(std::slice::from_ref(main))? {
         let descriptors = fs::read_dir(format!("/proc/{}/fd", process.pid))
@@ -46,16 +58,22 @@ fn peers(main: &ProcessState) -> Result<BTreeSet<IpAddr>, Refusal> {
     let tables = ["tcp", "tcp6"].map(|table| {
         fs::read_to_string(format!("/proc/{}/net/{table}", main.pid)).unwrap_or_default()
     });
-    let peers = tables
-        .iter()
-        .flat_map(|table| table.lines())
-        .filter_map(|line| {
-            let columns: Vec<&str> = line.split_whitespace().collect();
-            let (remote, inode) = (columns.get(2)?, columns.get(9)?);
-            address(remote.split_once(':')?.0)
-                .filter(|_| open.contains(&format!("socket:[{inode}]")))
-        });
-    Ok(peers.collect())
+    let lines = tables.iter().flat_map(|table| table.lines());
+    let sockets = lines.filter_map(|line| {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        open.get(&format!("socket:[{}]", columns.get(9)?))?;
+        Some(Socket {
+            local: socket_address(columns[1])?,
+            remote: socket_address(columns[2])?,
+            is_listening: columns[3] == TCP_LISTEN,
+        })
+    });
+    Ok(sockets.collect())
+}
+
+fn socket_address(hex: &str) -> Option<SocketAddr> {
+    let (ip, port) = hex.split_once(':')?;
+    Some((address(ip)?, u16::from_str_radix(port, 16).ok()?).into())
 }
 
 /// The kernel prints an address as 32-bit words in the host's byte order.

@@ -61,10 +61,6 @@ impl Controller {
             "--interactive",
             "--log-driver=none",
             "--network=none",
-            // Clock faults use ptrace, and some services create namespaces.
-            "--security-opt=seccomp=unconfined",
-            // SELinux would deny access to the mounts, and the host's files must not be relabeled.
-            "--security-opt=label=disable",
         ];
         let mut args = fixed.map(str::to_owned).to_vec();
         args.push(format!("--name={}", self.container(node)));
@@ -126,7 +122,10 @@ pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
         true => format!("|{{{{index .Labels \"{name}\"}}}}"),
         false => format!("|{{{{.Label \"{name}\"}}}}"),
     };
-    let format = format!("{{{{.ID}}}}|{{{{.Status}}}}{}", LABELS.map(label).concat());
+    let format = format!(
+        "{{{{.ID}}}}|{{{{.Names}}}}|{{{{.Status}}}}{}",
+        LABELS.map(label).concat()
+    );
     let filter = format!("label={}", LABELS[0]);
     let listed = run(
         engine,
@@ -152,9 +151,14 @@ pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
 /// The id in a line of the container list, if no controller can still be using that container.
 fn orphan_id(line: &str) -> Option<&str> {
     let fields: Vec<&str> = line.split('|').collect();
-    let [id, status, process, its_boot, its_namespaces, created] = fields[..] else {
+    let [id, name, status, process, its_boot, its_namespaces, created] = fields[..] else {
         return None;
     };
+    // A container of an image that was committed from a node inherits the labels, but not the name.
+    let (cluster, _node) = name
+        .strip_prefix(&format!("schism-{process}-"))?
+        .split_once('-')?;
+    cluster.parse::<u64>().ok()?;
     if its_boot != boot() || its_namespaces != namespaces() {
         // Its controller cannot be seen from here.
         let is_old = created

@@ -29,6 +29,11 @@ pub struct Image {
 }
 
 impl Image {
+    /// Whether its `USER` is root.
+    pub(super) fn runs_as_root(&self) -> bool {
+        matches!(self.user.split(':').next(), Some("" | "0" | "root"))
+    }
+
     /// The variables that a shell may not pass on because of their names, such as `node.name`.
     pub fn non_shell_env(&self) -> impl Iterator<Item = &(String, String)> {
         self.env.iter().filter(|(name, _)| {
@@ -127,6 +132,13 @@ impl Engine {
     ) -> Vec<String> {
         let mut args = vec![self.command.clone()];
         args.extend(Controller::this().run_args("shell"));
+        args.extend(
+            [
+                "--security-opt=seccomp=unconfined",
+                "--security-opt=label=disable",
+            ]
+            .map(str::to_owned),
+        );
         args.extend(shared.iter().chain([&dir]).map(|path| bind(path, path)));
         args.extend(variables.map(|name| format!("--env={name}")));
         args.push(format!("--workdir={}", dir.display()));

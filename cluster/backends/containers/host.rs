@@ -4,9 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use nix::sys::statvfs::{FsFlags, statvfs};
 use serde::{Deserialize, Serialize};
 
 use super::command::run;
+use super::init::mounts_below;
 use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
@@ -84,6 +86,14 @@ impl HostFiles {
         };
         host.select_mounts();
         Ok(host)
+    }
+
+    /// Whether a file system below one of the mounts is writable. Engines may leave it so.
+    pub(super) fn has_writable_submounts(&self) -> bool {
+        let below = |mount: &PathBuf| mounts_below(&mount.canonicalize().ok()?).ok();
+        let mut submounts = self.mounts.iter().filter_map(below).flatten();
+        submounts
+            .any(|path| statvfs(&path).is_ok_and(|stat| !stat.flags().contains(FsFlags::ST_RDONLY)))
     }
 
     fn select_mounts(&mut self) {

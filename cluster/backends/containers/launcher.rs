@@ -7,18 +7,20 @@ use super::command::{Controller, bind};
 use super::engine::Image;
 use super::host::HostFiles;
 use super::init::{self, Config, tools};
+use super::privileges::Privileges;
 use crate::backends::own_program;
 use crate::emulation::attach;
 use crate::error::Error;
 use crate::spec::Engine;
 
 /// Starts containers in which schism and shell scripts work, whatever the image contains.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ContainerLauncher {
     pub(super) engine: String,
     pub(super) image: Image,
     pub(super) exe: PathBuf,
     host: HostFiles,
+    pub(super) privileges: Privileges,
 }
 
 impl ContainerLauncher {
@@ -41,7 +43,27 @@ impl ContainerLauncher {
             image,
             exe: exe.map_err(Error::io("find the schism executable"))?,
             host,
+            privileges: Privileges::UNCONFINED,
         })
+    }
+
+    /// The same, with only these privileges and those that the image and the host require.
+    #[must_use]
+    pub fn with_privileges(mut self, mut privileges: Privileges) -> Self {
+        // Without it, root cannot inspect the processes of other users.
+        privileges.tracing |= !self.image.runs_as_root();
+        // Only the container itself can make these read-only.
+        privileges.host_view |= self.host.has_writable_submounts();
+        self.privileges = privileges;
+        self
+    }
+
+    /// The same for another image.
+    pub(super) async fn with_image(mut self, image: &str) -> Result<Self, Error> {
+        let (command, image) = (self.engine.clone(), image.to_owned());
+        self.image = Engine { command, image }.inspect().await?;
+        let privileges = self.privileges;
+        Ok(self.with_privileges(privileges))
     }
 
     /// The command that runs a shell in a new container, in this directory and with these variables
@@ -69,6 +91,7 @@ impl ContainerLauncher {
             host: self.host.clone(),
             dir: dir.to_owned(),
             shared: shared.to_vec(),
+            has_host_view: self.privileges.host_view,
         };
         let json = serde_json::to_string(&config).unwrap_or_default();
         let mut args: Vec<String> = config.writable().map(|path| bind(path, path)).collect();
@@ -76,9 +99,9 @@ impl ContainerLauncher {
             format!("--workdir={}", dir.display()),
             format!("--env={}={json}", init::CONFIG_VARIABLE),
             format!("--env=PATH={}", tools::search_path(&self.image)),
-            "--cap-add=SYS_CHROOT".to_owned(),
             "--init=false".to_owned(),
         ]);
+        args.extend(self.privileges.options().into_iter().map(str::to_owned));
         args
     }
 
@@ -93,6 +116,8 @@ impl ContainerLauncher {
             // It disables IPv6 on its devices through /proc/sys.
             "--security-opt=systempaths=unconfined",
         ];
+        // It enters the network namespaces of the nodes, and runs none of the image's programs.
+        let options = options.into_iter().chain(Privileges::UNCONFINED.options());
         args.extend(options.map(str::to_owned));
         args.extend(self.schism(attach::SUBCOMMAND));
         args
@@ -107,11 +132,6 @@ impl ContainerLauncher {
             "--tmpfs=/.schism:exec,mode=755",
             // The image's libraries may not fit the host's C library. Services get the value back.
             "--env=LD_PRELOAD=",
-            // For clock faults and connection resets in the processes of other users.
-            "--cap-add=SYS_PTRACE",
-            // For mounts: the host view and the disk layer.
-            "--cap-add=SYS_ADMIN",
-            "--security-opt=apparmor=unconfined",
         ];
         let mut args = options.map(str::to_owned).to_vec();
         let mounts = self

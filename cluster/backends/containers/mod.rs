@@ -14,7 +14,9 @@ mod engine;
 mod host;
 pub(crate) mod init;
 mod launcher;
+mod privileges;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Shutdown};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
@@ -32,9 +34,9 @@ use self::command::{Controller, channelled, remove_orphans, run};
 pub use self::command::{images, sweep};
 pub use self::engine::Image;
 pub use self::launcher::ContainerLauncher;
+pub use self::privileges::Privileges;
 use super::local::to_tokio;
 use super::said;
-use crate::actions::{Action, disk};
 use crate::agent::{self, Machine};
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
@@ -45,7 +47,7 @@ use crate::emulation::{Emulated, attach};
 use crate::error::Error;
 use crate::node::MadeNode;
 use crate::node::Node;
-use crate::spec::{ClusterSpec, Engine};
+use crate::spec::{ClusterSpec, Engine, NodeNeeds};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
@@ -53,10 +55,17 @@ const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 pub(crate) async fn create(
     spec: &ClusterSpec,
     engine: &Engine,
-    actions: &[Action],
+    needs: &NodeNeeds,
 ) -> Result<Cluster, Error> {
+    let launcher = ContainerLauncher::new(engine, spec.exe.clone()).await?;
+    let launcher = launcher.with_privileges(needs.privileges.with_actions(&needs.actions));
+    let mut other_images = BTreeMap::new();
+    for (node, image) in &needs.images {
+        other_images.insert(node.clone(), launcher.clone().with_image(image).await?);
+    }
     let mut containers = Containers {
-        launcher: ContainerLauncher::new(engine, spec.exe.clone()).await?,
+        launcher,
+        other_images,
         controller: Controller::this(),
         names: Vec::new(),
         switch: None,
@@ -65,7 +74,7 @@ pub(crate) async fn create(
     };
     // A leftover that cannot be removed does not affect this cluster; `schism clean` reports it.
     let (started, _) = tokio::join!(
-        containers.start(spec, actions),
+        containers.start(spec, needs),
         remove_orphans(&engine.command)
     );
     match started {
@@ -78,15 +87,6 @@ pub(crate) async fn create(
     }
 }
 
-/// The engine's option for the device that these actions need.
-fn device(actions: &[Action]) -> Option<String> {
-    let mounts = actions
-        .iter()
-        .any(|action| matches!(action, Action::Disk(_)));
-    // Without the device the container still starts, and its agent refuses with a remedy.
-    (mounts && Path::new(disk::DEVICE).exists()).then(|| format!("--device={}", disk::DEVICE))
-}
-
 fn exited(name: String, log: &Path) -> Error {
     Error::Container {
         name,
@@ -97,6 +97,8 @@ fn exited(name: String, log: &Path) -> Error {
 #[derive(Debug)]
 struct Containers {
     launcher: ContainerLauncher,
+    /// For the nodes that have an image of their own.
+    other_images: BTreeMap<String, ContainerLauncher>,
     controller: Controller,
     names: Vec<String>,
     switch: Option<Arc<Emulated>>,
@@ -108,10 +110,14 @@ struct Containers {
 }
 
 impl Containers {
+    fn launcher_of(&self, node: &str) -> &ContainerLauncher {
+        self.other_images.get(node).unwrap_or(&self.launcher)
+    }
+
     async fn start(
         &mut self,
         spec: &ClusterSpec,
-        actions: &[Action],
+        needs: &NodeNeeds,
     ) -> Result<Vec<MadeNode>, Error> {
         let dir = std::fs::create_dir_all(&spec.dir).and_then(|()| spec.dir.canonicalize());
         let dir = dir.map_err(Error::io("create the cluster's directory"))?;
@@ -122,12 +128,14 @@ impl Containers {
             let (node_dir, addr) = (dir.join(node), IpAddr::V4(node_addr(index)));
             std::fs::create_dir_all(&node_dir).map_err(Error::io("create a node's directory"))?;
             let mut args = self.controller.run_args(node);
-            args.extend(device(actions));
             for (index, other) in spec.nodes.iter().enumerate() {
-                args.push(format!("--add-host={other}:{}", node_addr(index)));
+                let aliases = needs.host_names.get(other).into_iter().flatten();
+                let names = std::iter::once(other).chain(aliases);
+                args.extend(names.map(|name| format!("--add-host={name}:{}", node_addr(index))));
             }
-            args.extend(self.launcher.init_options(&node_dir, &spec.shared));
-            args.extend(self.launcher.schism(init::NODE));
+            let launcher = self.launcher_of(node);
+            args.extend(launcher.init_options(&node_dir, &spec.shared));
+            args.extend(launcher.schism(init::NODE));
             let agent_args = agent::args(
                 node,
                 addr,
@@ -266,6 +274,11 @@ impl Nodes for Containers {
 
     fn image(&self) -> Option<&Image> {
         Some(&self.launcher.image)
+    }
+
+    fn container(&self, node: &str) -> Option<(&Image, Vec<&'static str>)> {
+        let launcher = self.launcher_of(node);
+        Some((&launcher.image, launcher.privileges.options()))
     }
 
     async fn destroy(&mut self) -> Result<(), Error> {

@@ -167,6 +167,8 @@ fn take_machine(controller: &str) -> Step<File> {
             reason = "there is no runtime here, and nothing else to do"
         )]
         std::thread::sleep(WAIT);
+        // The controller gives up on a silent host sooner than this wait ends.
+        let _ = std::io::stderr().write_all(b" ");
         taken = try_machine(controller);
     }
     taken

@@ -27,6 +27,8 @@ pub(super) struct Check {
 pub(super) struct Session<'a> {
     pub workload: &'static str,
     pub talk: ClientSession,
+    /// The server to address, where there are several.
+    pub server: Option<String>,
     pub results: Results,
     pub checks: &'a mut Vec<Check>,
 }
@@ -41,7 +43,7 @@ impl Session<'_> {
     ) -> Result<Response, CallError> {
         let question = Request {
             thread,
-            node: None,
+            node: self.server.as_deref(),
             f,
             key: self.results.key(key).into(),
             value,
@@ -196,7 +198,7 @@ impl Session<'_> {
         let update = (checks.update)(number);
         let request = Request {
             thread: update.thread,
-            node: None,
+            node: self.server.as_deref(),
             f: update.f,
             key: self.results.key(&update.key).into(),
             value: update.value,

@@ -99,7 +99,7 @@ impl Layout {
     /// The servers as clients are told of them.
     pub fn client_view(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeAddr> {
         let view = |server: Server| NodeAddr {
-            addr: server.port(cell.system.port()).to_string(),
+            addr: server.port(cell.system.port_of(&server.name)).to_string(),
             id: server.name,
         };
         self.server_view(cluster).into_iter().map(view).collect()

@@ -43,7 +43,7 @@ pub(super) async fn wait_ready(
 }
 
 /// Whether each reported consensus group has a leader. True in a system without leaders.
-pub(super) async fn has_leader(observers: &Observers) -> bool {
+pub async fn has_leader(observers: &Observers) -> bool {
     let mut groups: BTreeMap<Option<String>, bool> = BTreeMap::new();
     for observer in observers {
         let mut observer = observer.lock().await;

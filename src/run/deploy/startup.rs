@@ -76,7 +76,7 @@ async fn bring_up(
     }
     let observers = servers.iter().map(async |server| {
         let node = node_of(cluster, &server.name)?;
-        let port = server.port(cell.system.port());
+        let port = server.port(cell.system.port_of(&server.name));
         let spec = shell(OBSERVER, client, cell.system.secrets());
         let started = Observer::start(node, spec, hello.clone(), port, HELLO_WITHIN).await;
         match started {
@@ -129,7 +129,8 @@ async fn start_services(
         }
         definitions.push(definition);
     }
-    start_stage(&definitions, exits, false).await?;
+    definitions.sort_by_key(stage_of);
+    start_in_order(&definitions, cluster, exits, wait_for, false).await?;
     let setup_node = cell
         .system
         .setup()
@@ -140,7 +141,7 @@ async fn start_services(
         }
     }
     supervisor.set_up();
-    start_stage(&definitions, exits, true).await?;
+    start_in_order(&definitions, cluster, exits, wait_for, true).await?;
     while let Some(why) = supervisor.pending(&[]) {
         wait_for(why);
         none_ended(cluster, exits).await?;
@@ -149,7 +150,48 @@ async fn start_services(
     Ok(())
 }
 
-/// Starts the services that wait for `setup`, or those that do not.
+fn stage_of(definition: &NodeDefinition) -> usize {
+    match definition.node.name() {
+        VAULT => usize::MAX,
+        name => definition.system.start_stage(name),
+    }
+}
+
+/// Starts the services that wait for `setup`, or those that do not. Each stage of `start-order`
+/// must accept connections before the next one starts.
+async fn start_in_order(
+    definitions: &[NodeDefinition],
+    cluster: &Cluster,
+    exits: &Exits,
+    wait_for: &impl Fn(String),
+    after_setup: bool,
+) -> Result<(), StageError> {
+    let mut previous: &[NodeDefinition] = &[];
+    for stage in definitions.chunk_by(|one, other| stage_of(one) == stage_of(other)) {
+        let awaited = previous.iter().filter(|_| stage[0].node.name() != VAULT);
+        for NodeDefinition { node, system, .. } in awaited {
+            let name = node.name();
+            if !after_setup
+                && system
+                    .services_on(name)
+                    .any(|(_, service)| service.after_setup)
+            {
+                continue;
+            }
+            let role_ports = system.role_of(name).map(|role| role.ports.clone());
+            for port in role_ports.unwrap_or_else(|| vec![system.port_of(name)]) {
+                wait_for(format!(
+                    "{name} accepts no connections on port {port}, which `start-order` waits for"
+                ));
+                wait_for_port(cluster, node, server(node).port(port), exits).await?;
+            }
+        }
+        start_stage(stage, exits, after_setup).await?;
+        previous = stage;
+    }
+    Ok(())
+}
+
 async fn start_stage(
     definitions: &[NodeDefinition],
     exits: &Exits,

@@ -90,6 +90,12 @@ impl StatusReport {
             .filter_map(|(group, status)| Some((group, status.leader.as_ref()?.is_some())))
     }
 
+    /// The leader that it names, of the first group if there are several.
+    pub fn leader(&self) -> Option<&str> {
+        let mut all = std::iter::once(&self.node).chain(self.groups.values());
+        all.find_map(|status| status.leader.as_ref()?.as_deref())
+    }
+
     /// The key and value of each `leader` event. Replaces `previous` by the groups of this reply.
     pub(super) fn observations(
         self,

@@ -1,8 +1,14 @@
 //! Parses one line of an event source. `docs/applications.md` specifies the format.
 
+use std::collections::BTreeMap;
+
 use history::Kind;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use systems::hooks::TimeZone;
+
+use super::timestamp;
 
 /// What an application did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -29,7 +35,6 @@ impl Function {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Line {
     f: Function,
     by: Option<String>,
@@ -37,13 +42,16 @@ struct Line {
     key: Option<Value>,
     #[serde(default)]
     value: Value,
-    token: Option<u64>,
-    seq: Option<u64>,
-    ttl_ms: Option<u64>,
+    token: Option<Value>,
+    seq: Option<Value>,
+    ttl_ms: Option<Value>,
     error: Option<String>,
     time: Option<Value>,
     begin: Option<Value>,
     end: Option<Value>,
+    /// Whatever else a logging library adds.
+    #[serde(flatten)]
+    others: BTreeMap<String, IgnoredAny>,
 }
 
 /// What is known about the grant under which a node wrote.
@@ -86,10 +94,43 @@ pub(super) struct Origin {
     pub zero_ns: i64,
     /// No service had been started before this.
     pub earliest_ns: i64,
+    pub time_zone: Option<TimeZone>,
 }
 
 /// How far a timestamp may lie after the arrival of its line.
 const FUTURE_NS_MAX: i64 = 1_000_000_000;
+
+/// A line without a byte order mark, and without the hole that a writer leaves in a truncated file.
+pub(super) fn without_padding(text: &[u8]) -> Result<&[u8], String> {
+    let text = &text[text.iter().take_while(|&&byte| byte == 0).count()..];
+    match text {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] => {
+            Err("it is UTF-16: write UTF-8, or convert it in `run`".to_owned())
+        }
+        _ => Ok(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)),
+    }
+}
+
+/// An integer, also if it is written as `"7"` or `7.0`.
+fn integer(value: &Value) -> Option<i128> {
+    const EXACT_MAX: f64 = (1_u64 << 53) as f64;
+    let number: serde_json::Number = match value {
+        Value::Number(number) => number.clone(),
+        Value::String(text) => text.parse().ok()?,
+        _ => return None,
+    };
+    let whole = number
+        .as_f64()
+        .filter(|float| float.fract() == 0.0 && float.abs() <= EXACT_MAX);
+    number.as_i128().or(whole.map(|float| float as i128))
+}
+
+/// One spelling for a key or a job's firing, so that `7` and `"7"` are the same.
+fn canonical(value: Value) -> Value {
+    let number = integer(&value).and_then(|number| i64::try_from(number).ok());
+    let is_plain = |number: &i64| value.as_str().is_none_or(|text| text == number.to_string());
+    number.filter(is_plain).map_or(value.clone(), Value::from)
+}
 
 /// `None` for a blank line or the heartbeat `{}`.
 pub(super) fn parse(
@@ -100,23 +141,34 @@ pub(super) fn parse(
     if matches!(text.trim_ascii(), b"" | b"{}") {
         return Ok(None);
     }
-    let line: Line = serde_json::from_slice(text)
-        .map_err(|error| error.to_string().replace("at line 1 ", "at "))?;
+    let mut line: Line = serde_json::from_slice(text).map_err(|error| {
+        let error = error.to_string().replace("at line 1 ", "at ");
+        format!("{error}; if the line is not an event, match it with `ignore` in `[events]`")
+    })?;
+    line.check_spelling()?;
+    line.key = line.key.take().map(canonical);
+    line.error.take_if(|error| error.is_empty());
+    if line.f == Function::Run {
+        line.value = canonical(line.value.take());
+    }
     let times = line.times(origin, now_ns)?;
     let (begin_ns, end_ns) = times.unwrap_or((now_ns, now_ns));
     // As in the client protocol, these fields may also be inside `value`.
-    let number = |field: &str, outer: Option<u64>| match &line.value[field] {
-        _ if outer.is_some() || line.f == Function::Run => Ok(outer),
-        Value::Null => Ok(None),
-        inner => inner
-            .as_u64()
-            .map(Some)
-            .ok_or(format!("`{field}` must be a non-negative integer")),
+    let number = |field: &str, outer: &Option<Value>| {
+        let inner =
+            Some(&line.value[field]).filter(|inner| line.f != Function::Run && !inner.is_null());
+        let parse = |value: &Value| {
+            let number = integer(value).and_then(|number| u64::try_from(number).ok());
+            number.ok_or(format!(
+                "`{field}` must be a non-negative integer, found {value}"
+            ))
+        };
+        outer.as_ref().or(inner).map(parse).transpose()
     };
     let (token, seq, ttl_ms) = (
-        number("token", line.token)?,
-        number("seq", line.seq)?,
-        number("ttl_ms", line.ttl_ms)?,
+        number("token", &line.token)?,
+        number("seq", &line.seq)?,
+        number("ttl_ms", &line.ttl_ms)?,
     );
     let problem = if line.r#type == Some(Kind::Invoke) {
         "`type` must be \"ok\", \"fail\" or \"info\""
@@ -133,7 +185,7 @@ pub(super) fn parse(
     } else if times.is_none() && (origin.has_peers || ttl_ms.is_some()) {
         "`begin` and `end` are required with `ttl_ms`, and if several nodes report events"
     } else if origin.has_peers
-        && line.time.is_some()
+        && line.begin.is_none()
         && (matches!(line.f, Function::Put | Function::Act) || ttl_ms.is_some())
     {
         "a node can be paused between an operation and its timestamp: report `begin` and `end` instead of `time`"
@@ -160,42 +212,61 @@ pub(super) fn parse(
 }
 
 impl Line {
+    /// Refuses an unknown field that looks like an absent one, whose meaning would be lost.
+    fn check_spelling(&self) -> Result<(), String> {
+        let fields = [
+            ("by", self.by.is_some()),
+            ("type", self.r#type.is_some()),
+            ("key", self.key.is_some()),
+            ("token", self.token.is_some()),
+            ("seq", self.seq.is_some()),
+            ("ttl_ms", self.ttl_ms.is_some()),
+            ("begin", self.begin.is_some() || self.time.is_some()),
+        ];
+        for other in self.others.keys() {
+            let lower = other.to_lowercase();
+            let resembles = |field: &str| match field {
+                "ttl_ms" => lower.starts_with("ttl"),
+                "token" => strsim::osa_distance(&lower, field) <= 1 || lower.starts_with("fenc"),
+                _ => lower == field,
+            };
+            if let Some((field, _)) = fields
+                .iter()
+                .find(|(field, is_set)| !is_set && resembles(field))
+            {
+                return Err(format!(
+                    "unknown field `{other}`: write `{field}`, or rename it if it means something else"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn times(&self, origin: &Origin, now_ns: i64) -> Result<Option<(i64, i64)>, String> {
         let (begin, end) = match (&self.time, &self.begin, &self.end) {
             (None, None, None) => return Ok(None),
             (Some(time), None, None) => (time, time),
-            (None, Some(begin), Some(end)) => (begin, end),
+            (_, Some(begin), Some(end)) => (begin, end),
             _ => return Err("give either `time`, or both `begin` and `end`".to_owned()),
         };
         let convert = |time: &Value| {
-            let ns = epoch_ns(time).ok_or(format!(
-                "{time} is neither RFC 3339 with a time zone nor seconds since 1970"
-            ))?;
-            Some(ns.saturating_sub(origin.zero_ns))
-                .filter(|ns| (origin.earliest_ns..=now_ns + FUTURE_NS_MAX).contains(ns))
-                .ok_or(format!(
-                    "{time} lies outside the run: check its unit and time zone"
-                ))
+            let during_run = origin.earliest_ns..=now_ns + FUTURE_NS_MAX;
+            timestamp::readings(time, origin.time_zone)?
+                .into_iter()
+                .map(|ns| ns.saturating_sub(origin.zero_ns))
+                .find(|ns| during_run.contains(ns))
+                .ok_or(format!("{time} lies outside the run: check its time zone"))
         };
         let (begin_ns, end_ns) = (convert(begin)?, convert(end)?);
         if end_ns < begin_ns {
             return Err("`end` is before `begin`".to_owned());
         }
         // A timestamp in whole seconds may have been truncated. The line order of a single source settles ties.
-        let is_coarse = origin.has_peers && epoch_ns(end).is_some_and(|ns| ns % 1_000_000_000 == 0);
+        let is_coarse = origin.has_peers && (end_ns + origin.zero_ns) % 1_000_000_000 == 0;
         Ok(Some((
             begin_ns,
             end_ns + i64::from(is_coarse) * 1_000_000_000,
         )))
-    }
-}
-
-fn epoch_ns(time: &Value) -> Option<i64> {
-    match time.as_f64().or_else(|| time.as_str()?.parse().ok()) {
-        Some(seconds) => ((seconds * 1e6).round() as i64).checked_mul(1000),
-        None => chrono::DateTime::parse_from_rfc3339(time.as_str()?)
-            .ok()?
-            .timestamp_nanos_opt(),
     }
 }
 
@@ -209,6 +280,7 @@ pub(super) mod tests {
             has_peers,
             zero_ns: 100_000_000_000,
             earliest_ns: -10_000_000_000,
+            time_zone: None,
         };
         parse(text.as_bytes(), &origin, 50_000_000_000)
     }
@@ -232,16 +304,37 @@ pub(super) mod tests {
             (r#"{"f":"put","tokn":1}"#, false, "unknown field"),
             (r#"{"f":"put","value":{"token":"a"}}"#, false, "integer"),
             (r#"{"f":"put","error":"x"}"#, false, "needs the `type`"),
+            (r#"{"f":"put","token":7.5}"#, false, "integer"),
+            (r#"{"f":"put","token":"1,000"}"#, false, "integer"),
+            (r#"{"f":"acquire","ttl":3}"#, false, "write `ttl_ms`"),
+            (r#"{"f":"put","token":1,"token":2}"#, false, "duplicate"),
             (r#"{"f":"run"}"#, false, "identifies"),
             (r#"{"f":"acquire","ttl_ms":5}"#, false, "required"),
             (r#"{"f":"put"}"#, true, "required"),
             (r#"{"f":"put","time":101.5}"#, true, "paused"),
-            (r#"{"f":"put","time":101500}"#, false, "outside the run"),
+            (r#"{"f":"put","time":1015}"#, false, "outside the run"),
             (r#"{"f":"put","begin":102,"end":101}"#, false, "before"),
             (r#"{"f":"put","begin":102}"#, false, "either"),
         ] {
             let error = parsed(line, has_peers).unwrap_err();
             assert!(error.contains(message), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn other_fields_and_spellings_change_nothing() {
+        let plain = r#"{"f":"put","key":3,"token":7,"begin":101.5,"end":101.75}"#;
+        for line in [
+            r#"{"level":"info","pid":1,"env":{},"time":"x","f":"put","key":3,"token":7,"begin":101.5,"end":101.75}"#,
+            r#"{"f":"put","key":"3","token":"7","error":"","begin":"101.5","end":101750}"#,
+            r#"{"f":"put","key":3.0,"token":7.0,"begin":101500000,"end":"1970-01-01 00:01:41,75+0000"}"#,
+        ] {
+            assert_eq!(
+                format!("{:?}", parsed(line, true)),
+                format!("{:?}", parsed(plain, true))
+            );
+        }
+        assert_eq!(without_padding("\0\0\u{feff}{}".as_bytes()), Ok(&b"{}"[..]));
+        assert!(without_padding(b"\xff\xfe{\0}\0").is_err());
     }
 }

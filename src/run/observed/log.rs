@@ -46,6 +46,8 @@ pub(super) struct State {
     pub read_until_ns: BTreeMap<String, i64>,
     pub aim: Aim,
     pub error: Option<String>,
+    /// For the result of the run.
+    pub notes: Vec<String>,
     /// Whether grants have tokens; `None` before the first.
     has_tokens: Option<bool>,
     /// The index of the operation that identifies the latest holder.

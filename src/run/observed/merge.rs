@@ -30,6 +30,7 @@ impl Run {
             .map_err(|error| failed(io::Error::other(error)))?
             .history;
         let mut state = log.state();
+        self.notes.append(&mut state.notes);
         let mut operations = std::mem::take(&mut state.operations);
         let source = self.cell.system.events();
         let sources = source.map(|source| self.cell.nodes_on(&source.on));

@@ -2,14 +2,15 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use cluster::{Node, Pipe, ServiceSpec};
+use regex::bytes::RegexSet;
 use systems::hooks::EventSource;
 use systems::lines::Lines;
 use systems::secrets::Secrets;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::followed::FollowedFile;
 use super::line::{self, Origin};
 use super::{ObservedLog, POLL};
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
@@ -51,6 +52,7 @@ impl Source {
                 .await
                 .map_err(StageError::node(&node))?,
             earliest_ns: -cell.start_within.cast_signed() - STARTUP_SLACK_NS,
+            time_zone: events.time_zone,
         };
         let mut command = script.map(|script| deploy::shell(EVENTS, &script, &secrets));
         if let Some(command) = &mut command {
@@ -63,6 +65,8 @@ impl Source {
             log: log.clone(),
             secrets,
             lines: Lines::default(),
+            ignore: events.ignore.clone(),
+            ends_with_return: false,
             count: 0,
         };
         Ok(Source {
@@ -76,15 +80,11 @@ impl Source {
 
     /// Reads until it is stopped and up to date, or fails.
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
-        let file = self.file.take().map(|path| FollowedFile {
-            log: self.parser.log.clone(),
-            node: self.node.clone(),
-            path,
-            offset: 0,
-            partial: Vec::new(),
-            end: None,
-            stop: stop.clone(),
-        });
+        let (log, node) = (self.parser.log.clone(), self.node.clone());
+        let file = self
+            .file
+            .take()
+            .map(|path| FollowedFile::new(log, node, path, stop.clone()));
         let result = match (self.command.take(), file) {
             (Some(command), file) => self.read_command(&command, file, &stop).await,
             (None, Some(file)) => self.read_file(file).await,
@@ -167,68 +167,14 @@ async fn time_of_day_at_zero(node: &Node, log: &ObservedLog) -> Result<i64, clus
     Ok(best.1)
 }
 
-/// A file that may not exist yet, and only grows.
-struct FollowedFile {
-    log: ObservedLog,
-    node: Node,
-    path: String,
-    offset: u64,
-    /// The beginning of a line that is still being written.
-    partial: Vec<u8>,
-    /// Its size when the run ended.
-    end: Option<u64>,
-    stop: watch::Receiver<bool>,
-}
-
-impl FollowedFile {
-    /// The next complete lines; `None` when the run is over and all have been read.
-    async fn next(&mut self) -> Result<Option<Bytes>, String> {
-        loop {
-            let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
-            let sizes = self
-                .node
-                .sizes(&self.path)
-                .await
-                .map_err(|error| error.to_string())?;
-            let size = sizes
-                .iter()
-                .find(|(path, _)| *path == self.path)
-                .map_or(0, |(_, size)| *size);
-            if size < self.offset {
-                return Err(format!(
-                    "{} was truncated or rotated, so events may be missing: only append to it, also after a restart",
-                    self.path
-                ));
-            }
-            if is_stopped && self.offset >= *self.end.get_or_insert(size) {
-                return Ok(None);
-            }
-            if size == self.offset {
-                let node = self.node.name().to_owned();
-                self.log.state().read_until_ns.insert(node, asked_ns);
-                let _ = timeout(2 * POLL, self.log.refresh.notified()).await;
-                continue;
-            }
-            let bytes = self
-                .node
-                .fetch_from(&self.path, self.offset)
-                .await
-                .map_err(|error| error.to_string())?;
-            self.log.state().has_input = true;
-            self.offset += bytes.len() as u64;
-            self.partial.extend_from_slice(&bytes);
-            if let Some(last) = self.partial.iter().rposition(|&byte| byte == b'\n') {
-                return Ok(Some(self.partial.drain(..=last).collect()));
-            }
-        }
-    }
-}
-
 struct Parser {
     origin: Origin,
     log: ObservedLog,
     secrets: Secrets,
     lines: Lines,
+    ignore: RegexSet,
+    /// Whether the last byte was a carriage return, which a line feed may follow.
+    ends_with_return: bool,
     count: u64,
 }
 
@@ -236,12 +182,17 @@ impl Parser {
     /// Adds the complete lines to the log, up to the first malformed one.
     fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut result = Ok(());
-        self.lines.take(bytes, |text| {
+        let bytes = with_line_feeds(bytes, &mut self.ends_with_return);
+        self.lines.take(&bytes, |text| {
             if result.is_err() {
                 return;
             }
             self.count += 1;
             result = text.map_err(|error| error.to_string()).and_then(|text| {
+                let text = line::without_padding(text)?;
+                if self.ignore.is_match(text) {
+                    return Ok(());
+                }
                 let parsed = line::parse(text, &self.origin, self.log.now_ns());
                 parsed
                     .and_then(|op| op.map_or(Ok(()), |op| self.log.add(op)))
@@ -260,4 +211,14 @@ impl Parser {
             )
         })
     }
+}
+
+/// Converts CRLF and CR to LF.
+fn with_line_feeds(bytes: &[u8], after_return: &mut bool) -> Vec<u8> {
+    let convert = |&byte: &u8| match (std::mem::replace(after_return, byte == b'\r'), byte) {
+        (true, b'\n') => None,
+        (_, b'\r') => Some(b'\n'),
+        _ => Some(byte),
+    };
+    bytes.iter().filter_map(convert).collect()
 }

@@ -59,16 +59,19 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
     let live = containers(running.pid());
     let first = live.lines().next().unwrap();
     let inspect = |format| docker(&["inspect", "--format", format, first]).unwrap();
-    let security = inspect("{{.HostConfig.SecurityOpt}}");
     // The same process id with another start time is a controller that has exited.
     let labels =
         inspect("{{range $name, $value := .Config.Labels}}--label={{$name}}={{$value}} {{end}}");
     let dead = format!("--label=schism.controller={}.0", running.pid());
-    let create = ["create"]
-        .into_iter()
-        .chain(labels.split_whitespace())
-        .chain([&dead, &image.name, "none"]);
-    let orphan = docker(&create.collect::<Vec<_>>()).unwrap();
+    let create = |name: &str| {
+        let args = ["create", "--name", name]
+            .into_iter()
+            .chain(labels.split_whitespace());
+        docker(&args.chain([&dead, &image.name, "none"]).collect::<Vec<_>>()).unwrap()
+    };
+    let orphan = create(&format!("schism-{}.0-0-n1", running.pid()));
+    // It has the labels, as if its image had been committed from a node.
+    let users = create(&format!("mine-{}", running.pid()));
 
     let elsewhere = [
         "--pid",
@@ -83,6 +86,9 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
             .unwrap(),
     );
     let here = schism(Path::new("/"), &["clean"]);
+    wait_until("the orphan is gone", || {
+        docker(&["inspect", orphan.trim()]).is_none()
+    });
     let remaining = containers(running.pid());
     running.kill();
     assert_eq!(
@@ -93,10 +99,10 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
         here.stderr
     );
     assert_eq!(remaining, live);
-    wait_until("the orphan is gone", || {
-        docker(&["inspect", orphan.trim()]).is_none()
-    });
-    assert!(security.contains("label=disable"), "{security}");
+    assert!(
+        docker(&["rm", users.trim()]).is_some(),
+        "the user's container is gone"
+    );
     wait_until("the containers are gone", || {
         containers(running.pid()).is_empty()
     });

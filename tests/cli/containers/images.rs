@@ -215,3 +215,55 @@ fn a_server_that_the_image_lacks_is_not_sought_on_the_host() {
         assert!(!ran.stderr.contains("apt install"), "{}", ran.stderr);
     }
 }
+
+#[test]
+#[ignore = "needs Docker and Redis: ./test all"]
+fn a_compose_file_runs_confined_with_an_image_for_each_role() {
+    let cache = TestImage::build(
+        &["/usr/bin/redis-server"],
+        &[],
+        &[r#"CMD ["redis-server", "--protected-mode", "no"]"#],
+    );
+    let start = "#!/bin/sh\ngrep -E '^(Seccomp|CapBnd):' /proc/1/status\nredis-cli -h $CACHE ping && exec schism conclave \"$@\"\n";
+    let server = TestImage::build(
+        &["/usr/bin/redis-cli"],
+        &[("start", start)],
+        &[r#"ENTRYPOINT ["/start"]"#],
+    );
+    let name = format!("test/{}-conclave", std::process::id());
+    docker(&["tag", &server.name, &name]).unwrap();
+    let compose = format!(
+        "services:\n  db:\n    image: {name}\n    env_file: db.env\n    depends_on: [the-cache]\n    \
+         command: serve --name n1 --data-dir /tmp/data --peers n1=0.0.0.0:7101 --clients n1=0.0.0.0:7100\n  \
+         the-cache: {{ image: '{}', expose: [6379] }}\n",
+        cache.name
+    );
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::write(dir.join("compose.yml"), compose).unwrap();
+    fs::write(dir.join("db.env"), "CACHE=the-cache\n").unwrap();
+    assert_eq!(
+        schism(dir, &["init", "own", "--from", "compose.yml"]).code,
+        0
+    );
+    let suite = format!(
+        "name = 't'\n[[cell]]\nid = 'a'\nsystem = './own'\nworkload = 'register'\nimage = '{name}'\ntime-limit = '6s'\n\
+         faults = [{{ fault = 'freeze', for = '500ms' }}, {{ at = '3s', fault = 'kill', for = '500ms' }}]"
+    );
+    fs::write(dir.join("s.toml"), suite).unwrap();
+    let result = passed(dir, &schism(dir, &["run", "s.toml"]), 2);
+    let environment = &result["environment"];
+    assert!(
+        environment["image-of-thecache"]
+            .as_str()
+            .unwrap()
+            .contains(&cache.id)
+    );
+    let privileges = environment["container-privileges"].as_str().unwrap();
+    assert!(
+        !privileges.contains("seccomp") && !privileges.contains("PTRACE"),
+        "{privileges}"
+    );
+    let log = fs::read_to_string(results(dir, "t").join("a/nodes/n1/server.log")).unwrap();
+    assert!(log.contains("Seccomp:\t2") && log.contains("PONG"), "{log}");
+}

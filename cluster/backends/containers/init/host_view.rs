@@ -17,6 +17,14 @@ const NONE: Option<&str> = None;
 
 /// Adds the node's part to what the engine has mounted.
 pub(super) fn complete(config: &Config) -> io::Result<()> {
+    for (link, target) in &config.host.links {
+        let link = in_host_view(link);
+        create_parent(&link)?;
+        symlink(target, link)?;
+    }
+    if !config.has_host_view {
+        return Ok(());
+    }
     // Engines may leave the submounts of a read-only mount writable.
     for path in mounts_below(Path::new(HOST_VIEW))? {
         // What root cannot reach needs no protection.
@@ -32,11 +40,6 @@ pub(super) fn complete(config: &Config) -> io::Result<()> {
                 NONE,
             )?;
         }
-    }
-    for (link, target) in &config.host.links {
-        let link = in_host_view(link);
-        create_parent(&link)?;
-        symlink(target, link)?;
     }
     for dir in [Path::new("/tmp"), &config.host.home] {
         // It may be in a read-only mount; few clients need either.
@@ -86,7 +89,8 @@ fn bind(source: &Path, path_in_view: &Path) -> io::Result<()> {
     )?)
 }
 
-fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+/// The mount points below a directory.
+pub(in super::super) fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let escapes = [
         ("\\040", " "),
         ("\\011", "\t"),

@@ -22,6 +22,7 @@ use nix::sys::wait::wait;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::host_view::mounts_below;
 use self::ownership::Owner;
 pub(crate) use self::user::Identity;
 use self::user::User;
@@ -50,6 +51,8 @@ pub(super) struct Config {
     pub host: HostFiles,
     pub dir: PathBuf,
     pub shared: Vec<PathBuf>,
+    /// Whether the container may mount the host view.
+    pub has_host_view: bool,
 }
 
 impl Config {

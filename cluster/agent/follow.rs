@@ -1,0 +1,274 @@
+//! Follows a log file across rotation, truncation and changes of a symbolic link.
+//!
+//! Each file that has had the name, and each content between two truncations, is a *generation*.
+//! Earlier generations stay open, because a process may still write to them.
+
+use std::collections::VecDeque;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+const CHUNK_BYTES: usize = 1 << 20;
+/// So many bytes before the offset identify the content that has been read.
+const MARK_BYTES: usize = 512;
+/// How many generations stay open once they have been read.
+const OPEN_MAX: usize = 4;
+const COMPRESSED: &[&str] = &["gz", "xz", "zst", "bz2", "zip"];
+
+/// Reads everything that is written under one name.
+#[derive(Debug, Default)]
+pub(super) struct Follower {
+    /// Oldest first.
+    open: VecDeque<Generation>,
+    count: u64,
+}
+
+#[derive(Debug)]
+struct Generation {
+    number: u64,
+    file: File,
+    offset: u64,
+    /// The last bytes that were read.
+    mark: Vec<u8>,
+}
+
+impl Follower {
+    /// The next bytes with their generation; empty if there are none yet.
+    pub(super) fn read(&mut self, path: &Path) -> io::Result<(u64, Bytes)> {
+        self.open_replacement(path)?;
+        self.recover_truncated(path)?;
+        for generation in &mut self.open {
+            let bytes = generation.read()?;
+            if !bytes.is_empty() {
+                return Ok((generation.number, bytes));
+            }
+        }
+        self.open.drain(..self.open.len().saturating_sub(OPEN_MAX));
+        Ok((self.count, Bytes::new()))
+    }
+
+    fn push(&mut self, file: File) {
+        self.count += 1;
+        self.open.push_back(Generation {
+            number: self.count,
+            file,
+            offset: 0,
+            mark: Vec::new(),
+        });
+    }
+
+    fn is_open(&self, file: &Metadata) -> bool {
+        let mut open = self
+            .open
+            .iter()
+            .filter_map(|generation| generation.file.metadata().ok());
+        open.any(|other| (other.dev(), other.ino()) == (file.dev(), file.ino()))
+    }
+
+    /// Opens the file that now has the name, after any that had it since the last look.
+    fn open_replacement(&mut self, path: &Path) -> io::Result<()> {
+        let file = match open_regular(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => file?,
+        };
+        let current = file.metadata()?;
+        if self.is_open(&current) {
+            return Ok(());
+        }
+        let previous = self
+            .open
+            .back()
+            .map(|generation| generation.file.metadata())
+            .transpose()?;
+        let since = previous.map(|previous| previous.modified()).transpose()?;
+        for rotated in rotated_files(path) {
+            let metadata = rotated.metadata()?;
+            let is_missed = Some(metadata.modified()?) >= since && metadata.ino() != current.ino();
+            if is_missed && !self.is_open(&metadata) {
+                self.push(rotated);
+            }
+        }
+        self.push(file);
+        Ok(())
+    }
+
+    /// Starts a truncated file again. Its former content is finished from a copy, if there is one.
+    fn recover_truncated(&mut self, path: &Path) -> io::Result<()> {
+        let Some(at) = self
+            .open
+            .iter()
+            .position(|generation| !generation.continues_in(&generation.file))
+        else {
+            return Ok(());
+        };
+        let generation = &mut self.open[at];
+        let file = generation.file.try_clone()?;
+        match rotated_files(path)
+            .into_iter()
+            .rfind(|copy| generation.continues_in(copy))
+        {
+            Some(copy) => generation.file = copy,
+            None => drop(self.open.remove(at)),
+        }
+        self.push(file);
+        Ok(())
+    }
+}
+
+impl Generation {
+    /// Whether a file has what has been read, as far as the mark shows.
+    fn continues_in(&self, file: &File) -> bool {
+        let mut found = vec![0; self.mark.len()];
+        let read = file.read_exact_at(&mut found, self.offset - self.mark.len() as u64);
+        read.is_ok() && found == self.mark
+    }
+
+    fn read(&mut self) -> io::Result<Bytes> {
+        let unread = self.file.metadata()?.len().saturating_sub(self.offset);
+        let mut bytes = vec![0; unread.min(CHUNK_BYTES as u64) as usize];
+        let count = self.file.read_at(&mut bytes, self.offset)?;
+        // It may have been truncated meanwhile; the next look deals with that.
+        bytes.truncate(if self.continues_in(&self.file) {
+            count
+        } else {
+            0
+        });
+        self.offset += bytes.len() as u64;
+        self.mark
+            .extend(&bytes[bytes.len().saturating_sub(MARK_BYTES)..]);
+        self.mark
+            .drain(..self.mark.len().saturating_sub(MARK_BYTES));
+        Ok(bytes.into())
+    }
+}
+
+fn open_regular(path: &Path) -> io::Result<File> {
+    // Opening a named pipe would block.
+    let file = File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path)?;
+    match file.metadata()?.is_file() {
+        true => Ok(file),
+        false => Err(io::Error::other("not a regular file")),
+    }
+}
+
+/// Files such as `app.log.1` and `app.log-20260101` beside `app.log`, oldest first.
+fn rotated_files(path: &Path) -> Vec<File> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_rotated = |other: &PathBuf| {
+        let other_name = other.file_name().unwrap_or_default().to_string_lossy();
+        let suffix = other_name
+            .strip_prefix(&*name)
+            .and_then(|rest| rest.strip_prefix(['.', '-', '_']));
+        suffix.is_some_and(|suffix| suffix.starts_with(|c: char| c.is_ascii_digit()))
+            && !other
+                .extension()
+                .is_some_and(|end| COMPRESSED.iter().any(|known| end == *known))
+    };
+    let entries = path
+        .parent()
+        .into_iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten();
+    let mut paths: Vec<PathBuf> = entries
+        .map(|entry| entry.path())
+        .filter(is_rotated)
+        .collect();
+    // Within one tick of the clock, `app.log.2` is older than `app.log.1`.
+    paths.sort_by(|one, other| other.cmp(one));
+    let mut files: Vec<File> = paths.iter().flat_map(|path| open_regular(path)).collect();
+    files.sort_by_cached_key(|file| file.metadata().and_then(|file| file.modified()).ok());
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    struct Log {
+        dir: tempfile::TempDir,
+        follower: Follower,
+    }
+
+    impl Log {
+        fn new() -> Log {
+            let (dir, follower) = (tempfile::tempdir().unwrap(), Follower::default());
+            Log { dir, follower }
+        }
+
+        fn path(&self, suffix: &str) -> PathBuf {
+            self.dir.path().join(format!("app.log{suffix}"))
+        }
+
+        fn append(&self, suffix: &str, text: &str) {
+            let file = File::options()
+                .append(true)
+                .create(true)
+                .open(self.path(suffix));
+            file.unwrap().write_all(text.as_bytes()).unwrap();
+        }
+
+        fn rename(&self, from: &str, to: &str) {
+            fs::rename(self.path(from), self.path(to)).unwrap();
+        }
+
+        /// What is new, with `|` between generations.
+        fn read(&mut self) -> String {
+            let path = self.path("");
+            let pieces = std::iter::repeat_with(|| self.follower.read(&path).unwrap().1);
+            let pieces = pieces.take_while(|bytes| !bytes.is_empty());
+            pieces
+                .map(|bytes| String::from_utf8(bytes.to_vec()).unwrap())
+                .collect::<Vec<_>>()
+                .join("|")
+        }
+    }
+
+    #[test]
+    fn nothing_is_lost_or_repeated_when_files_are_renamed() {
+        let mut log = Log::new();
+        assert_eq!(log.read(), "");
+        log.append("", "a");
+        assert_eq!(log.read(), "a");
+        log.append("", "b");
+        log.rename("", ".2");
+        log.append("", "c");
+        log.rename("", ".1");
+        log.append("", "d");
+        assert_eq!(log.read(), "b|c|d");
+        log.append(".2", "late");
+        assert_eq!(log.read(), "late");
+    }
+
+    #[test]
+    fn a_truncated_file_is_read_again_after_the_rest_of_its_copy() {
+        let mut log = Log::new();
+        log.append("", "a");
+        assert_eq!(log.read(), "a");
+        fs::write(log.path(""), "longer").unwrap();
+        assert_eq!(log.read(), "longer");
+        log.append("", "b");
+        fs::copy(log.path(""), log.path(".1")).unwrap();
+        fs::write(log.path(""), "c").unwrap();
+        assert_eq!(log.read(), "b|c");
+    }
+
+    #[test]
+    fn a_link_is_followed_when_it_moves() {
+        let mut log = Log::new();
+        for name in ["-a", "-b"] {
+            log.append(name, name);
+            std::os::unix::fs::symlink(log.path(name), log.path(".new")).unwrap();
+            log.rename(".new", "");
+            assert_eq!(log.read(), name);
+        }
+    }
+}

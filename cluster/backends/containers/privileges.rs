@@ -1,0 +1,60 @@
+//! What containers get beyond the engine's default confinement.
+
+use std::path::Path;
+
+use crate::actions::{Action, disk};
+
+/// The privileges that the nodes of a cluster need. The default is none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Privileges {
+    /// A client runs with the host's programs, in a root directory made of mounts.
+    pub host_view: bool,
+    /// The agent traces services or borrows their sockets.
+    pub tracing: bool,
+    /// The agent mounts the disk layer.
+    pub disk_layer: bool,
+    /// Services make system calls that the default seccomp profile denies, such as `unshare`.
+    pub any_system_call: bool,
+}
+
+impl Privileges {
+    /// For nodes of which nothing is known. Actions may add the disk layer.
+    pub const UNCONFINED: Privileges = Privileges {
+        host_view: true,
+        tracing: true,
+        disk_layer: false,
+        any_system_call: true,
+    };
+
+    pub(super) fn with_actions(mut self, actions: &[Action]) -> Privileges {
+        for action in actions {
+            match action {
+                Action::Disk(_) => self.disk_layer = true,
+                Action::ClockDrift(_) | Action::Reset(_) => self.tracing = true,
+                Action::Script(_) | Action::Suspend | Action::Damage(_) => {}
+            }
+        }
+        self
+    }
+
+    /// The engine's options.
+    pub(super) fn options(self) -> Vec<&'static str> {
+        let mounts = self.host_view || self.disk_layer;
+        // Without the device the container still starts, and its agent refuses with a remedy.
+        let has_fuse = Path::new(disk::DEVICE).exists();
+        // SELinux would deny access to the mounts, and the host's files must not be relabeled.
+        let has_selinux = Path::new("/sys/fs/selinux/enforce").exists();
+        let options = [
+            (self.tracing, "--cap-add=SYS_PTRACE"),
+            (self.host_view, "--cap-add=SYS_CHROOT"),
+            (mounts, "--cap-add=SYS_ADMIN"),
+            (mounts, "--security-opt=apparmor=unconfined"),
+            (self.disk_layer && has_fuse, "--device=/dev/fuse"),
+            (self.any_system_call, "--security-opt=seccomp=unconfined"),
+            (has_selinux, "--security-opt=label=disable"),
+        ];
+        let needed = options.into_iter().filter(|(is_needed, _)| *is_needed);
+        needed.map(|(_, option)| option).collect()
+    }
+}

@@ -1,0 +1,174 @@
+//! Records the files of a run, and tells them from files that somebody added later.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use crate::night::{ATTEMPTS, Night, RESULT, folders, read_file};
+use crate::results::{Error, write_whole};
+
+/// A JSON list of the paths that a run wrote, relative to its directory.
+const INVENTORY: &str = "files.json";
+const SUITE_RUN_FILES: &str =
+    "night.json summary.json summary.md index.html junit.xml metrics.prom .lock";
+const RUN_FILES: &str = "result.json plan.toml smallest.toml history.jsonl history.jsonl.zst faults.jsonl \
+    report.html report.md system.path files.json";
+/// Copying a run gives its files slightly different modification times.
+const COPY_SLACK: Duration = Duration::from_secs(2);
+
+/// Records the files in the directory of a run that has ended.
+///
+/// # Errors
+/// The file or directory and what went wrong.
+pub fn record(run: &Path) -> Result<(), Error> {
+    let files = files_below(run).map_err(Error::of(run))?;
+    let names: BTreeSet<_> = files.iter().map(|file| file.to_string_lossy()).collect();
+    write_whole(&run.join(INVENTORY), &serde_json::to_vec(&names)?)
+}
+
+/// Whether schism wrote every file below the directory of a suite run. False if one cannot be listed.
+pub(crate) fn has_only_own_files(dir: &Path, night: &Night) -> bool {
+    let Ok(files) = files_below(dir) else {
+        return false;
+    };
+    let attempts = folders(&dir.join(ATTEMPTS));
+    let attempts = attempts
+        .iter()
+        .map(|number| Path::new(ATTEMPTS).join(number));
+    let roots: Vec<PathBuf> = attempts.chain([PathBuf::new()]).collect();
+    let cells = night.planned.cells.iter();
+    let runs: BTreeSet<PathBuf> = cells
+        .flat_map(|cell| roots.iter().map(move |root| root.join(cell)))
+        .collect();
+    let mut current: Option<(&Path, RunFiles)> = None;
+    files.iter().all(|file| {
+        let Some(run) = file
+            .ancestors()
+            .skip(1)
+            .find(|parent| runs.contains(*parent))
+        else {
+            return is_among(file, SUITE_RUN_FILES);
+        };
+        current.take_if(|(other, _)| *other != run);
+        let (_, own) = current.get_or_insert_with(|| (run, RunFiles::of(dir.join(run))));
+        file.strip_prefix(run).is_ok_and(|file| own.contains(file))
+    })
+}
+
+/// What is known about the files of one run.
+struct RunFiles {
+    dir: PathBuf,
+    /// `None` for a run that was killed, or is of release 0.1.
+    recorded: Option<BTreeSet<PathBuf>>,
+}
+
+impl RunFiles {
+    fn of(dir: PathBuf) -> RunFiles {
+        let text = read_file(&dir.join(INVENTORY)).ok().flatten();
+        let recorded = text.map(|text| serde_json::from_slice(&text).unwrap_or_default());
+        RunFiles { dir, recorded }
+    }
+
+    fn contains(&self, file: &Path) -> bool {
+        is_among(file, RUN_FILES)
+            || match &self.recorded {
+                Some(recorded) => recorded.contains(file),
+                None => self.looks_own(file),
+            }
+    }
+
+    /// Without a record, a run owns the logs of its nodes and its copies of systems, unless they are
+    /// newer than its end. Kept data cannot be told from a user's files.
+    fn looks_own(&self, file: &Path) -> bool {
+        let is_expected = match file.starts_with("nodes") {
+            true => file.extension().is_some_and(|extension| extension == "log"),
+            false => {
+                let parents = file.ancestors().skip(1);
+                parents
+                    .filter(|parent| *parent != Path::new(""))
+                    .any(|parent| self.dir.join(parent).join("system.toml").is_file())
+            }
+        };
+        let end = [RESULT, "history.jsonl"]
+            .into_iter()
+            .find_map(|name| self.modified(name.as_ref()));
+        let times = self.modified(file).zip(end);
+        is_expected && times.is_some_and(|(written, end)| written <= end + COPY_SLACK)
+    }
+
+    fn modified(&self, file: &Path) -> Option<SystemTime> {
+        fs::symlink_metadata(self.dir.join(file))
+            .ok()?
+            .modified()
+            .ok()
+    }
+}
+
+fn is_among(file: &Path, names: &str) -> bool {
+    names.split_whitespace().any(|name| file == Path::new(name))
+}
+
+/// Everything but directories below a directory, relative to it and sorted. Links are not followed.
+fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let (mut files, mut pending) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(parent) = pending.pop() {
+        for entry in fs::read_dir(dir.join(&parent))? {
+            let entry = entry?;
+            let list = if entry.file_type()?.is_dir() {
+                &mut pending
+            } else {
+                &mut files
+            };
+            list.push(parent.join(entry.file_name()));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::night::SuitePlan;
+
+    #[test]
+    fn a_file_of_the_user_is_noticed_anywhere_with_or_without_a_record() {
+        for is_recorded in [true, false] {
+            let dir = tempfile::tempdir().unwrap();
+            let dir = dir.path();
+            let create = |file: &str| {
+                fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
+                fs::File::create(dir.join(file)).unwrap()
+            };
+            for run in ["a/b", "attempts/2/a/b"] {
+                for file in ["nodes/n1/db.log", "db/system.toml", "db/client.py", RESULT] {
+                    create(&format!("{run}/{file}"));
+                }
+                if is_recorded {
+                    record(&dir.join(run)).unwrap();
+                }
+            }
+            create("summary.json");
+            let planned = SuitePlan::now("s", vec!["a/b".to_owned()], None);
+            let night = Night::of(String::new(), planned, Vec::new(), Vec::new());
+            assert!(has_only_own_files(dir, &night));
+            let later = SystemTime::from(crate::results::wall_clock()) + 5 * COPY_SLACK;
+            for file in [
+                "notes.md",
+                "a/notes.md",
+                "a/report.md",
+                "a/b/analysis/notes.md",
+                "a/b/nodes/n1/capture.pcap",
+                "a/b/nodes/n1/mine.log",
+                "a/b/db/patched.py",
+                "attempts/2/a/b/notes.md",
+            ] {
+                create(file).set_modified(later).unwrap();
+                assert!(!has_only_own_files(dir, &night), "{file}");
+                fs::remove_file(dir.join(file)).unwrap();
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Groups of equal services: the servers, or a role.
+
+use systems::roles::{SERVERS, is_role_name};
+
+use super::product::Product;
+use super::service::Service;
+
+/// Services with one image and one job.
+pub(super) struct Group {
+    /// The name of its role.
+    pub(super) role: String,
+    pub(super) product: Option<&'static Product>,
+    /// At least one, with a copy for each replica.
+    pub(super) services: Vec<Service>,
+}
+
+impl Group {
+    pub(super) fn of(services: Vec<Service>) -> Group {
+        Group {
+            role: SERVERS.to_owned(),
+            product: Product::of(&services[0]),
+            services,
+        }
+    }
+
+    fn refers_to(&self, other: &Group, by: impl Fn(&Service, &Service) -> bool) -> bool {
+        let is_used = |theirs| self.services.iter().any(|service| by(service, theirs));
+        !std::ptr::eq(self, other) && other.services.iter().any(is_used)
+    }
+
+    /// Whether one of its services names one of another group.
+    pub(super) fn uses(&self, other: &Group) -> bool {
+        self.refers_to(other, |service, theirs| {
+            theirs.aliases.iter().any(|alias| service.uses(alias))
+        })
+    }
+
+    /// Whether `depends_on` makes it start after another group.
+    pub(super) fn starts_after(&self, other: &Group) -> bool {
+        self.refers_to(other, |service, theirs| {
+            service.depends_on.contains(&theirs.name)
+        })
+    }
+
+    /// The port that shows that its nodes have started, if it is known and the same on all.
+    pub(super) fn port(&self) -> Option<u16> {
+        let port_of = |service: &Service| {
+            self.product
+                .map(|product| product.client_port(service))
+                .or(service.port)
+        };
+        let first = port_of(&self.services[0]);
+        first.filter(|_| {
+            self.services
+                .iter()
+                .all(|service| port_of(service) == first)
+        })
+    }
+
+    /// The letters that the names of its services begin with, or else those of the first.
+    fn stem(&self) -> String {
+        let letters = |service: &Service| {
+            service
+                .name
+                .to_lowercase()
+                .replace(|c: char| !c.is_ascii_lowercase(), "")
+        };
+        let first = letters(&self.services[0]);
+        let is_shared = |&end: &usize| {
+            self.services
+                .iter()
+                .all(|service| letters(service).starts_with(&first[..end]))
+        };
+        let end = (2..=first.len()).rfind(is_shared).unwrap_or(first.len());
+        first[..end.min(16)].to_owned()
+    }
+}
+
+/// Names the roles and the nodes. The first group is the servers.
+pub(super) fn assign_names(groups: &mut [Group]) {
+    // Parameters of built-in clients are template variables too.
+    let mut taken = ["wait", "acks"].map(str::to_owned).to_vec();
+    for (at, group) in groups.iter_mut().enumerate() {
+        if at > 0 {
+            let stem = group.stem();
+            let suffixes = ["", "node"]
+                .map(str::to_owned)
+                .into_iter()
+                .chain(('a'..='z').map(|c| format!("node{c}")));
+            let mut names = suffixes.map(|suffix| format!("{stem}{suffix}"));
+            group.role = names
+                .find(|name| is_role_name(name) && !taken.contains(name))
+                .unwrap_or(stem);
+            taken.push(group.role.clone());
+        }
+        let count = group.services.len();
+        for (number, service) in (1..).zip(&mut group.services) {
+            service.node = match (at, count) {
+                (0, _) => format!("n{number}"),
+                (_, 1) => group.role.clone(),
+                _ => format!("{}{number}", group.role),
+            };
+        }
+    }
+}
+
+/// Whether the servers use each group, directly or through others.
+pub(super) fn needed(groups: &[Group]) -> Vec<bool> {
+    let mut needed: Vec<bool> = (0..groups.len()).map(|at| at == 0).collect();
+    for _ in groups {
+        for (at, group) in groups.iter().enumerate() {
+            needed[at] |= groups
+                .iter()
+                .zip(&needed)
+                .any(|(other, &is_needed)| is_needed && other.uses(group));
+        }
+    }
+    needed
+}
+
+/// The roles that start before others, in stages. What is left starts last, also a cycle.
+pub(super) fn start_order(groups: &[Group]) -> Vec<Vec<&str>> {
+    let (mut stages, mut waiting) = (Vec::new(), Vec::from_iter(groups));
+    loop {
+        let is_next = |group: &&Group| {
+            !waiting.iter().any(|other| group.starts_after(other))
+                && waiting.iter().any(|other| other.starts_after(group))
+        };
+        let (next, rest): (Vec<&Group>, Vec<&Group>) = waiting.iter().copied().partition(is_next);
+        if next.is_empty() {
+            return stages;
+        }
+        stages.push(next.iter().map(|group| group.role.as_str()).collect());
+        waiting = rest;
+    }
+}

@@ -1,0 +1,178 @@
+//! Writes start scripts. Text from the Compose file is escaped for the shell, and then for the
+//! template engine.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regex::Captures;
+
+use super::Group;
+use super::hosts::WORD;
+use super::references::{REFERENCE_MARK, SPLIT};
+use super::service::Service;
+
+/// The script writes to absolute paths, which on other backends are the host's.
+const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this system needs its image: use the docker or podman backend' >&2; exit 1; }\n";
+
+/// The start scripts of a system, and the files and references that they use.
+pub(super) struct Scripts<'a> {
+    groups: &'a [Group],
+    pub(super) files: BTreeMap<String, String>,
+    pub(super) references: BTreeSet<String>,
+}
+
+impl<'g> Scripts<'g> {
+    pub(super) fn new(groups: &'g [Group]) -> Scripts<'g> {
+        Scripts {
+            groups,
+            files: BTreeMap::new(),
+            references: BTreeSet::new(),
+        }
+    }
+
+    /// The script of a group's nodes.
+    pub(super) fn start(&mut self, services: &[Service]) -> String {
+        let mut script = CONTAINER_GUARD.to_owned();
+        let is_shared = |(name, value): &(&String, &String)| {
+            services
+                .iter()
+                .all(|service| service.environment.get(*name) == Some(*value))
+        };
+        script += &self.exports(services[0].environment.iter().filter(is_shared));
+        if services
+            .iter()
+            .all(|service| service.name == services[0].name)
+        {
+            return script + &self.command(&services[0]);
+        }
+        for (number, service) in (1..).zip(services) {
+            script += &format!(
+                "{{% {} index == {number} %}}\n",
+                if number == 1 { "if" } else { "elif" }
+            );
+            script += &self.exports(service.environment.iter().filter(|entry| !is_shared(entry)));
+            script += &self.command(service);
+        }
+        script
+            + "{% else %}\necho 'the Compose file has no service for {{name}}: lower `nodes`' >&2; exit 1\n{% endif %}\n"
+    }
+
+    fn exports<'a>(&mut self, variables: impl Iterator<Item = (&'a String, &'a String)>) -> String {
+        variables
+            .map(|(name, value)| format!("export {name}=") + &self.word(value) + "\n")
+            .collect()
+    }
+
+    fn command(&mut self, service: &Service) -> String {
+        let mut script = String::new();
+        let mut words: Vec<_> = service.argv.iter().map(|word| self.word(word)).collect();
+        for (target, text) in &service.files {
+            let (file, path) = (self.file(target, text), self.word(target));
+            let is_script = text.starts_with("#!");
+            // An argument can point into the node's directory, which any USER may read.
+            if let Some(word) = words.iter_mut().find(|word| **word == path && !is_script) {
+                *word = format!("{{{{dir | quote}}}}/{file}");
+                continue;
+            }
+            // Only at the first start: the service may rewrite the file.
+            let chmod = if is_script {
+                format!(" && chmod +x {path}")
+            } else {
+                String::new()
+            };
+            script += &format!(
+                "[ -e mounted ] || {{ mkdir -p \"$(dirname {path})\" && cp {file} {path}{chmod}; }} || exit\n"
+            );
+        }
+        if !script.is_empty() {
+            script += ": >mounted\n";
+        }
+        if let Some(dir) = &service.working_dir {
+            script += &format!("mkdir -p {0} && cd {0} || exit\n", self.word(dir));
+        }
+        if service
+            .argv
+            .iter()
+            .any(|word| word.contains(&format!("{REFERENCE_MARK}{SPLIT}")))
+        {
+            script += "set -f\n";
+        }
+        script += "exec";
+        for (word, original) in words.iter().zip(&service.argv) {
+            script += if original.starts_with("--") {
+                " \\\n    "
+            } else {
+                " "
+            };
+            script += word;
+        }
+        script + "\n"
+    }
+
+    /// Adds an entry to `[files]`, and returns its name.
+    fn file(&mut self, target: &str, text: &str) -> String {
+        let text = self.template(text);
+        let base = target
+            .rsplit('/')
+            .next()
+            .unwrap_or(target)
+            .replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+        let mut names = (1..=self.files.len() + 1).map(|number| format!("mount{number}-{base}"));
+        let name = names
+            .find(|name| self.files.get(name).is_none_or(|other| *other == text))
+            .expect("there are more names than files");
+        self.files.insert(name.clone(), text);
+        name
+    }
+
+    /// A template for one shell word.
+    fn word(&mut self, text: &str) -> String {
+        let mut word = String::new();
+        for (index, part) in text.split(REFERENCE_MARK).enumerate() {
+            let name = part.trim_start_matches(SPLIT);
+            if index % 2 == 1 && super::variables::is_shell_name(name) {
+                self.references.insert(name.to_owned());
+                // Empty quotes end the name of the variable.
+                word += &if name == part {
+                    format!("\"${name}\"")
+                } else {
+                    format!("${name}''")
+                };
+            } else if !text.is_empty()
+                && part
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || "_-./:,=".contains(c))
+            {
+                word += part;
+            } else {
+                word += &format!("'{}'", part.replace('\'', r#"'"'"'"#));
+            }
+        }
+        self.template(&word)
+    }
+
+    /// A template that gives this text, with the nodes' addresses in place of static ones.
+    fn template(&self, text: &str) -> String {
+        let mut parts = text.split('{');
+        let mut escaped = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let may_open_tag = part.is_empty()
+                || part.starts_with(|c: char| "%#".contains(c) || c.is_ascii_digit());
+            escaped += if may_open_tag { r#"{{ "{" }}"# } else { "{" };
+            escaped += part;
+        }
+        let replaced = WORD.replace_all(&escaped, |word: &Captures<'_>| {
+            let has_address =
+                |service: &Service| service.addresses.iter().any(|address| *address == word[0]);
+            let mut groups = self.groups.iter().enumerate();
+            match groups
+                .find_map(|(at, group)| Some((at, group.services.iter().position(has_address)?)))
+            {
+                // A definition must render with any number of nodes.
+                Some((0, at)) => format!("{{{{nodes[{at}].ip if nodes[{at}] is defined}}}}"),
+                Some((group, at)) => format!("{{{{roles.{}[{at}].ip}}}}", self.groups[group].role),
+                None => word[0].to_owned(),
+            }
+        });
+        replaced.into_owned()
+    }
+}

@@ -1,0 +1,146 @@
+//! Reads the lines of a log file on a node.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use cluster::Node;
+use systems::lines::LINE_BYTES_MAX;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::{ObservedLog, POLL};
+
+/// A file that may not exist yet.
+pub(super) struct FollowedFile {
+    log: ObservedLog,
+    node: Node,
+    path: String,
+    /// The unfinished last line of each generation of the file.
+    partial: BTreeMap<u64, Vec<u8>>,
+    latest_generation: u64,
+    stop: watch::Receiver<bool>,
+    is_finished: bool,
+}
+
+/// A read of less than this has reached what was the end of the file.
+const FULL_READ_BYTES: usize = 1 << 20;
+
+impl FollowedFile {
+    pub fn new(
+        log: ObservedLog,
+        node: Node,
+        path: String,
+        stop: watch::Receiver<bool>,
+    ) -> FollowedFile {
+        FollowedFile {
+            log,
+            node,
+            path,
+            partial: BTreeMap::new(),
+            latest_generation: 0,
+            stop,
+            is_finished: false,
+        }
+    }
+
+    /// The next complete lines; `None` when the run is over and all have been read.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, String> {
+        while !self.is_finished {
+            let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
+            if is_stopped {
+                self.is_finished = true;
+                return self.read_the_rest().await.map(Some);
+            }
+            let (generation, bytes) = self.read().await?;
+            if bytes.is_empty() {
+                let node = self.node.name().to_owned();
+                self.log.state().read_until_ns.insert(node, asked_ns);
+                let _ = timeout(2 * POLL, self.log.refresh.notified()).await;
+            }
+            let lines = self.complete_lines(generation, &bytes)?;
+            if !lines.is_empty() {
+                return Ok(Some(lines.into()));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read(&self) -> Result<(u64, Bytes), String> {
+        let read = self.node.follow(&self.path).await;
+        let (generation, bytes) = read.map_err(|error| error.to_string())?;
+        self.log.state().has_input |= !bytes.is_empty();
+        Ok((generation, bytes))
+    }
+
+    /// Takes the next bytes of a generation, and returns the lines that they complete.
+    fn complete_lines(&mut self, generation: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let mut lines = Vec::new();
+        if generation > self.latest_generation && !bytes.is_empty() {
+            self.latest_generation = generation;
+            lines = self.last_lines();
+        }
+        let partial = self.partial.entry(generation).or_default();
+        let end = bytes
+            .iter()
+            .rposition(|byte| b"\r\n".contains(byte))
+            .map_or(0, |last| last + 1);
+        if end > 0 {
+            lines.append(partial);
+            lines.extend(&bytes[..end]);
+        }
+        partial.extend(&bytes[end..]);
+        if partial.len() > LINE_BYTES_MAX {
+            let (path, limit) = (&self.path, LINE_BYTES_MAX >> 20);
+            return Err(format!(
+                "{path} has a line of more than {limit} MiB: end each event with a line feed"
+            ));
+        }
+        Ok(lines)
+    }
+
+    /// Ends the lines that lack only their line feed. Unfinished JSON stays.
+    fn last_lines(&mut self) -> Vec<u8> {
+        let is_whole = |line: &[u8]| !line.is_empty() && !is_unfinished_json(line);
+        let whole = self.partial.extract_if(.., |_, line| is_whole(line));
+        whole
+            .flat_map(|(_, line)| line.into_iter().chain([b'\n']))
+            .collect()
+    }
+
+    /// Reads what was written before the run ended. The application may still be writing.
+    async fn read_the_rest(&mut self) -> Result<Bytes, String> {
+        let mut lines = Vec::new();
+        loop {
+            let (generation, bytes) = self.read().await?;
+            let is_at_end = generation == self.latest_generation && bytes.len() < FULL_READ_BYTES;
+            lines.extend(self.complete_lines(generation, &bytes)?);
+            if bytes.is_empty() || is_at_end {
+                break;
+            }
+        }
+        let mut is_growing = false;
+        if self.partial.values().any(|line| !line.is_empty()) {
+            sleep(5 * POLL).await;
+            let (generation, bytes) = self.read().await?;
+            lines.extend(self.complete_lines(generation, &bytes)?);
+            is_growing = !bytes.is_empty();
+        }
+        if is_growing {
+            // That line began after the run.
+            self.partial.remove(&self.latest_generation);
+        }
+        lines.extend(self.last_lines());
+        if self.partial.values().any(|line| !line.is_empty()) {
+            let (path, node) = (&self.path, self.node.name());
+            self.log.state().notes.push(format!(
+                "warning: {path} on {node} has an unfinished last line, which was not read: flush each line"
+            ));
+        }
+        Ok(lines.into())
+    }
+}
+
+fn is_unfinished_json(line: &[u8]) -> bool {
+    let parsed = serde_json::from_slice::<serde::de::IgnoredAny>(line);
+    line.trim_ascii_start().starts_with(b"{") && parsed.is_err_and(|error| error.is_eof())
+}

@@ -1,0 +1,190 @@
+//! Finds secrets in text and files, also where they were escaped or encoded, and masks them.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use regex::bytes::{Regex, RegexBuilder};
+
+pub(super) const READ_BYTES: usize = 1 << 20;
+/// No encoding that is recognized makes a secret longer than this many times.
+const GROWTH_MAX: usize = 32;
+
+/// Matches every recognized form of some secrets.
+#[derive(Clone)]
+pub(super) struct Mask {
+    pattern: Regex,
+    /// An upper bound on the length of a match.
+    longest: usize,
+}
+
+impl Mask {
+    /// `None` if there is no secret.
+    pub(super) fn of<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
+        let mut forms: Vec<String> = secrets
+            .filter(|secret| !secret.is_empty())
+            .flat_map(encodings)
+            .collect();
+        // The longest first, because one secret may begin with another.
+        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
+        let longest = forms.first()?.len() * GROWTH_MAX;
+        let pattern = |form: &String| form.chars().map(spellings).collect::<String>();
+        let patterns: Vec<String> = forms.iter().map(pattern).collect();
+        let mut builder = RegexBuilder::new(&patterns.join("|"));
+        let pattern = builder.unicode(false).size_limit(usize::MAX).build();
+        Some(Mask {
+            pattern: pattern.expect("every character is escaped"),
+            longest,
+        })
+    }
+
+    /// The same text with as many stars as each secret has bytes.
+    pub(super) fn text(&self, text: &str) -> String {
+        let stars = |found: &regex::bytes::Captures<'_>| vec![b'*'; found[0].len()];
+        String::from_utf8_lossy(&self.pattern.replace_all(text.as_bytes(), stars)).into_owned()
+    }
+
+    /// Masks a file without changing its length.
+    pub(super) fn file(&self, path: &Path) -> io::Result<()> {
+        let file = File::open(path)?;
+        let mut writable = None;
+        let (mut buffer, mut from) = (vec![0; READ_BYTES.max(2 * self.longest)], 0);
+        loop {
+            let mut read = 0;
+            while read < buffer.len() {
+                match file.read_at(&mut buffer[read..], from + read as u64)? {
+                    0 => break,
+                    more => read += more,
+                }
+            }
+            for found in self.pattern.find_iter(&buffer[..read]) {
+                let file = match &mut writable {
+                    Some(file) => file,
+                    none => none.insert(open_unshared(path)?),
+                };
+                file.write_all_at(&vec![b'*'; found.len()], from + found.start() as u64)?;
+            }
+            if read < buffer.len() {
+                return Ok(());
+            }
+            // A secret may span two reads.
+            from += (read - self.longest) as u64;
+        }
+    }
+}
+
+/// Opens a file for writing. One with further hard links is first replaced by a copy, because they
+/// may be the user's.
+fn open_unshared(path: &Path) -> io::Result<File> {
+    let metadata = fs::metadata(path)?;
+    if metadata.nlink() == 1 && !metadata.permissions().readonly() {
+        return File::options().write(true).open(path);
+    }
+    let mut copy = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    io::copy(&mut File::open(path)?, &mut copy)?;
+    copy.as_file().set_permissions(metadata.permissions())?;
+    Ok(copy.persist(path)?)
+}
+
+/// A secret as it is, in hexadecimal, and within Base64 at each of its three alignments.
+fn encodings(secret: &str) -> Vec<String> {
+    let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let mut forms = vec![secret.to_owned(), hex.to_uppercase(), hex];
+    for before in 0..3 {
+        let shifted = [&vec![0; before], secret.as_bytes()].concat();
+        // The characters at the ends also depend on the neighboring bytes.
+        let own = (before * 8).div_ceil(6)..shifted.len() * 8 / 6;
+        forms.extend(
+            [STANDARD_NO_PAD, URL_SAFE_NO_PAD]
+                .map(|engine| engine.encode(&shifted)[own.clone()].to_owned()),
+        );
+    }
+    forms.dedup();
+    forms
+}
+
+/// A pattern for one character as it is, or as a URL, JSON, HTML, SQL, a shell or a programming
+/// language escapes it, also several times over. Escaping leaves ASCII letters and digits alone.
+fn spellings(c: char) -> String {
+    const BACKSLASHES: &str = r"\\{1,8}";
+    if c.is_ascii_alphanumeric() {
+        return c.to_string();
+    }
+    let each_byte =
+        |spell: &dyn Fn(u8) -> String| c.to_string().bytes().map(spell).collect::<String>();
+    let (code, literal) = (u32::from(c), each_byte(&|byte| format!(r"\x{byte:02x}")));
+    let mut units = [0; 2];
+    let utf16 = c
+        .encode_utf16(&mut units)
+        .iter()
+        .map(|unit| format!("{BACKSLASHES}u{unit:04x}"));
+    let escapes = [
+        each_byte(&|byte| format!("%(?:25){{0,2}}{byte:02x}")),
+        each_byte(&|byte| format!("{BACKSLASHES}(?:x{byte:02x}|{byte:03o})")),
+        utf16.collect(),
+        format!(r"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|u\{{{code:x}\}})"),
+        format!("&#0{{0,3}}{code};|&#x0{{0,3}}{code:x};"),
+    ];
+    let mut pattern = format!("(?:(?i:{})", escapes.join("|"));
+    let _ = match c {
+        // An odd one after these escapes the next character, such as the quote that ends a string.
+        '\\' => return pattern + r"|\\{8}|\\{4}|\\{2}|\\)",
+        '\n' => write!(pattern, "|{BACKSLASHES}n"),
+        '\r' => write!(pattern, "|{BACKSLASHES}r"),
+        '\t' => write!(pattern, "|{BACKSLASHES}t"),
+        ' ' => write!(pattern, r"|\+"),
+        '&' => write!(pattern, "|&amp;"),
+        '<' => write!(pattern, "|&lt;"),
+        '>' => write!(pattern, "|&gt;"),
+        '"' => write!(pattern, "|&quot;"),
+        '\'' => write!(pattern, r#"|&apos;|'\\{{1,4}}''|'\\?"'\\?"'|''"#),
+        _ => Ok(()),
+    };
+    format!(r"{pattern}|\\{{0,8}}{literal})")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escaped_forms_are_masked_and_parts_are_not() {
+        let mask = Mask::of([r"leader/4 \ä&'x", "plainword"].into_iter()).unwrap();
+        for form in [
+            r"leader/4 \ä&'x",
+            "leader/4%20%5C%C3%A4%26%27x",
+            "leader%252f4+%255c%25c3%25a4%2526%2527x",
+            r"leader\/4 \\\u00e4\u0026'x",
+            r"leader/4 \\\\\\xc3\\xa4&\\'x",
+            r"leader/4 \ä&amp;&#39;x",
+            r#"leader/4 \ä&'"'"'x"#,
+            "706c61696e776f7264",
+        ] {
+            assert_eq!(
+                mask.text(&format!("<{form}>")),
+                format!("<{}>", "*".repeat(form.len())),
+                "{form}"
+            );
+        }
+        let history = r#"{"f":"leader","key":"leader/4"}"#;
+        assert_eq!(mask.text(history), history);
+    }
+
+    #[test]
+    fn a_hard_linked_file_is_left_to_its_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let [own, linked] = ["own", "linked"].map(|name| dir.path().join(name));
+        fs::write(&own, "key = plainword").unwrap();
+        fs::hard_link(&own, &linked).unwrap();
+        Mask::of(["plainword"].into_iter())
+            .unwrap()
+            .file(&linked)
+            .unwrap();
+        assert_eq!(fs::read_to_string(own).unwrap(), "key = plainword");
+        assert_eq!(fs::read_to_string(linked).unwrap(), "key = *********");
+    }
+}

@@ -1,0 +1,179 @@
+//! The keys of `system.toml` that lay out a cluster: the number of servers, their ports, the order in
+//! which nodes start, and further host names.
+
+use std::collections::BTreeMap;
+
+use params::SpecError;
+use toml::Spanned;
+
+use super::roles::SERVERS;
+use super::services::Shorthand;
+use super::{Raw, System};
+
+const NODES_MAX: usize = 100;
+
+/// Names of nodes or roles: one, or a list.
+pub(super) type Names = Spanned<Shorthand<String, Vec<String>>>;
+
+#[derive(Debug, Clone)]
+pub(super) struct Layout {
+    /// The client port of all servers, or of each; never empty.
+    pub(super) ports: Vec<u16>,
+    nodes: Option<Spanned<usize>>,
+    start_order: Vec<Names>,
+    hosts: BTreeMap<String, Names>,
+}
+
+impl Layout {
+    pub(super) fn take(raw: &mut Raw) -> Layout {
+        let ports = match raw.port.take() {
+            Some(Shorthand::Scalar(port)) => vec![port],
+            Some(Shorthand::Full(ports)) if !ports.is_empty() => ports,
+            _ => vec![0],
+        };
+        Layout {
+            ports,
+            nodes: raw.nodes.take(),
+            start_order: std::mem::take(&mut raw.start_order),
+            hosts: std::mem::take(&mut raw.hosts),
+        }
+    }
+}
+
+fn listed(names: &Names) -> &[String] {
+    match names.get_ref() {
+        Shorthand::Scalar(name) => std::slice::from_ref(name),
+        Shorthand::Full(names) => names,
+    }
+}
+
+/// The number of a server, from 1; `None` for any other node.
+fn server_number(node: &str) -> Option<usize> {
+    let number = node.strip_prefix('n')?.parse().ok();
+    number.filter(|&number| number > 0 && node == format!("n{number}"))
+}
+
+/// The port of a node. One that the list does not cover has the first.
+pub(crate) fn port_in(ports: &[u16], node: &str) -> u16 {
+    let own = server_number(node).and_then(|number| ports.get(number - 1));
+    own.or(ports.first()).copied().unwrap_or(0)
+}
+
+impl System {
+    /// The port on which a server listens for clients; 0 if only they know.
+    pub fn port_of(&self, node: &str) -> u16 {
+        port_in(&self.layout.ports, node)
+    }
+
+    /// The number of servers for a cell that sets none, if the system declares it.
+    pub fn default_nodes(&self) -> Option<usize> {
+        let declared = self.layout.nodes.as_ref().map(|nodes| *nodes.get_ref());
+        declared.or(Some(self.layout.ports.len()).filter(|&count| count > 1))
+    }
+
+    /// The position of a node in `start-order`. Nodes that it does not name come last.
+    pub fn start_stage(&self, node: &str) -> usize {
+        let stages = &self.layout.start_order;
+        let naming = |name: &str| {
+            stages
+                .iter()
+                .position(|stage| listed(stage).iter().any(|other| other == name))
+        };
+        let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
+        naming(node).or(naming(role)).unwrap_or(stages.len())
+    }
+
+    /// The entries of `[hosts]` that stand for a node.
+    pub fn host_names_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a str> {
+        let hosts = self.layout.hosts.iter();
+        let own = hosts.filter(move |(_, nodes)| listed(nodes).iter().any(|other| other == node));
+        own.map(|(name, _)| name.as_str())
+    }
+
+    pub(super) fn validate_layout(&self) -> Result<(), SpecError> {
+        let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
+        let Layout {
+            nodes,
+            start_order,
+            hosts,
+            ..
+        } = &self.layout;
+        if let Some(nodes) = nodes
+            .as_ref()
+            .filter(|nodes| !(1..=NODES_MAX).contains(nodes.get_ref()))
+        {
+            return Err(at(nodes.span(), format!("expected 1 to {NODES_MAX} nodes")));
+        }
+        let is_node = |name: &str| server_number(name).is_some() || self.role_of(name).is_some();
+        let is_role =
+            |name: &str| name == SERVERS || self.roles.iter().any(|role| role.name == name);
+        let others = Vec::from_iter(self.role_nodes().map(|node| format!(", {node}"))).concat();
+        for stage in start_order {
+            if let Some(name) = listed(stage)
+                .iter()
+                .find(|name| !is_node(name) && !is_role(name))
+            {
+                return Err(
+                    at(stage.span(), format!("unknown node or role `{name}`")).help(format!(
+                        "use `{SERVERS}`, a role, or one of n1, n2, ...{others}"
+                    )),
+                );
+            }
+        }
+        for (host, nodes) in hosts {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
+            if !host.starts_with(|c: char| c.is_ascii_alphanumeric()) || !host.chars().all(is_plain)
+            {
+                return Err(at(nodes.span(), format!("`{host}` is not a host name")));
+            }
+            if let Some(name) = listed(nodes).iter().find(|name| !is_node(name)) {
+                return Err(at(nodes.span(), format!("unknown node `{name}`"))
+                    .help(format!("use one of n1, n2, ...{others}")));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Server;
+    use crate::system::tests::described;
+
+    const SYSTEM: &str = r#"client = "c"
+port = [11, 12]
+start-order = ["db", "n2"]
+hosts = { "app.lab" = ["n1", "n2"], store = "db" }
+services.app = "app {{port}} {% for n in nodes %}{{n.port}},{% endfor %}"
+services.db = { start = "db", on = "db" }
+"#;
+
+    #[test]
+    fn nodes_have_their_own_ports_stages_and_names() {
+        let system = described(SYSTEM).unwrap();
+        assert_eq!(system.default_nodes(), Some(2));
+        let servers = [1, 2].map(Server::sample);
+        let services = system
+            .services(&servers[1], &servers, system.defaults(), "")
+            .unwrap();
+        assert_eq!(services[0].script, "app 12 11,12,");
+        assert_eq!(
+            ["db", "n2", "n1"].map(|node| system.start_stage(node)),
+            [0, 1, 2]
+        );
+        assert!(system.host_names_of("n2").eq(["app.lab"]));
+    }
+
+    #[test]
+    fn unknown_names_are_refused() {
+        for (from, to, message) in [
+            (r#""db", "n2""#, r#""bd""#, "unknown node or role `bd`"),
+            (r#"store = "db""#, r#"store = "n0""#, "unknown node `n0`"),
+            ("app.lab", "app lab", "not a host name"),
+            ("port = [11, 12]", "nodes = 0", "1 to 100"),
+        ] {
+            let error = described(&SYSTEM.replace(from, to)).unwrap_err();
+            assert!(error.message.contains(message), "{error}");
+        }
+    }
+}
