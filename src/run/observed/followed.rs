@@ -101,9 +101,10 @@ impl FollowedFile {
     /// Ends the lines that lack only their line feed. Unfinished JSON stays.
     fn last_lines(&mut self) -> Vec<u8> {
         let is_whole = |line: &[u8]| !line.is_empty() && !is_unfinished_json(line);
-        let whole = self.partial.extract_if(.., |_, line| is_whole(line));
-        whole
-            .flat_map(|(_, line)| line.into_iter().chain([b'\n']))
+        self.partial
+            .values_mut()
+            .filter(|line| is_whole(line))
+            .flat_map(|line| std::mem::take(line).into_iter().chain([b'\n']))
             .collect()
     }
 
