@@ -10,7 +10,7 @@ use toml::{Table, Value};
 use super::group::{self, Group};
 use super::hosts::{Hosts, WORD};
 use super::product::Product;
-use super::references::{References, is_credential};
+use super::references::{REFERENCE_MARK, References, is_credential};
 use super::script::Scripts;
 use super::service::Service;
 use super::{Conversion, Omissions};
@@ -76,7 +76,13 @@ pub(super) fn render(
     ));
     let is_public =
         |value: &str| system.contains(value) || files.iter().any(|(_, text)| text.contains(value));
-    let tables = reference_tables(&scripts.references, references, is_public, &mut omissions);
+    let tables = reference_tables(
+        groups,
+        &scripts.references,
+        references,
+        is_public,
+        &mut omissions,
+    );
     list_fixed_addresses(groups, &scripts.references, references, &mut omissions);
     let summary = summary(groups, &omissions);
     let comment: String = summary
@@ -155,6 +161,7 @@ fn services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
 
 /// `[secrets]` for the credentials that can be masked, and `[environment]` for the other references.
 fn reference_tables(
+    groups: &[Group],
     used: &BTreeSet<String>,
     references: &References,
     is_public: impl Fn(&str) -> bool,
@@ -164,7 +171,13 @@ fn reference_tables(
     for (name, reference) in references.0.iter().filter(|(name, _)| used.contains(*name)) {
         let value = &reference.value;
         let can_mask = value.len() >= LEAST_BYTES && !is_public(value);
-        let (table, what) = match (is_credential(&reference.variable, value), can_mask) {
+        let marked = format!("{REFERENCE_MARK}{name}{REFERENCE_MARK}");
+        let services = groups.iter().flat_map(|group| &group.services);
+        let is_secret = is_credential(&reference.variable, value)
+            || services
+                .flat_map(Service::settings)
+                .any(|(setting, text)| text.contains(&marked) && is_credential(setting, value));
+        let (table, what) = match (is_secret, can_mask) {
             (true, true) => (
                 &mut secrets,
                 "the value is a secret: each run reads it again, and masks it",

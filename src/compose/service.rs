@@ -44,6 +44,30 @@ pub(super) struct Service {
 }
 
 impl Service {
+    /// The names and values of its variables, its options and the entries of its mounted files.
+    pub(super) fn settings(&self) -> Vec<(&str, &str)> {
+        let variables = self
+            .environment
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let words: Vec<&str> = self
+            .argv
+            .iter()
+            .flat_map(|word| word.split([' ', '=']))
+            .collect();
+        let options = words
+            .windows(2)
+            .filter(|pair| pair[0].starts_with('-') && !pair[1].starts_with('-'));
+        let lines = self.files.values().flat_map(|text| text.lines());
+        let entries = lines
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.trim().split_once([' ', '=', ':']));
+        variables
+            .chain(options.map(|pair| (pair[0], pair[1])))
+            .chain(entries)
+            .collect()
+    }
+
     /// Whether it names a host.
     pub(super) fn uses(&self, host: &str) -> bool {
         self.depends_on.iter().any(|name| name == host)
@@ -187,27 +211,9 @@ impl Project<'_> {
 
     /// Lists the credentials that the Compose file or a mounted file spells out.
     fn list_credentials(&mut self, service: &Service) {
-        let variables = service
-            .environment
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
-        let words: Vec<&str> = service
-            .argv
-            .iter()
-            .flat_map(|word| word.split([' ', '=']))
-            .collect();
-        let options = words
-            .windows(2)
-            .filter(|pair| pair[0].starts_with('-') && !pair[1].starts_with('-'));
-        let lines = service.files.values().flat_map(|text| text.lines());
-        let entries = lines
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.trim().split_once([' ', '=', ':']));
-        for (name, value) in variables
-            .chain(options.map(|pair| (pair[0], pair[1])))
-            .chain(entries)
-        {
-            if is_credential(name, value.trim()) {
+        for (name, value) in service.settings() {
+            let is_shell_variable = value.trim_start_matches(['"', ' ']).starts_with('$');
+            if is_credential(name, value.trim()) && !is_shell_variable {
                 let what = format!(
                     "{name} is plain text in system.toml, which results include; move it to `[secrets]`"
                 );
@@ -238,27 +244,20 @@ impl Project<'_> {
             self.omissions.add(service, "the command from its first unquoted `;`, `&`, `|`, `<` or `>`, which Compose drops too");
         });
         let line = &line[..end.unwrap_or(line.len())];
-        let references = &self.variables.references;
-        let mut words = split(line)?;
         // Compose substitutes before it splits, so an unquoted variable may be several words.
-        for word in words
-            .iter_mut()
-            .filter(|word| word.contains(REFERENCE_MARK))
-        {
-            let with_value = line.replace(&**word, &references.resolve(word));
-            if split(&with_value)?.len() > split(line)?.len() {
-                let parts = word.split(REFERENCE_MARK).enumerate();
-                let parts = parts.map(|(at, part)| {
-                    if at % 2 == 1 {
-                        format!("{SPLIT}{part}")
-                    } else {
-                        part.to_owned()
-                    }
-                });
-                *word = parts.collect::<Vec<_>>().join(&REFERENCE_MARK.to_string());
+        let mark = REFERENCE_MARK.to_string();
+        let mut parts: Vec<_> = line.split(&mark).map(str::to_owned).collect();
+        let count = split(line)?.len();
+        for at in (1..parts.len()).step_by(2) {
+            let reference = format!("{mark}{}{mark}", parts[at]);
+            let value = self.variables.references.resolve(&reference);
+            let spaced = value.replace(|c: char| !c.is_whitespace(), "x");
+            let (before, after) = (parts[..at].join(&mark), parts[at + 1..].join(&mark));
+            if split(&(before + &spaced + &after))?.len() > count {
+                parts[at].insert(0, SPLIT);
             }
         }
-        Ok(words)
+        split(&parts.join(&mark))
     }
 
     fn environment(

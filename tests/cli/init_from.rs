@@ -197,7 +197,11 @@ fn a_bad_compose_file_is_refused_with_its_line() {
 fn values_from_environment_files_stay_references() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    fs::write(dir.join(".env"), "V_TAG=7\nV_FLAGS=--mode Marmalade0\n").unwrap();
+    fs::write(
+        dir.join(".env"),
+        "V_TAG=7\nV_FLAGS=--mode Marmalade0\nV_RP=Marmalade4\n",
+    )
+    .unwrap();
     fs::write(
         dir.join("a.env"),
         "DB_PWD=Marmalade1\nODD=Marmalade2\nTZ=Marmalade$V_TAG\n",
@@ -207,13 +211,14 @@ fn values_from_environment_files_stay_references() {
     let compose = r#"
 services:
   a: { image: "app:${V_TAG}", env_file: a.env, command: "app ${V_FLAGS} '${V_FLAGS}'" }
-  b: { image: "app:${V_TAG}", env_file: b.env, command: "app --password literal-one; id" }
+  b: { image: "app:${V_TAG}", env_file: b.env, command: "app --requirepass ${V_RP} --password literal-one; id" }
 "#;
     let summary = convert(dir, compose, 0);
     assert_contains(
         &summary,
         &[
             "DB_PWD: the value is a secret",
+            "V_RP: the value is a secret",
             "--password is plain text",
             "first unquoted",
         ],
