@@ -121,7 +121,9 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     let mut out = format!("## {} {suite}\n\n", headline(&cells, exit).0);
     let (tally, controls) = (tally(night, None), controls(night));
     out.push_str(&format!("{tally}\n\n{controls}\n\n{}\n", when(night)));
-    let mut sections: Vec<String> = Vec::new();
+    let unreadable =
+        |why: &String| format!("\n- **Unreadable**: {}", markdown::text(&text::clip(why)));
+    let mut sections: Vec<String> = night.skipped.iter().map(unreadable).collect();
     for cell in night.absent() {
         let (why, cell) = (night.why_absent(cell), markdown::text(cell));
         sections.push(format!("\n- **{cell}**: {why}"));

@@ -23,6 +23,10 @@ pub fn render(night: &Night) -> Result<String, Error> {
         let status = failed(NonSuccessKind::Error, "absent", &night.why_absent(cell));
         suite.add_test_case(named(night, cell, status));
     }
+    if !night.skipped.is_empty() {
+        let status = failed(NonSuccessKind::Error, "damaged", &night.skipped.join("\n"));
+        suite.add_test_case(named(night, "unreadable results", status));
+    }
     let mut report = Report::new("schism");
     report.set_timestamp(night.planned.started);
     report.set_time(Duration::from_millis(night.duration_ms()));

@@ -234,6 +234,7 @@ fn what_would_lead_out_of_the_results_is_not_merged() {
         "{:?}",
         night.skipped
     );
+    assert!(junit::render(&night).unwrap().contains(r#"type="damaged""#));
     assert_eq!(folders(dir.path()), ["in", "results"]);
     assert_eq!(folders(&at("results")), ["s"]);
     assert!(merge::merge(&[at("in/torn")], &at("results")).is_err());

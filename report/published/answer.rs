@@ -29,9 +29,9 @@ impl Report {
             let cells = text::plural(others as u64, "cell");
             blocks.push(Block::Text(vec![
                 open("This report is partial:"),
-                Span::Text(format!(
-                    "it lacks {cells} of other shards. `schism merge` combines shards."
-                )),
+                Span::Text(format!("it lacks {cells} of other shards.")),
+                Span::Code("schism merge".to_owned()),
+                Span::Text("combines shards.".to_owned()),
             ]));
         }
         if !self.withheld.is_empty() {
