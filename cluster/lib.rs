@@ -41,7 +41,7 @@ mod vitals;
 
 use std::process::ExitCode;
 
-pub use agent::actions;
+pub use agent::{actions, rotated_from};
 pub use backends::containers::{ContainerLauncher, Image, Privileges, images, sweep};
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};

@@ -78,8 +78,19 @@ pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal>
     read().map_err(failed("read", path))
 }
 
-/// The files below a directory whose names end so, by their paths relative to it, in order. What
-/// cannot be read has none, and links are not followed.
+/// The log that a file such as `app.log.1` or `app.log-2026-01-01` was rotated from.
+pub fn rotated_from(path: &str) -> Option<&str> {
+    let (log, suffix) = path.split_at(path.rfind(".log")? + ".log".len());
+    let number = suffix.strip_prefix(['.', '-', '_'])?;
+    let is_number = number.starts_with(|c: char| c.is_ascii_digit())
+        && number
+            .chars()
+            .all(|c| c.is_ascii_digit() || ".-_T:".contains(c));
+    is_number.then_some(log)
+}
+
+/// The files below a directory whose names end so, or did before a rotation, by their paths relative
+/// to it, in order. What cannot be read has none, and links are not followed.
 pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -90,7 +101,7 @@ pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
                 Ok(kind) if kind.is_dir() => open.push(path),
                 Ok(kind) if kind.is_file() => {
                     let name = path.strip_prefix(dir).unwrap_or(&path).to_string_lossy();
-                    if name.ends_with(ending) {
+                    if rotated_from(&name).unwrap_or(&name).ends_with(ending) {
                         found.push(name.into_owned());
                     }
                 }
@@ -102,7 +113,7 @@ pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     found
 }
 
-/// The files that [`find`] returns, with their lengths.
+/// The files that [`find`] returns, except rotated ones, with their lengths.
 pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
     let with_size = |path: String| {
         fs::metadata(dir.join(&path))
@@ -111,6 +122,7 @@ pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
     };
     find(dir, ending)
         .into_iter()
+        .filter(|path| path.ends_with(ending))
         .filter_map(with_size)
         .collect()
 }
@@ -159,12 +171,22 @@ mod tests {
     #[test]
     fn files_are_found_by_their_ending() {
         let dir = tempfile::tempdir().unwrap();
-        for name in ["b.log", "pg/log/a.log", "pg/data"] {
+        for name in [
+            "b.log",
+            "b.log.1",
+            "b.log.2.gz",
+            "c.log.d/1",
+            "pg/log/a.log",
+            "pg/log.1",
+        ] {
             let path = dir.path().join(name);
             make_parents(&path).unwrap();
             fs::write(path, "").unwrap();
         }
-        assert_eq!(find(dir.path(), ".log"), ["b.log", "pg/log/a.log"]);
+        assert_eq!(
+            find(dir.path(), ".log"),
+            ["b.log", "b.log.1", "pg/log/a.log"]
+        );
         assert!(find(&dir.path().join("nowhere"), "").is_empty());
     }
 

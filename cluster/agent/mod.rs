@@ -44,6 +44,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::blocking::blocking;
 pub(crate) use self::files::find as find_files;
+pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot, recover, try_clock};
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;

@@ -111,10 +111,9 @@ impl Application {
         self.stop.send_replace(true);
         if !is_interrupted && self.log.check().is_ok() {
             let all = async { while self.sources.join_next().await.is_some() {} };
-            if timeout(Duration::from_nanos(cell.settle), all)
-                .await
-                .is_err()
-            {
+            // The last read of a file waits for an unfinished line, however short `settle` is.
+            let limit = Duration::from_nanos(cell.settle).max(Duration::from_secs(2));
+            if timeout(limit, all).await.is_err() {
                 let remedy = match cell
                     .system
                     .events()

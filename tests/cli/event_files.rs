@@ -65,8 +65,9 @@ fn every_event_is_read_once_however_it_is_written() {
     for style in styles {
         let run = results(dir, "t").join(style);
         let result = report::results::read_result(&run).unwrap().unwrap();
+        let violated = result.properties.iter().filter(|it| it.is_violated());
         assert!(
-            result.violated().eq(["stale-writes"]),
+            violated.map(|it| &it.name).eq(["stale-writes"]),
             "{style}: {}{}",
             result.sentence,
             ran.stderr

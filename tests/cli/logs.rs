@@ -68,3 +68,25 @@ fn logs_are_looked_through_for_what_must_and_what_must_not_be_there() {
         assert!(looked_for.contains(&r"\bpanicked at ".into()), "{log}");
     }
 }
+
+#[test]
+fn a_rotated_log_is_scanned_and_saved() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    std::fs::create_dir(dir.join("app")).unwrap();
+    let system = r#"
+start = """
+echo 'panic: boom' >app.log.1
+while :; do echo '{"f":"put","token":1}' >>app.events; sleep 0.1; done
+"""
+events.follow = "app.events"
+"#;
+    std::fs::write(dir.join("app/system.toml"), system).unwrap();
+    let suite = "name = 't'\nfollow-up = '0s'\n\
+        [[cell]]\nid = 'a'\nsystem = './app'\nnodes = 1\ntime-limit = '1s'";
+    std::fs::write(dir.join("s.toml"), suite).unwrap();
+    let ran = schism(dir, &["run", "s.toml"]);
+    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
+    assert!(ran.stderr.contains("in app.log.1"), "{}", ran.stderr);
+    assert!(results(dir, "t").join("a/nodes/n1/app.log.1").is_file());
+}

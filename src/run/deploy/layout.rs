@@ -128,7 +128,8 @@ fn drop_all_but_logs(dir: &Path) -> bool {
     for entry in entries.flatten() {
         let path = entry.path();
         let is_dir = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        let is_log = path.extension().is_some_and(|extension| extension == "log");
+        let is_log = path.extension().is_some_and(|extension| extension == "log")
+            || cluster::rotated_from(&entry.file_name().to_string_lossy()).is_some();
         let is_gone = match (is_dir, is_log) {
             (true, _) => drop_all_but_logs(&path) && fs::remove_dir(&path).is_ok(),
             (false, true) => false,

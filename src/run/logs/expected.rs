@@ -68,6 +68,10 @@ impl ExpectedErrors {
         let periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let here = periods.iter().filter(|period| period.node == node);
         here.map(|period| {
+            if cluster::rotated_from(file).is_some() {
+                // Which of its lines were written during the period is unknown.
+                return (0..u64::MAX, period.excuse);
+            }
             let end = period.until.as_ref().map_or(u64::MAX, length);
             (length(&period.from)..end, period.excuse)
         })
