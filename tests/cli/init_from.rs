@@ -217,8 +217,7 @@ services:
     assert_contains(
         &summary,
         &[
-            "DB_PWD: the value is a secret",
-            "V_RP: the value is a secret",
+            "DB_PWD, V_RP: the value is a secret",
             "--password is plain text",
             "first unquoted",
         ],
