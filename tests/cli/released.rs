@@ -101,3 +101,11 @@ fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
     assert!(table.contains("expected `info`"), "{table}");
     exits(2, &fixtures(), &["client-test", "conclave", "register"]);
 }
+
+/// Release 29a657c had enumerations with these names. Variants cannot be imported through a type alias.
+#[expect(unused_imports, reason = "it only has to compile")]
+mod renamed_enumerations {
+    use report::published::Fate::*;
+    use verdict::params::Refused::*;
+    use workloads::simulate::Ended::*;
+}
