@@ -1,16 +1,16 @@
-//! The built-in systems, [`SYSTEMS`]. Each is a directory in this crate with an entry in `FOLDERS`.
+//! The built-in systems, [`SYSTEMS`]. Each is a directory in `systems/` with an entry in `FOLDERS`.
 
 use std::sync::{Arc, LazyLock};
 
 use crate::client::Program;
 use crate::system::System;
 
-/// The files of a folder of this crate.
+/// Embeds the files of a directory in `systems/`.
 macro_rules! folder {
     ($name:literal: $($file:literal),+) => {
         (
             $name,
-            &[$(($file, include_str!(concat!($name, "/", $file)))),+],
+            &[$(($file, include_str!(concat!("../systems/", $name, "/", $file)))),+],
         )
     };
 }
@@ -79,32 +79,28 @@ mod tests {
 
     use super::*;
 
-    /// A folder with a description is in the list, with all its files.
+    /// Also fails for anything else in `systems/`, such as a Rust file.
     #[test]
-    fn the_list_is_the_folders() {
-        let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let mut described = BTreeSet::new();
-        for entry in std::fs::read_dir(here).unwrap() {
-            let dir = entry.unwrap().path();
-            // `init` holds what others begin with.
-            if dir.join("system.toml").exists() && !dir.ends_with("init") {
-                described.insert(dir.file_name().unwrap().to_str().unwrap().to_owned());
-            }
+    fn the_registry_matches_the_systems_directory() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../systems");
+        let entries = |dir: &Path| -> BTreeSet<String> {
+            let entries = std::fs::read_dir(dir).unwrap();
+            entries
+                .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+                .filter(|name| name != "suite.toml" && name != "__pycache__")
+                .collect()
+        };
+        // `init` holds the templates of `schism init`.
+        let listed = SYSTEMS.iter().map(|system| system.name());
+        let listed = listed.chain(["vault", "init"]).map(str::to_owned);
+        assert_eq!(entries(&root), listed.collect());
+        for name in entries(&root) {
+            let mut files = entries(&root.join(&name)).into_iter();
+            assert_eq!(files.find(|file| file.ends_with(".rs")), None, "{name}");
         }
-        let listed = SYSTEMS.iter().map(|system| system.name().to_owned());
-        assert_eq!(described, listed.chain(["vault".to_owned()]).collect());
         for (name, files) in FOLDERS {
-            let dir = std::fs::read_dir(here.join(name)).unwrap();
-            let there = dir.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-            let there: BTreeSet<String> = there
-                .filter(|file| {
-                    let is_rust = file.ends_with(".rs")
-                        || here.join(name).join(format!("{file}.rs")).exists();
-                    !is_rust && file != "suite.toml" && !file.starts_with("__")
-                })
-                .collect();
             let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
-            assert_eq!(there, listed, "{name}");
+            assert_eq!(entries(&root.join(name)), listed, "{name}");
         }
     }
 

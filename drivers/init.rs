@@ -25,7 +25,10 @@ pub static LANGUAGES: &[Language] = &[
         name: "python",
         client: "python3 client.py",
         package: "python3",
-        files: &[("client.py", include_str!("init/client.py")), MODULE],
+        files: &[
+            ("client.py", include_str!("../systems/init/client.py")),
+            MODULE,
+        ],
     },
     Language {
         name: "go",
@@ -33,8 +36,8 @@ pub static LANGUAGES: &[Language] = &[
         client: r#"flock . sh -c '[ -z "$(find *.go -newer client 2>&1)" ] || go build -o client *.go' && exec ./client"#,
         package: "golang-go",
         files: &[
-            ("client.go", include_str!("init/client.go")),
-            ("schism.go", include_str!("init/schism.go")),
+            ("client.go", include_str!("../systems/init/client.go")),
+            ("schism.go", include_str!("../systems/init/schism.go")),
         ],
     },
     Language {
@@ -42,8 +45,8 @@ pub static LANGUAGES: &[Language] = &[
         client: r#"flock . sh -c '[ -z "$(find *.java -newer Client.class 2>&1)" ] || javac -J-XX:TieredStopAtLevel=1 *.java >&2' && exec java -Xlog:disable -XX:+UseSerialGC -XX:TieredStopAtLevel=1 Client"#,
         package: "default-jdk-headless",
         files: &[
-            ("Client.java", include_str!("init/Client.java")),
-            ("Schism.java", include_str!("init/Schism.java")),
+            ("Client.java", include_str!("../systems/init/Client.java")),
+            ("Schism.java", include_str!("../systems/init/Schism.java")),
         ],
     },
 ];
@@ -98,8 +101,14 @@ pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, 
             .replace("PACKAGE", language.package)
     };
     let own = [
-        (DESCRIPTION, named(include_str!("init/system.toml"))),
-        ("suite.toml", named(include_str!("init/suite.toml"))),
+        (
+            DESCRIPTION,
+            named(include_str!("../systems/init/system.toml")),
+        ),
+        (
+            "suite.toml",
+            named(include_str!("../systems/init/suite.toml")),
+        ),
     ];
     let own = own.into_iter().map(|(file, text)| (file.to_owned(), text));
     write_files(dir, &own.chain(language.files()).collect())

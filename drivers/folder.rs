@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 pub(crate) const DESCRIPTION: &str = "system.toml";
 
 /// What the Python module that speaks the protocol is called, and its text.
-pub(crate) const MODULE: (&str, &str) = ("schism.py", include_str!("init/schism.py"));
+pub(crate) const MODULE: (&str, &str) = ("schism.py", include_str!("../systems/init/schism.py"));
 
 /// Every run has a copy: what is larger belongs elsewhere.
 const BYTES_MAX: u64 = 64 << 20;

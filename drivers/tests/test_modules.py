@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support import HANG_S, ROOT, Case, Program
 
-INIT, FIXTURES = ROOT / "systems/init", ROOT / "systems/tests/fixtures"
+INIT, FIXTURES = ROOT / "systems/init", ROOT / "drivers/tests/fixtures"
 
 
 class Module(Case):
