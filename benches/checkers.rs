@@ -1,29 +1,29 @@
 //! Benchmarks each checker on a million generated events, including counterexample construction.
 
-use benches::{Bar, Table};
+use benches::{Benchmark, Table};
 use checkers::{Budget, CHECKERS, find};
 use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::Random;
-use crate::registers::{made, register};
+use crate::registers::{generate, register};
 
 const EVENTS: u64 = 1_000_000;
 
-/// Checks them.
+/// Runs the checker benchmarks.
 pub fn rows(table: &mut Table) {
     for checker in CHECKERS {
         let name = checker.name();
-        let is_measured = MADE.iter().any(|(_, _, names)| names.contains(&name));
+        let is_measured = HISTORIES.iter().any(|(_, _, names)| names.contains(&name));
         let is_elsewhere = MEASURED_ELSEWHERE.contains(&name);
         assert!(is_measured || is_elsewhere, "{name} is not measured");
     }
-    for &(title, make, names) in MADE {
+    for &(title, make, names) in HISTORIES {
         let rows: Vec<(&str, String)> = names
             .iter()
             .map(|&name| (name, format!("{name}: {title}")))
             .collect();
-        let rows = table.wanted(&rows, |row| &row.1);
+        let rows = table.selected(&rows, |row| &row.1);
         if rows.is_empty() {
             continue;
         }
@@ -31,7 +31,7 @@ pub fn rows(table: &mut Table) {
         for (name, title) in rows {
             let checker = find(name).expect("a checker of this name");
             let budget = Budget::unlimited().on_threads(1);
-            table.measure(Bar::of_history(title, &history), || {
+            table.measure(Benchmark::of_history(title, &history), || {
                 checkers::run(checker, &history, &budget).verdict.describe()
             });
         }
@@ -41,7 +41,7 @@ pub fn rows(table: &mut Table) {
 /// Measured by `transactions.rs`.
 const MEASURED_ELSEWHERE: &[&str] = &["append", "wr"];
 
-type Made = (&'static str, fn() -> History, &'static [&'static str]);
+type Case = (&'static str, fn() -> History, &'static [&'static str]);
 
 const LOCKS: &[&str] = &[
     "stale-writes",
@@ -64,7 +64,7 @@ const REGISTERS: &[&str] = &[
     "sequential",
 ];
 
-/// What holds of clients that read what their server has, which may be old.
+/// The checkers that allow stale reads.
 const WEAK: &[&str] = &[
     "read-your-writes",
     "monotonic-reads",
@@ -74,14 +74,14 @@ const WEAK: &[&str] = &[
     "sequential",
 ];
 
-const MADE: &[Made] = &[
+const HISTORIES: &[Case] = &[
     ("lock, one key", || locks(1), LOCKS),
     (
         "unique writes, 1000 keys",
-        || made(register(EVENTS / 2, 20, 1_000, None)),
+        || generate(register(EVENTS / 2, 20, 1_000, None)),
         REGISTERS,
     ),
-    ("stale reads, one key", || old_reads(1), WEAK),
+    ("stale reads, one key", || stale_reads(1), WEAK),
     (
         "set, 3 final reads",
         set,
@@ -93,19 +93,23 @@ const MADE: &[Made] = &[
         &["queue", "total-queue"],
     ),
     ("counter, 1000 keys", || counter(1_000), &["counter"]),
-    ("8 increasing counters", growing, &["monotonic-counters"]),
+    (
+        "8 increasing counters",
+        increasing_counters,
+        &["monotonic-counters"],
+    ),
     ("messages, 1000 logs", || messages(1_000), &["message-log"]),
     ("bank, 8 accounts", bank, &["bank"]),
     ("long fork, groups of 3", long_fork, &["long-fork"]),
-    ("exits and logs", facts, &["crash", "log-pattern"]),
+    ("exits and logs", exits_and_logs, &["crash", "log-pattern"]),
     ("inserts, full reads", inserts, &["causal-reverse"]),
     (
         "registers, 3 final reads",
         registers_at_end,
         &["lost-writes", "convergence"],
     ),
-    ("ids", || calls("generate"), &["unique-ids"]),
-    ("jobs", || calls("run"), &["job-once"]),
+    ("ids", || unique_calls("generate"), &["unique-ids"]),
+    ("jobs", || unique_calls("run"), &["job-once"]),
     ("firings", firings, &["job-skipped"]),
     ("failovers", failovers, &["wake-ups"]),
     ("watch", watch, &["watch"]),
@@ -116,18 +120,18 @@ const MADE: &[Made] = &[
     ),
 ];
 
-/// Pushes events with a clock that goes on by a microsecond each.
-struct Maker {
+/// Builds a history whose events are one microsecond apart.
+struct Builder {
     builder: HistoryBuilder,
     time: u64,
     random: Random,
 }
 
-impl Maker {
-    fn new(workload: &str, params: Value) -> Maker {
+impl Builder {
+    fn new(workload: &str, params: Value) -> Builder {
         let mut header = Header::new(workload, &[]);
         header.params = params.as_object().cloned().unwrap_or_default();
-        Maker {
+        Builder {
             builder: HistoryBuilder::new(header),
             time: 0,
             random: Random(7),
@@ -169,61 +173,61 @@ impl Maker {
 }
 
 fn locks(keys: u64) -> History {
-    let mut maker = Maker::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
+    let mut builder = Builder::new("lock", json!({"ttl_ms": 1000, "bound_ms": 5000}));
     for round in 0..EVENTS / 12 {
         let (key, process) = (round % keys, round % 97);
         let token = json!({"token": round + 1});
         let put = json!({"v": round, "token": round + 1});
-        maker.call(
+        builder.call(
             process,
             "acquire",
             Some(key),
             json!({"ttl_ms": 1000}),
             token,
         );
-        maker.call(
+        builder.call(
             process + 100,
             "acquire",
             Some(key),
             Value::Null,
             json!(false),
         );
-        maker.call(
+        builder.call(
             process,
             "renew",
             Some(key),
             json!({"ttl_ms": 1000}),
             Value::Null,
         );
-        maker.call(
+        builder.call(
             process,
             "put",
             Some(key),
             put.clone(),
             json!({"v": round, "token": round + 1, "seq": round}),
         );
-        maker.call(process, "act", Some(key), Value::Null, Value::Null);
-        maker.call(process, "release", Some(key), Value::Null, Value::Null);
+        builder.call(process, "act", Some(key), Value::Null, Value::Null);
+        builder.call(process, "release", Some(key), Value::Null, Value::Null);
     }
-    maker.finish()
+    builder.finish()
 }
 
-/// Twenty clients of a service that orders all writes and answers reads from what a client's
-/// server has got of them so far: never less than before, and never without the client's own.
-fn old_reads(keys: u64) -> History {
-    let mut maker = Maker::new("register", Value::Null);
+/// Twenty clients of a service that orders all writes and serves reads from lagging replicas, with
+/// monotonic reads and read-your-writes.
+fn stale_reads(keys: u64) -> History {
+    let mut builder = Builder::new("register", Value::Null);
     let mut written: Vec<Vec<(u64, u64)>> = vec![Vec::new(); keys as usize];
     let mut seen = [0u64; 20];
     let mut log = 0;
     for _ in 0..EVENTS / 2 {
-        let client = maker.below(20);
-        let key = maker.below(keys);
+        let client = builder.below(20);
+        let key = builder.below(keys);
         let of_key = &mut written[key as usize];
-        if maker.below(3) == 0 {
+        if builder.below(3) == 0 {
             log += 1;
             of_key.push((log, log));
             seen[client as usize] = log;
-            maker.call(client, "write", Some(key), json!(log), json!(log));
+            builder.call(client, "write", Some(key), json!(log), json!(log));
             continue;
         }
         let at = &mut seen[client as usize];
@@ -232,33 +236,33 @@ fn old_reads(keys: u64) -> History {
         let value = until
             .checked_sub(1)
             .map_or(Value::Null, |last| json!(of_key[last].1));
-        maker.call(client, "read", Some(key), Value::Null, value);
+        builder.call(client, "read", Some(key), Value::Null, value);
     }
-    maker.finish()
+    builder.finish()
 }
 
-/// Keys of 500 inserts each, with a read of all of a key after every 50 of them.
+/// 500 inserts for each key, with a full read of the key after every 50.
 fn inserts() -> History {
-    let mut maker = Maker::new("set", Value::Null);
+    let mut builder = Builder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
         let key = Some(value / 500);
-        maker.call(value % 50, "insert", key, json!(value), json!(value));
+        builder.call(value % 50, "insert", key, json!(value), json!(value));
         if value % 50 == 49 {
             let all: Value = (value / 500 * 500..=value).collect();
-            maker.call(99, "read", key, Value::Null, all);
+            builder.call(99, "read", key, Value::Null, all);
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn set() -> History {
-    let mut maker = Maker::new("set", Value::Null);
+    let mut builder = Builder::new("set", Value::Null);
     for value in 0..EVENTS / 2 {
-        maker.call(value % 50, "add", None, json!(value), json!(value));
+        builder.call(value % 50, "add", None, json!(value), json!(value));
     }
     let all: Value = (0..EVENTS / 2).collect();
     for node in ["n1", "n2", "n3"] {
-        maker.push_at(
+        builder.push_at(
             Some(node),
             Process::Number(99),
             Kind::Invoke,
@@ -266,7 +270,7 @@ fn set() -> History {
             None,
             Value::Null,
         );
-        maker.push_at(
+        builder.push_at(
             Some(node),
             Process::Number(99),
             Kind::Ok,
@@ -275,48 +279,48 @@ fn set() -> History {
             all.clone(),
         );
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn queue(keys: u64) -> History {
-    let mut maker = Maker::new("queue", Value::Null);
+    let mut builder = Builder::new("queue", Value::Null);
     for value in 0..EVENTS / 4 {
         let key = Some(value % keys);
-        maker.call(1, "enqueue", key, json!(value), json!(value));
-        maker.call(2, "dequeue", key, Value::Null, json!(value));
+        builder.call(1, "enqueue", key, json!(value), json!(value));
+        builder.call(2, "dequeue", key, Value::Null, json!(value));
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn counter(keys: u64) -> History {
-    let mut maker = Maker::new("counter", Value::Null);
+    let mut builder = Builder::new("counter", Value::Null);
     for round in 0..EVENTS / 4 {
         let key = Some(round % keys);
-        maker.call(1, "add", key, json!(1), json!(1));
-        maker.call(2, "read", key, Value::Null, json!(round / keys + 1));
+        builder.call(1, "add", key, json!(1), json!(1));
+        builder.call(2, "read", key, Value::Null, json!(round / keys + 1));
     }
-    maker.finish()
+    builder.finish()
 }
 
 /// Increments of eight counters, each followed by a read of two of them.
-fn growing() -> History {
-    let mut maker = Maker::new("counters", Value::Null);
+fn increasing_counters() -> History {
+    let mut builder = Builder::new("counters", Value::Null);
     let mut counters = [0u64; 8];
     for round in 0..EVENTS / 4 {
         let (one, other) = (round as usize % 8, round as usize * 3 % 8);
         counters[one] += 1;
         let name = |at: usize| at.to_string();
         let is = json!({name(one): counters[one]});
-        maker.call(1, "inc", None, json!(name(one)), is);
+        builder.call(1, "inc", None, json!(name(one)), is);
         let read = json!({name(one): counters[one], name(other): counters[other]});
-        maker.call(2 + round % 9, "read", None, Value::Null, read);
+        builder.call(2 + round % 9, "read", None, Value::Null, read);
     }
-    maker.finish()
+    builder.finish()
 }
 
-/// Messages to so many logs, of which three consumers poll each when there are ten more.
+/// Messages sent to `logs` logs. Three consumers poll each log after every ten messages.
 fn messages(logs: u64) -> History {
-    let mut maker = Maker::new("log", Value::Null);
+    let mut builder = Builder::new("log", Value::Null);
     let rounds = EVENTS / (2 * 13 * logs);
     for round in 0..rounds {
         for log in 0..logs {
@@ -324,20 +328,20 @@ fn messages(logs: u64) -> History {
             for at in 0..10 {
                 let value = message(at)[1].clone();
                 let sent = json!([["send", log, message(at)]]);
-                maker.call(at, "send", None, json!([["send", log, value]]), sent);
+                builder.call(at, "send", None, json!([["send", log, value]]), sent);
             }
             let all: Value = (0..10).map(message).collect();
-            let came = json!([["poll", {log.to_string(): all}]]);
+            let polled = json!([["poll", {log.to_string(): all}]]);
             for consumer in 20..23 {
-                maker.call(consumer, "poll", None, json!([["poll"]]), came.clone());
+                builder.call(consumer, "poll", None, json!([["poll"]]), polled.clone());
             }
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn bank() -> History {
-    let mut maker = Maker::new("bank", Value::Null);
+    let mut builder = Builder::new("bank", Value::Null);
     let mut balances = [10u64; 8];
     for round in 0..EVENTS / 4 {
         let (from, to) = (round as usize % 8, round as usize * 3 % 8);
@@ -345,51 +349,51 @@ fn bank() -> History {
         balances[from] -= amount;
         balances[to] += amount;
         let moved = json!({"from": from, "to": to, "amount": amount});
-        maker.call(1, "transfer", None, moved.clone(), moved);
+        builder.call(1, "transfer", None, moved.clone(), moved);
         let read: serde_json::Map<String, Value> = (0..8)
             .map(|account| (account.to_string(), json!(balances[account])))
             .collect();
-        maker.call(2, "read", None, Value::Null, read.into());
+        builder.call(2, "read", None, Value::Null, read.into());
     }
-    maker.finish()
+    builder.finish()
 }
 
-/// Groups of three keys, each written once, and read as a whole after each of the writes.
+/// Groups of three keys. Each key is written once, and the group is read after each write.
 fn long_fork() -> History {
-    let mut maker = Maker::new("txn", Value::Null);
+    let mut builder = Builder::new("txn", Value::Null);
     for round in 0..EVENTS / 4 {
         let (group, done) = (round / 3 * 3, round % 3);
         let write = json!([["w", round, 1]]);
-        maker.call(1, "txn", None, write.clone(), write);
+        builder.call(1, "txn", None, write.clone(), write);
         let seen = |key: u64| if key <= done { json!(1) } else { Value::Null };
-        let asked: Value = (0..3).map(|key| json!(["r", group + key, null])).collect();
+        let request: Value = (0..3).map(|key| json!(["r", group + key, null])).collect();
         let read: Value = (0..3)
             .map(|key| json!(["r", group + key, seen(key)]))
             .collect();
-        maker.call(2, "txn", None, asked, read);
+        builder.call(2, "txn", None, request, read);
     }
-    maker.finish()
+    builder.finish()
 }
 
-/// A million looks at the logs of three nodes, and a kill and its exit now and then.
-fn facts() -> History {
-    let mut maker = Maker::new("register", json!({"log_must_not": ["panicked"]}));
-    let observe = |maker: &mut Maker, node, f, value| {
+/// A million log scans of three nodes. One event in a hundred is a kill, and one its exit.
+fn exits_and_logs() -> History {
+    let mut builder = Builder::new("register", json!({"log_must_not": ["panicked"]}));
+    let observe = |builder: &mut Builder, node, f, value| {
         let observer = Process::observer();
-        maker.push_at(Some(node), observer, Kind::Info, f, None, value);
+        builder.push_at(Some(node), observer, Kind::Info, f, None, value);
     };
     for round in 0..EVENTS {
         let node = ["n1", "n2", "n3"][round as usize % 3];
         match round % 100 {
-            0 => observe(&mut maker, node, "start", json!({"service": "db"})),
+            0 => observe(&mut builder, node, "start", json!({"service": "db"})),
             1 => {
                 let kill = json!({"target": node, "phase": "begin"});
-                maker.push(Process::nemesis(), Kind::Info, "kill", None, kill);
+                builder.push(Process::nemesis(), Kind::Info, "kill", None, kill);
             }
             2 => {
                 let exit = json!({"service": "db", "how": "signal 9"});
                 observe(
-                    &mut maker,
+                    &mut builder,
                     ["n3", "n1", "n2"][round as usize % 3],
                     "exit",
                     exit,
@@ -397,19 +401,19 @@ fn facts() -> History {
             }
             _ => {
                 let log = json!({"file": "db.log", "lines": round, "looked_for": ["panicked"], "found": []});
-                observe(&mut maker, node, "log", log);
+                observe(&mut builder, node, "log", log);
             }
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn registers_at_end() -> History {
-    let mut maker = Maker::new("register", Value::Null);
+    let mut builder = Builder::new("register", Value::Null);
     let keys = 1_000;
     let rounds = EVENTS / 2 / keys;
     for value in 0..rounds * keys {
-        maker.call(
+        builder.call(
             value % 50,
             "write",
             Some(value % keys),
@@ -420,7 +424,7 @@ fn registers_at_end() -> History {
     for node in ["n1", "n2", "n3"] {
         for key in 0..keys {
             let last = json!((rounds - 1) * keys + key);
-            maker.push_at(
+            builder.push_at(
                 Some(node),
                 Process::Number(99),
                 Kind::Invoke,
@@ -428,7 +432,7 @@ fn registers_at_end() -> History {
                 Some(key),
                 Value::Null,
             );
-            maker.push_at(
+            builder.push_at(
                 Some(node),
                 Process::Number(99),
                 Kind::Ok,
@@ -438,30 +442,30 @@ fn registers_at_end() -> History {
             );
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
-fn calls(f: &str) -> History {
-    let mut maker = Maker::new("ids", Value::Null);
+fn unique_calls(f: &str) -> History {
+    let mut builder = Builder::new("ids", Value::Null);
     for id in 0..EVENTS / 2 {
-        maker.call(id % 50, f, Some(id % 7), json!(id), json!(id));
+        builder.call(id % 50, f, Some(id % 7), json!(id), json!(id));
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn firings() -> History {
-    let mut maker = Maker::new("job", Value::Null);
+    let mut builder = Builder::new("job", Value::Null);
     for id in 0..EVENTS / 2 {
-        maker.call(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
+        builder.call(id % 50, "run", Some(id % 7), json!(id / 7), json!(id / 7));
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn failovers() -> History {
-    let mut maker = Maker::new("herd", Value::Null);
+    let mut builder = Builder::new("herd", Value::Null);
     for token in 0..EVENTS / 4 {
         for (process, f) in [(token, "acquire"), (token + 1, "wait")] {
-            maker.call(
+            builder.call(
                 process % 100,
                 f,
                 Some(0),
@@ -470,15 +474,15 @@ fn failovers() -> History {
             );
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn watch() -> History {
     let committed: Value = (0..EVENTS / 10).collect();
-    let mut maker = Maker::new("watch", json!({"committed_revisions": committed}));
+    let mut builder = Builder::new("watch", json!({"committed_revisions": committed}));
     for revision in 0..EVENTS / 10 {
         for watcher in 0..10 {
-            maker.push(
+            builder.push(
                 Process::Number(watcher),
                 Kind::Info,
                 "event",
@@ -487,16 +491,16 @@ fn watch() -> History {
             );
         }
     }
-    maker.finish()
+    builder.finish()
 }
 
 fn observations() -> History {
-    let mut maker = Maker::new("register", json!({"max_terms": 10, "bound_ms": 100_000}));
-    maker.call(1, "write", Some(0), json!(1), json!(1));
-    for look in 0..EVENTS {
-        let (node, term) = (["n1", "n2", "n3"][look as usize % 3], look / 300_000);
+    let mut builder = Builder::new("register", json!({"max_terms": 10, "bound_ms": 100_000}));
+    builder.call(1, "write", Some(0), json!(1), json!(1));
+    for poll in 0..EVENTS {
+        let (node, term) = (["n1", "n2", "n3"][poll as usize % 3], poll / 300_000);
         let leader = ["n1", "n2", "n3"][term as usize % 3];
-        maker.push_at(
+        builder.push_at(
             Some(node),
             Process::observer(),
             Kind::Info,
@@ -505,6 +509,6 @@ fn observations() -> History {
             json!({"leader": leader, "term": term}),
         );
     }
-    maker.call(1, "write", Some(0), json!(2), json!(2));
-    maker.finish()
+    builder.call(1, "write", Some(0), json!(2), json!(2));
+    builder.finish()
 }

@@ -16,67 +16,67 @@ use history::History;
 use history::clock::Clock;
 use nix::time::{ClockId, clock_gettime};
 
-/// Counts what is allocated, and the most that was.
-struct Counting;
+/// An allocator that tracks current and peak heap usage.
+struct CountingAllocator;
 
-static HELD: AtomicUsize = AtomicUsize::new(0);
+static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-fn add(bytes: usize) {
-    let held = HELD.fetch_add(bytes, Ordering::Relaxed) + bytes;
+fn track_allocation(bytes: usize) {
+    let held = ALLOCATED.fetch_add(bytes, Ordering::Relaxed) + bytes;
     PEAK.fetch_max(held, Ordering::Relaxed);
 }
 
-// SAFETY: every call is passed on to the system's allocator; only numbers are kept beside it.
-unsafe impl GlobalAlloc for Counting {
+// SAFETY: every call is forwarded to the system allocator.
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        add(layout.size());
-        // SAFETY: the caller keeps the contract of `alloc`, which is the system's.
+        track_allocation(layout.size());
+        // SAFETY: the caller upholds the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        add(layout.size());
-        // SAFETY: the caller keeps the contract of `alloc_zeroed`, which is the system's.
+        track_allocation(layout.size());
+        // SAFETY: the caller upholds the contract of `alloc_zeroed`.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        add(size);
-        HELD.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the pointer came from this allocator, and so from the system's.
+        track_allocation(size);
+        ALLOCATED.fetch_sub(layout.size(), Ordering::Relaxed);
+        // SAFETY: the pointer came from the system allocator.
         unsafe { System.realloc(pointer, layout, size) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        HELD.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the pointer came from this allocator, and so from the system's.
+        ALLOCATED.fetch_sub(layout.size(), Ordering::Relaxed);
+        // SAFETY: the pointer came from the system allocator.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
 
-/// What each row may cost: passes, bytes an operation, and its name.
+/// The budgets: passes, bytes per operation and name of each benchmark.
 const LIMITS: &str = include_str!("limits.tsv");
 
-/// What a work costs.
+/// The measured time and memory of a benchmark.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Cost {
     /// Milliseconds of the fastest repeat.
     pub ms: f64,
-    /// The most bytes that it held.
+    /// Peak heap usage.
     pub peak_bytes: usize,
 }
 
-/// A work is repeated as long as that takes less than this in all, within [`REPEATS`].
+/// A benchmark is repeated until it has taken this long in total, within [`REPEATS`].
 const ENOUGH_MS: f64 = 1_000.0;
 const REPEATS: std::ops::Range<usize> = 3..50;
-/// What takes as long as this is not repeated.
+/// A benchmark that takes this long is not repeated.
 const LONG_MS: f64 = 5_000.0;
 
-/// Does a work some times, on so many threads.
+/// Measures `work`, which uses `threads` threads, over several repeats.
 pub fn measure<T>(threads: usize, mut work: impl FnMut() -> T) -> (Cost, T) {
     let mut best = Cost {
         ms: f64::MAX,
@@ -84,7 +84,7 @@ pub fn measure<T>(threads: usize, mut work: impl FnMut() -> T) -> (Cost, T) {
     };
     let (mut spent, mut repeats) = (0.0, 0);
     loop {
-        let before = HELD.load(Ordering::Relaxed);
+        let before = ALLOCATED.load(Ordering::Relaxed);
         PEAK.store(before, Ordering::Relaxed);
         let (ms, result) = timed(threads, &mut work);
         best.ms = best.ms.min(ms);
@@ -99,49 +99,49 @@ pub fn measure<T>(threads: usize, mut work: impl FnMut() -> T) -> (Cost, T) {
 }
 
 fn timed<T>(threads: usize, work: impl FnOnce() -> T) -> (f64, T) {
-    let (clock, before) = (Clock::start(), on_core_ms());
+    let (clock, before) = (Clock::start(), thread_cpu_ms());
     let result = work();
     let ms = if threads == 1 {
-        on_core_ms() - before
+        thread_cpu_ms() - before
     } else {
         clock.now() as f64 / 1e6
     };
     (ms, result)
 }
 
-/// How long this thread has run.
-fn on_core_ms() -> f64 {
+/// The CPU time of this thread.
+fn thread_cpu_ms() -> f64 {
     let time = clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).expect("a clock that Linux has");
     time.tv_sec() as f64 * 1e3 + time.tv_nsec() as f64 / 1e6
 }
 
-/// A work on a history.
+/// The name and input size of a benchmark.
 #[derive(Debug, Clone, Copy)]
-pub struct Bar<'a> {
-    /// What is worked on, and how.
+pub struct Benchmark<'a> {
+    /// The name in `limits.tsv`.
     pub name: &'a str,
-    /// Its operations or transactions.
+    /// The number of operations or transactions.
     pub ops: usize,
-    /// How many bytes it takes.
+    /// The size of the input.
     pub data_bytes: usize,
-    /// How many of them are held before the work begins.
+    /// The part of the input that is in memory before the benchmark starts.
     pub held_bytes: usize,
 }
 
-impl Bar<'_> {
-    /// Work on a history that has been read.
-    pub fn of_history<'a>(name: &'a str, history: &History) -> Bar<'a> {
-        // What is only observed has no operations.
+impl Benchmark<'_> {
+    /// A benchmark on a parsed history.
+    pub fn of_history<'a>(name: &'a str, history: &History) -> Benchmark<'a> {
+        // A history of observer events has no operations.
         let ops = history.ops().count().max(history.len() / 2);
-        Bar {
+        Benchmark {
             held_bytes: history.heap_bytes(),
-            ..Bar::of_text(name, ops, history.heap_bytes())
+            ..Benchmark::of_text(name, ops, history.heap_bytes())
         }
     }
 
-    /// Work on a text that stands in a file.
-    pub fn of_text(name: &str, ops: usize, data_bytes: usize) -> Bar<'_> {
-        Bar {
+    /// A benchmark that reads its input from a file.
+    pub fn of_text(name: &str, ops: usize, data_bytes: usize) -> Benchmark<'_> {
+        Benchmark {
             name,
             ops,
             data_bytes,
@@ -150,25 +150,25 @@ impl Bar<'_> {
     }
 }
 
-/// The rows that are asked for, printed as they come.
+/// The results table. Each row is printed as soon as it is measured.
 pub struct Table {
-    wanted: Vec<String>,
+    selected: Vec<String>,
     bytes_per_ms: f64,
     rows: usize,
-    missed: Vec<String>,
+    failures: Vec<String>,
 }
 
 impl Table {
-    /// Of the rows whose names contain an argument of the program; of all if there is none.
-    pub fn of_args() -> Table {
+    /// Selects the benchmarks whose names contain a command-line argument, or all if there is none.
+    pub fn from_args() -> Table {
         let table = Table {
-            wanted: std::env::args()
+            selected: std::env::args()
                 .skip(1)
                 .filter(|arg| !arg.starts_with("--"))
                 .collect(),
             bytes_per_ms: bytes_per_ms(),
             rows: 0,
-            missed: Vec::new(),
+            failures: Vec::new(),
         };
         println!(
             "single-core memory read bandwidth: {:.1} GB/s",
@@ -181,66 +181,72 @@ impl Table {
         table
     }
 
-    /// Whether a row is asked for.
-    pub fn wants(&self, name: &str) -> bool {
-        self.wanted.is_empty() || self.wanted.iter().any(|part| name.contains(part.as_str()))
+    /// Whether this benchmark is selected.
+    pub fn is_selected(&self, name: &str) -> bool {
+        self.selected.is_empty()
+            || self
+                .selected
+                .iter()
+                .any(|part| name.contains(part.as_str()))
     }
 
-    /// The rows of a list that are asked for.
-    pub fn wanted<'r, R>(&self, rows: &'r [R], name: impl Fn(&R) -> &str) -> Vec<&'r R> {
-        rows.iter().filter(|row| self.wants(name(row))).collect()
+    /// Filters a list to the selected benchmarks.
+    pub fn selected<'r, R>(&self, rows: &'r [R], name: impl Fn(&R) -> &str) -> Vec<&'r R> {
+        rows.iter()
+            .filter(|row| self.is_selected(name(row)))
+            .collect()
     }
 
-    /// Measures a work on one thread and prints its row.
-    pub fn measure<T: Display>(&mut self, bar: Bar<'_>, work: impl FnMut() -> T) {
-        let (cost, found) = measure(1, work);
-        self.row(bar, cost, &found);
+    /// Measures a single-threaded benchmark and prints its row.
+    pub fn measure<T: Display>(&mut self, benchmark: Benchmark<'_>, work: impl FnMut() -> T) {
+        let (cost, outcome) = measure(1, work);
+        self.row(benchmark, cost, &outcome);
     }
 
-    /// Prints what was measured, and remembers what is more than it may be.
-    pub fn row(&mut self, bar: Bar<'_>, cost: Cost, found: &dyn Display) {
-        let passes = cost.ms * self.bytes_per_ms / bar.data_bytes as f64;
-        let bytes_per_op = (bar.held_bytes + cost.peak_bytes) as f64 / bar.ops as f64;
-        let limits = limits(bar.name);
+    /// Prints a measurement, and records whether it exceeds its budget.
+    pub fn row(&mut self, benchmark: Benchmark<'_>, cost: Cost, outcome: &dyn Display) {
+        let passes = cost.ms * self.bytes_per_ms / benchmark.data_bytes as f64;
+        let bytes_per_op = (benchmark.held_bytes + cost.peak_bytes) as f64 / benchmark.ops as f64;
+        let limits = limits(benchmark.name);
         let [passes_max, bytes_max] = limits.unwrap_or_default();
         println!(
-            "{:<58} {:>8} {:>8.1} {passes:>7.0} {passes_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {found}",
-            bar.name, bar.ops, cost.ms,
+            "{:<58} {:>8} {:>8.1} {passes:>7.0} {passes_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {outcome}",
+            benchmark.name, benchmark.ops, cost.ms,
         );
         self.rows += 1;
-        let name = bar.name;
+        let name = benchmark.name;
         if limits.is_none() {
-            self.missed.push(format!("{name}: no line in limits.tsv"));
+            self.failures.push(format!("{name}: no line in limits.tsv"));
             return;
         }
-        for (is, may_be, what) in [
+        for (measured, limit, resource) in [
             (passes, passes_max, "time"),
             (bytes_per_op, bytes_max, "memory"),
         ] {
-            if is > may_be {
-                let times = is / may_be;
-                self.missed
-                    .push(format!("{name}: {times:.1} times the {what} limit"));
+            if measured > limit {
+                let times = measured / limit;
+                self.failures
+                    .push(format!("{name}: {times:.1} times the {resource} limit"));
             }
         }
     }
 
-    /// Says which rows cost more than they may; then the program has failed.
+    /// Lists the benchmarks that exceed their budgets, and fails if there are any.
     #[must_use]
     pub fn end(self) -> ExitCode {
         println!(
             "\n{} rows; limits exceeded or missing: {}",
             self.rows,
-            self.missed.len()
+            self.failures.len()
         );
-        for missed in &self.missed {
-            println!("  {missed}");
+        for failures in &self.failures {
+            println!("  {failures}");
         }
-        ExitCode::from(u8::from(!self.missed.is_empty()))
+        ExitCode::from(u8::from(!self.failures.is_empty()))
     }
 }
 
-/// How many passes a row may take, and how many bytes an operation.
+/// The budget of a benchmark: passes, and bytes per operation.
 fn limits(name: &str) -> Option<[f64; 2]> {
     LIMITS.lines().find_map(|line| {
         let mut columns = line.splitn(3, '\t');
@@ -252,7 +258,7 @@ fn limits(name: &str) -> Option<[f64; 2]> {
     })
 }
 
-/// How fast one core reads what no cache holds.
+/// Single-core memory read bandwidth, on a buffer larger than the caches.
 fn bytes_per_ms() -> f64 {
     let words = vec![1u64; 16 << 20];
     let (cost, _) = measure(1, || {

@@ -12,16 +12,16 @@ use checkers::linearizable::models::{
 use history::{Event, Header, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
-use benches::{Bar, Table};
+use benches::{Benchmark, Table};
 
-use crate::{Random, told};
+use crate::{Random, verdict_name};
 
 const OPS: usize = 300_000;
 const CLIENTS: usize = 20;
-/// The clients, and who reads at the end.
+/// The clients, and one thread for the final reads.
 const THREADS: usize = CLIENTS + 1;
 
-/// Whether a history has an order.
+/// Decides whether a history is linearizable.
 pub type Verdict = fn(&History, &Budget) -> Option<bool>;
 
 pub type Row = (&'static str, fn() -> History, Verdict);
@@ -56,12 +56,12 @@ pub const ROWS: &[Row] = &[
     ),
     (
         "set, 3 final reads",
-        set_read_at_the_end,
+        set_with_final_reads,
         is_linearizable::<Set>,
     ),
     (
         "set, lookups of 1,000 values",
-        set_asked,
+        set_with_lookups,
         is_linearizable::<Set>,
     ),
     ("counter, ones", counter, is_linearizable::<Counter>),
@@ -75,51 +75,51 @@ pub const ROWS: &[Row] = &[
         versions,
         is_linearizable::<VersionedRegister>,
     ),
-    ("etcd, 100 keys", keys, is_linearizable::<Etcd>),
+    ("etcd, 100 keys", etcd_keys, is_linearizable::<Etcd>),
 ];
 
-/// Histories that leave more open.
-const OPEN_ROWS: &[Row] = &[
+/// Histories with indeterminate operations.
+const LOSSY_ROWS: &[Row] = &[
     (
         "fenced-mutex, 1 response in 20 lost",
-        || lock_losing(20, "fenced-mutex", 1),
+        || lossy_lock(20, "fenced-mutex", 1),
         is_linearizable::<FencedMutex>,
     ),
     (
         "fifo-queue, 1 response in 20 lost",
-        || queue_losing(20, true),
+        || lossy_queue(20, true),
         is_linearizable::<FifoQueue>,
     ),
 ];
 
-/// Checks them.
+/// Runs the benchmarks of non-register models.
 pub fn rows(table: &mut Table) {
-    for &(name, make, check) in table.wanted(&[ROWS, OPEN_ROWS].concat(), |row| row.0) {
-        let made = make();
-        let bar = Bar::of_history(name, &made);
+    for &(name, make, check) in table.selected(&[ROWS, LOSSY_ROWS].concat(), |row| row.0) {
+        let history = make();
+        let benchmark = Benchmark::of_history(name, &history);
         let budget = Budget::unlimited().on_threads(1);
-        table.measure(bar, || told(check(&made, &budget)));
+        table.measure(benchmark, || verdict_name(check(&history, &budget)));
     }
 }
 
-/// Asks for the next operation of a client, if it wants one; says what an operation that was asked
-/// for returns, if it can take effect now.
+/// A simulated object. `next_op` chooses a client's next operation; `apply` returns an operation's
+/// result, or `None` if it must wait.
 trait Object {
-    fn ask(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)>;
-    fn happen(&mut self, client: usize, f: &str, input: &Value) -> Option<Value>;
+    fn next_op(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)>;
+    fn apply(&mut self, client: usize, f: &str, input: &Value) -> Option<Value>;
 }
 
-/// An open operation: function, argument, and its answer if it has taken effect.
-type Open = (&'static str, Value, Option<Value>);
+/// A pending operation: function, argument, and result once it has taken effect.
+type Pending = (&'static str, Value, Option<Value>);
 
-/// Clients of an object whose operations take effect when they are asked for or when they return,
-/// at random, or wait until they can; at the end each of `last` is asked for and answered.
-fn play(header: Header, object: impl Object, last: &[&'static str]) -> History {
-    play_losing(0, header, object, last)
+/// Simulates concurrent clients. An operation takes effect at its invocation or completion, at
+/// random, or blocks until it can. The functions in `last` are called at the end.
+fn simulate(header: Header, object: impl Object, last: &[&'static str]) -> History {
+    simulate_lossy(0, header, object, last)
 }
 
-/// The same where one answer in so many is lost, of what happened as of what did not.
-fn play_losing(
+/// Like [`simulate`], but loses one response in `every`, whether or not the operation took effect.
+fn simulate_lossy(
     every: usize,
     mut header: Header,
     mut object: impl Object,
@@ -131,7 +131,7 @@ fn play_losing(
     let mut builder = HistoryBuilder::new(header);
     let mut random = Random(7);
     let mut process: Vec<usize> = (0..THREADS).collect();
-    let mut open: Vec<Option<Open>> = vec![None; CLIENTS];
+    let mut open: Vec<Option<Pending>> = vec![None; CLIENTS];
     let mut time = 0;
     let mut push = |client: usize, kind, f: &str, value: Value| {
         time += 1_000;
@@ -149,18 +149,18 @@ fn play_losing(
             .push(&event.with_key("x"))
             .expect("a consistent history");
     };
-    let mut asked = 0;
-    while asked < OPS - last.len() {
+    let mut invoked = 0;
+    while invoked < OPS - last.len() {
         let client = random.index(CLIENTS);
         match &mut open[client] {
             None => {
-                let Some((f, input)) = object.ask(client, &mut random) else {
+                let Some((f, input)) = object.next_op(client, &mut random) else {
                     continue;
                 };
-                asked += 1;
+                invoked += 1;
                 push(client, Kind::Invoke, f, input.clone());
                 let early = random.index(2) == 0;
-                let output = early.then(|| object.happen(client, f, &input)).flatten();
+                let output = early.then(|| object.apply(client, f, &input)).flatten();
                 open[client] = Some((f, input, output));
             }
             Some((f, ..)) if every > 0 && random.index(every) == 0 => {
@@ -168,7 +168,7 @@ fn play_losing(
                 open[client] = None;
             }
             Some((f, input, output)) => {
-                if let Some(output) = output.take().or_else(|| object.happen(client, f, input)) {
+                if let Some(output) = output.take().or_else(|| object.apply(client, f, input)) {
                     push(client, Kind::Ok, f, output);
                     open[client] = None;
                 }
@@ -177,7 +177,7 @@ fn play_losing(
     }
     for f in last {
         push(CLIENTS, Kind::Invoke, f, Value::Null);
-        let output = object.happen(CLIENTS, f, &Value::Null).expect("a read");
+        let output = object.apply(CLIENTS, f, &Value::Null).expect("a read");
         push(CLIENTS, Kind::Ok, f, output);
     }
     builder.finish()
@@ -187,7 +187,7 @@ fn header(model: &str) -> Header {
     Header::new(model, &[])
 }
 
-/// A lock: who holds it, and how often.
+/// A lock or semaphore. A client is in `holders` once for each acquisition.
 struct Lock {
     model: &'static str,
     permits: usize,
@@ -196,10 +196,10 @@ struct Lock {
 }
 
 fn lock(model: &'static str, permits: usize) -> History {
-    lock_losing(0, model, permits)
+    lossy_lock(0, model, permits)
 }
 
-fn lock_losing(every: usize, model: &'static str, permits: usize) -> History {
+fn lossy_lock(every: usize, model: &'static str, permits: usize) -> History {
     let lock = Lock {
         model,
         permits,
@@ -208,11 +208,11 @@ fn lock_losing(every: usize, model: &'static str, permits: usize) -> History {
     };
     let mut header = header(model);
     header.params.insert("permits".to_owned(), json!(permits));
-    play_losing(every, header, lock, &[])
+    simulate_lossy(every, header, lock, &[])
 }
 
 impl Lock {
-    fn may_take(&self, client: usize) -> bool {
+    fn can_acquire(&self, client: usize) -> bool {
         let held = self.holders.len();
         match self.model {
             "reentrant-mutex" => held < 3 && self.holders.iter().all(|&holder| holder == client),
@@ -222,9 +222,9 @@ impl Lock {
 }
 
 impl Object for Lock {
-    fn ask(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, client: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         let holds = self.holders.contains(&client);
-        let again = self.model == "reentrant-mutex" && self.may_take(client);
+        let again = self.model == "reentrant-mutex" && self.can_acquire(client);
         let f = if holds && !(again && random.index(2) == 0) {
             "release"
         } else {
@@ -233,13 +233,13 @@ impl Object for Lock {
         Some((f, Value::Null))
     }
 
-    fn happen(&mut self, client: usize, f: &str, _: &Value) -> Option<Value> {
+    fn apply(&mut self, client: usize, f: &str, _: &Value) -> Option<Value> {
         if f == "release" {
             let at = self.holders.iter().position(|&holder| holder == client)?;
             self.holders.remove(at);
             return Some(Value::Null);
         }
-        self.may_take(client).then(|| {
+        self.can_acquire(client).then(|| {
             self.holders.push(client);
             self.token += 1;
             match self.model {
@@ -252,15 +252,15 @@ impl Object for Lock {
 
 struct Queue {
     ordered: bool,
-    inside: VecDeque<u64>,
+    elements: VecDeque<u64>,
     next: u64,
 }
 
 fn queue(ordered: bool) -> History {
-    queue_losing(0, ordered)
+    lossy_queue(0, ordered)
 }
 
-fn queue_losing(every: usize, ordered: bool) -> History {
+fn lossy_queue(every: usize, ordered: bool) -> History {
     let model = if ordered {
         "fifo-queue"
     } else {
@@ -268,14 +268,14 @@ fn queue_losing(every: usize, ordered: bool) -> History {
     };
     let queue = Queue {
         ordered,
-        inside: VecDeque::new(),
+        elements: VecDeque::new(),
         next: 0,
     };
-    play_losing(every, header(model), queue, &[])
+    simulate_lossy(every, header(model), queue, &[])
 }
 
 impl Object for Queue {
-    fn ask(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         if random.index(2) == 0 {
             self.next += 1;
             return Some(("enqueue", json!(self.next)));
@@ -283,23 +283,23 @@ impl Object for Queue {
         Some(("dequeue", Value::Null))
     }
 
-    fn happen(&mut self, client: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply(&mut self, client: usize, f: &str, input: &Value) -> Option<Value> {
         if f == "enqueue" {
-            self.inside.push_back(input.as_u64()?);
+            self.elements.push_back(input.as_u64()?);
             return Some(Value::Null);
         }
         let taken = if self.ordered || client.is_multiple_of(2) {
-            self.inside.pop_front()
+            self.elements.pop_front()
         } else {
-            self.inside.pop_back()
+            self.elements.pop_back()
         };
         Some(json!(taken))
     }
 }
 
-/// A counter, the numbers from 1 on, or some of them: what they have in common.
+/// A set or log of integers.
 struct Numbers {
-    inside: Vec<u64>,
+    elements: Vec<u64>,
     count: u64,
     next: u64,
     functions: &'static [&'static str],
@@ -313,20 +313,20 @@ fn numbers(
     last: &[&'static str],
 ) -> History {
     let numbers = Numbers {
-        inside: vec![0; values.unwrap_or(0)],
+        elements: vec![0; values.unwrap_or(0)],
         count: 0,
         next: 0,
         functions,
         values,
     };
-    play(header(model), numbers, last)
+    simulate(header(model), numbers, last)
 }
 
-fn set_read_at_the_end() -> History {
+fn set_with_final_reads() -> History {
     numbers("set", &["add"], None, &["read"; 3])
 }
 
-fn set_asked() -> History {
+fn set_with_lookups() -> History {
     numbers("set", &["add", "contains", "contains"], Some(1_000), &[])
 }
 
@@ -335,7 +335,7 @@ fn log() -> History {
 }
 
 impl Object for Numbers {
-    fn ask(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         self.next += 1;
         let f = self.functions[random.index(self.functions.len())];
         Some((
@@ -347,13 +347,13 @@ impl Object for Numbers {
         ))
     }
 
-    fn happen(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         let value = input.as_u64();
         match (f, self.values) {
-            ("read", _) => return Some(json!(self.inside)),
-            ("contains", _) => return Some(json!(self.inside[value? as usize] > 0)),
-            (_, Some(_)) => self.inside[value? as usize] = 1,
-            (_, None) => self.inside.push(value?),
+            ("read", _) => return Some(json!(self.elements)),
+            ("contains", _) => return Some(json!(self.elements[value? as usize] > 0)),
+            (_, Some(_)) => self.elements[value? as usize] = 1,
+            (_, None) => self.elements.push(value?),
         }
         self.count += 1;
         Some(Value::Null)
@@ -363,18 +363,18 @@ impl Object for Numbers {
 struct Count(u64);
 
 fn counter() -> History {
-    play(header("counter"), Count(0), &[])
+    simulate(header("counter"), Count(0), &[])
 }
 
 impl Object for Count {
-    fn ask(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
             _ => ("add", json!(1)),
         })
     }
 
-    fn happen(&mut self, _: usize, f: &str, _: &Value) -> Option<Value> {
+    fn apply(&mut self, _: usize, f: &str, _: &Value) -> Option<Value> {
         if f == "read" {
             return Some(json!(self.0));
         }
@@ -387,11 +387,11 @@ impl Object for Count {
 struct Version(Value, u64);
 
 fn versions() -> History {
-    play(header("versioned-register"), Version(Value::Null, 0), &[])
+    simulate(header("versioned-register"), Version(Value::Null, 0), &[])
 }
 
 impl Object for Version {
-    fn ask(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         Some(match random.index(3) {
             0 => ("read", Value::Null),
             1 => ("cas", json!([self.0, random.index(5)])),
@@ -399,7 +399,7 @@ impl Object for Version {
         })
     }
 
-    fn happen(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         match f {
             "read" => return Some(json!({"value": self.0, "revision": self.1})),
             "cas" if input[0] != self.0 => return None,
@@ -411,15 +411,15 @@ impl Object for Version {
     }
 }
 
-/// The keys of etcd: of each what `get` returns of it, and the revision of all.
+/// A simulated etcd: the `get` result of each key, and the store's revision.
 struct Keys(Vec<Option<Value>>, u64);
 
-fn keys() -> History {
-    play(header("etcd"), Keys(vec![None; 100], 1), &[])
+fn etcd_keys() -> History {
+    simulate(header("etcd"), Keys(vec![None; 100], 1), &[])
 }
 
 impl Object for Keys {
-    fn ask(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
+    fn next_op(&mut self, _: usize, random: &mut Random) -> Option<(&'static str, Value)> {
         let key = random.index(self.0.len());
         Some(match random.index(3) {
             0 => ("put", json!({"key": key.to_string(), "value": self.1})),
@@ -427,7 +427,7 @@ impl Object for Keys {
         })
     }
 
-    fn happen(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
+    fn apply(&mut self, _: usize, f: &str, input: &Value) -> Option<Value> {
         let key = input["key"].as_str()?;
         let held = &mut self.0[key.parse::<usize>().ok()?];
         if f == "get" {

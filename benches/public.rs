@@ -3,25 +3,25 @@
 
 use std::path::{Path, PathBuf};
 
-use benches::{Bar, Cost, Table, measure};
+use benches::{Benchmark, Cost, Table, measure};
 use checkers::Budget;
 use checkers::linearizable::models::{Kv, Register};
 use checkers::linearizable::{Model, is_linearizable};
 use history::{History, Op, Options};
 
-use crate::whole_map::{WholeMap, whole};
-use crate::{peer, told};
+use crate::whole_map::{WholeMap, unpartitioned};
+use crate::{baseline, verdict_name};
 
 const ETCD: &str = "Porcupine's 102 etcd logs";
 const KNOSSOS: &str = "Knossos' files";
 
-/// Porcupine's logs of a map: name and file.
+/// Porcupine's key-value logs: benchmark name and file.
 const KV: &[(&str, &str)] = &[
     ("Porcupine's kv log, 50 clients", "c50-ok.txt"),
     ("Porcupine's kv log, 50 clients, invalid", "c50-bad.txt"),
 ];
 
-/// The same where the map is one object, not one for each key.
+/// The logs that are checked without partitioning by key.
 const KV_WHOLE: &[(&str, &str)] = &[
     ("Porcupine's kv log, not partitioned", "c10-ok.txt"),
     (
@@ -30,24 +30,24 @@ const KV_WHOLE: &[(&str, &str)] = &[
     ),
 ];
 
-/// Checks them.
+/// Runs the benchmarks on public histories.
 pub fn rows(table: &mut Table) {
     let root = root();
-    if table.wants(ETCD) {
+    if table.is_selected(ETCD) {
         let logs = read_all(&root.join("porcupine/jepsen"), "log");
         check::<Register>(table, ETCD, &logs);
-        check_by_peer(table, &logs);
+        check_with_baseline(table, &logs);
     }
-    for &(name, file) in table.wanted(KV, |row| row.0) {
+    for &(name, file) in table.selected(KV, |row| row.0) {
         let log = read_all(&root.join("porcupine/kv").join(file), "edn");
         check::<Kv>(table, name, &log);
     }
-    for &(name, file) in table.wanted(KV_WHOLE, |row| row.0) {
+    for &(name, file) in table.selected(KV_WHOLE, |row| row.0) {
         let log = read_all(&root.join("porcupine/kv").join(file), "edn");
-        let log: Vec<History> = log.iter().map(whole).collect();
+        let log: Vec<History> = log.iter().map(unpartitioned).collect();
         check::<WholeMap>(table, name, &log);
     }
-    if table.wants(KNOSSOS) {
+    if table.is_selected(KNOSSOS) {
         let mut histories = read_all(&root.join("knossos"), "edn");
         for history in &mut histories {
             let params = &mut history.header.params;
@@ -63,11 +63,11 @@ fn root() -> PathBuf {
     std::env::var_os("SCHISM_HISTORIES").map_or(bundled, PathBuf::from)
 }
 
-/// Reads a file, or all files in a folder and below it; none if there is no such thing, or if no
-/// client was answered.
+/// Reads a file, or a directory recursively. Skips missing paths and histories without a successful
+/// operation.
 fn read_all(path: &Path, format: &str) -> Vec<History> {
-    if let Ok(folder) = std::fs::read_dir(path) {
-        let mut paths: Vec<PathBuf> = folder.flatten().map(|entry| entry.path()).collect();
+    if let Ok(directory) = std::fs::read_dir(path) {
+        let mut paths: Vec<PathBuf> = directory.flatten().map(|entry| entry.path()).collect();
         paths.sort();
         return paths
             .iter()
@@ -83,51 +83,51 @@ fn read_all(path: &Path, format: &str) -> Vec<History> {
     };
     let read = history::read_path_with(path, &options);
     let read = read.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let is_answered = read.history.ops().any(Op::is_ok);
-    is_answered.then_some(read.history).into_iter().collect()
+    let has_success = read.history.ops().any(Op::is_ok);
+    has_success.then_some(read.history).into_iter().collect()
 }
 
-/// Checks histories of a register by another checker.
-fn check_by_peer(table: &mut Table, histories: &[History]) {
-    let actions: Vec<_> = histories.iter().map(peer::register).collect();
+/// Benchmarks `todc-utils` on register histories.
+fn check_with_baseline(table: &mut Table, histories: &[History]) {
+    let actions: Vec<_> = histories.iter().map(baseline::register).collect();
     let (cost, valid) = measure(1, || {
         actions
             .iter()
-            .filter(|actions| peer::has_order(actions))
+            .filter(|actions| baseline::is_linearizable(actions))
             .count()
     });
     let bytes = histories.iter().map(History::heap_bytes).sum();
     let ops = histories.iter().map(|history| history.ops().count()).sum();
-    let bar = Bar::of_text("the 102 etcd logs by todc-utils", ops, bytes);
-    let found = format!("{valid} valid, {} invalid", histories.len() - valid);
-    table.row(bar, cost, &found);
+    let benchmark = Benchmark::of_text("the 102 etcd logs by todc-utils", ops, bytes);
+    let verdict = format!("{valid} valid, {} invalid", histories.len() - valid);
+    table.row(benchmark, cost, &verdict);
 }
 
-/// Checks each history by itself, and says what all cost.
+/// Checks each history separately, and prints the total cost.
 fn check<M: Model>(table: &mut Table, name: &str, histories: &[History]) {
     if histories.is_empty() {
         println!("{name}: skipped, histories not found");
         return;
     }
     let budget = Budget::unlimited().on_threads(1);
-    let mut all = Bar::of_text(name, 0, 0);
+    let mut all = Benchmark::of_text(name, 0, 0);
     let mut cost = Cost::default();
     let mut verdicts = Vec::new();
     for history in histories {
-        let bar = Bar::of_history(name, history);
-        let (of_one, found) = measure(1, || is_linearizable::<M>(history, &budget));
-        all.ops += bar.ops;
-        all.data_bytes += bar.data_bytes;
-        all.held_bytes += bar.held_bytes;
+        let benchmark = Benchmark::of_history(name, history);
+        let (of_one, verdict) = measure(1, || is_linearizable::<M>(history, &budget));
+        all.ops += benchmark.ops;
+        all.data_bytes += benchmark.data_bytes;
+        all.held_bytes += benchmark.held_bytes;
         cost.ms += of_one.ms;
         cost.peak_bytes = cost.peak_bytes.max(of_one.peak_bytes);
-        verdicts.push(told(found));
+        verdicts.push(verdict_name(verdict));
     }
-    let count = |word: &str| verdicts.iter().filter(|&&found| found == word).count();
+    let count = |word: &str| verdicts.iter().filter(|&&verdict| verdict == word).count();
     let words = ["valid", "invalid", "unknown"].map(|word| (count(word), word));
     let words = words.iter().filter(|(count, _)| *count > 0);
-    let found: Vec<String> = words
+    let verdict: Vec<String> = words
         .map(|(count, word)| format!("{count} {word}"))
         .collect();
-    table.row(all, cost, &found.join(", "));
+    table.row(all, cost, &verdict.join(", "));
 }

@@ -2,23 +2,23 @@
 
 use std::fmt::Write as _;
 
-use benches::{Bar, Table};
+use benches::{Benchmark, Table};
 use history::{Event, Header, HistoryWriter, Kind, Process};
 use serde_json::{Value, json};
 
-use crate::in_file;
+use crate::temp_file;
 
 const OPS: u64 = 300_000;
 
-/// Reads operations of each format.
+/// Runs a parsing benchmark for each format.
 pub fn rows(table: &mut Table) {
-    for &(name, make) in table.wanted(MADE, |row| row.0) {
+    for &(name, make) in table.selected(FORMATS, |row| row.0) {
         let text = make();
         let bytes = text.len();
-        let file = in_file(&text);
+        let file = temp_file(&text);
         drop(text);
-        let bar = Bar::of_text(name, OPS as usize, bytes);
-        table.measure(bar, || {
+        let benchmark = Benchmark::of_text(name, OPS as usize, bytes);
+        table.measure(benchmark, || {
             let read = history::read_path(file.path()).expect("a history");
             assert_eq!(read.history.ops().count() as u64, OPS);
             format!(
@@ -29,9 +29,9 @@ pub fn rows(table: &mut Table) {
     }
 }
 
-type Made = (&'static str, fn() -> Vec<u8>);
+type Case = (&'static str, fn() -> Vec<u8>);
 
-const MADE: &[Made] = &[
+const FORMATS: &[Case] = &[
     ("reading history.jsonl, lock", || jsonl(lock)),
     ("reading edn, list-append", || lists(false)),
     ("reading json, list-append", || lists(true)),
@@ -51,7 +51,7 @@ fn jsonl(op: fn(u64) -> (Event, Event)) -> Vec<u8> {
     writer.into_inner().expect("memory")
 }
 
-fn pair(i: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
+fn op_events(i: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
     let event = |time, kind, value| Event::new(time, Process::Number(i % 20), kind, f, value);
     let begin = 1_000_000 + i * 12_345;
     (
@@ -61,11 +61,12 @@ fn pair(i: u64, f: &str, input: Value, output: Value) -> (Event, Event) {
 }
 
 fn lock(i: u64) -> (Event, Event) {
-    let (invoke, complete) = pair(i, "acquire", json!({"ttl_ms": 10_000}), json!({"token": i}));
+    let (invoke, complete) =
+        op_events(i, "acquire", json!({"ttl_ms": 10_000}), json!({"token": i}));
     (invoke.with_key("L"), complete.with_key("L").with_node("n1"))
 }
 
-/// A run that was killed: its operations are the last that there is.
+/// A `test.jepsen` file of a killed run, which ends with its operations.
 fn jepsen() -> Vec<u8> {
     let mut text = include_bytes!("../fuzz/corpus/jepsen/killed").to_vec();
     let mut words: Vec<&str> = Vec::new();
@@ -117,8 +118,8 @@ fn etcd() -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Transactions of one to four micro-operations on ten keys at a time, each appended to 32 times,
-/// as Elle's generator makes them, run one after the other.
+/// Serial transactions as in Elle's generator: one to four micro-operations over ten keys, with 32
+/// appends for each key.
 fn lists(as_json: bool) -> Vec<u8> {
     let mut random: u64 = 88_172_645_463_325_252;
     let mut next = |below: u64| {
@@ -130,19 +131,19 @@ fn lists(as_json: bool) -> Vec<u8> {
     let mut keys: Vec<(u64, Vec<u64>)> = (0..10).map(|key| (key, Vec::new())).collect();
     let (mut fresh, mut text) = (10, String::new());
     for i in 0..OPS {
-        let (mut asked, mut answered) = (String::new(), String::new());
+        let (mut request, mut response) = (String::new(), String::new());
         for _ in 0..=next(4) {
             let place = next(10) as usize;
             let (key, list) = &mut keys[place];
             if next(2) == 0 {
-                write!(asked, "[:r {key} nil] ").expect("memory");
+                write!(request, "[:r {key} nil] ").expect("memory");
                 let shown: Vec<String> = list.iter().map(u64::to_string).collect();
-                write!(answered, "[:r {key} [{}]] ", shown.join(" ")).expect("memory");
+                write!(response, "[:r {key} [{}]] ", shown.join(" ")).expect("memory");
             } else {
                 list.push(list.len() as u64 + 1);
                 let append = format!("[:append {key} {}] ", list.len());
-                asked.push_str(&append);
-                answered.push_str(&append);
+                request.push_str(&append);
+                response.push_str(&append);
                 if list.len() == 32 {
                     keys[place] = (fresh, Vec::new());
                     fresh += 1;
@@ -151,7 +152,7 @@ fn lists(as_json: bool) -> Vec<u8> {
         }
         let (p, t) = (i % 20, 1_000_000 + i * 12_345);
         for (at, (kind, value)) in
-            (0..).zip([("invoke", asked.trim_end()), ("ok", answered.trim_end())])
+            (0..).zip([("invoke", request.trim_end()), ("ok", response.trim_end())])
         {
             let (t, index) = (t + at * 6_789, 2 * i + at);
             if as_json {

@@ -3,18 +3,18 @@
 
 use std::fmt::Write as _;
 
-use benches::{Bar, Table};
+use benches::{Benchmark, Table};
 use checkers::{Budget, Checked, find};
 use history::History;
 use serde_json::Value;
 
-use crate::{in_file, mops};
+use crate::{register_transactions, temp_file};
 use testing::simulator::{self, Database, Load};
 
-/// Transactions of lists.
+/// The number of list-append transactions.
 const TXNS: u64 = 300_000;
 
-/// Lists, and the databases that hold them.
+/// The list-append benchmarks and their simulated databases.
 const LISTS: &[(&str, Database)] = &[
     ("list-append", Database::StrictSerializable),
     (
@@ -25,103 +25,102 @@ const LISTS: &[(&str, Database)] = &[
     ("list-append, read uncommitted", Database::ReadUncommitted),
 ];
 
-/// A hundred thousand transactions of registers.
-type Made = fn() -> History;
+/// Generates 100,000 register transactions.
+type MakeHistory = fn() -> History;
 
-/// Registers: of clients that meet the versions of a key in their order, and of databases that keep
-/// some of these levels and break others.
-const REGISTERS: &[(&str, Made, &[&str])] = &[
+/// The register benchmarks: name, history, and the isolation levels to check.
+const REGISTERS: &[(&str, MakeHistory, &[&str])] = &[
     (
         "rw-register, sequential keys",
-        || mops::strict(100_000),
+        || register_transactions::strict_serializable(100_000),
         &["strict-serializable"],
     ),
     (
         "rw-register",
-        || of(Database::StrictSerializable),
+        || register_history(Database::StrictSerializable),
         &["strict-serializable"],
     ),
     (
         "rw-register, snapshot isolation",
-        || of(Database::SnapshotIsolation),
+        || register_history(Database::SnapshotIsolation),
         &["snapshot-isolation", "serializable"],
     ),
 ];
 
-fn of(database: Database) -> History {
+fn register_history(database: Database) -> History {
     simulator::registers(Load::of(database, 100_000))
 }
 
 const FROM_TEXT: &str = "list-append, from EDN text";
 
-/// Weak levels of registers, as text: name and level.
+/// Benchmarks of weak isolation levels that include parsing: name and level.
 const WEAK: &[(&str, &str)] = &[
     ("read committed, from text", "read-committed"),
     ("causal, from text", "causal-cerone"),
 ];
 
-/// Levels of lists between read committed and serializable, of a database that keeps them all but
-/// the last, and has many cycles.
-const BETWEEN: &[&str] = &[
+/// Levels between read committed and serializable. The simulated database satisfies all but the
+/// last, and its history has many cycles.
+const INTERMEDIATE_LEVELS: &[&str] = &[
     "causal-cerone",
     "parallel-snapshot-isolation",
     "update-serializable",
 ];
 
-/// Checks them.
+/// Runs the transaction benchmarks.
 pub fn rows(table: &mut Table) {
-    for &(name, database) in table.wanted(LISTS, |row| row.0) {
-        let made = simulator::history(Load::of(database, TXNS));
-        let bar = Bar::of_history(name, &made);
-        table.measure(bar, || told(&check("append", &made)));
+    for &(name, database) in table.selected(LISTS, |row| row.0) {
+        let history = simulator::history(Load::of(database, TXNS));
+        let benchmark = Benchmark::of_history(name, &history);
+        table.measure(benchmark, || describe(&check("append", &history)));
     }
-    between(table);
-    if table.wants(FROM_TEXT) {
+    intermediate_levels(table);
+    if table.is_selected(FROM_TEXT) {
         from_text(table);
     }
-    for &(name, made, levels) in REGISTERS {
-        registers(table, (name, made, levels));
+    for &(name, history, levels) in REGISTERS {
+        registers(table, (name, history, levels));
     }
-    let wanted = table.wanted(WEAK, |row| row.0);
-    if !wanted.is_empty() {
-        weak(table, &wanted);
+    let selected = table.selected(WEAK, |row| row.0);
+    if !selected.is_empty() {
+        weak_levels(table, &selected);
     }
 }
 
-fn between(table: &mut Table) {
-    let named: Vec<(&str, String)> = BETWEEN
+fn intermediate_levels(table: &mut Table) {
+    let rows: Vec<(&str, String)> = INTERMEDIATE_LEVELS
         .iter()
         .map(|&level| (level, format!("list-append, {level}")))
         .collect();
-    let wanted = table.wanted(&named, |(_, name)| name);
-    if wanted.is_empty() {
+    let selected = table.selected(&rows, |(_, name)| name);
+    if selected.is_empty() {
         return;
     }
     let load = Load::of(Database::SnapshotIsolation, TXNS);
-    let mut made = simulator::history(load);
-    for (level, name) in wanted {
-        let params = &mut made.header.params;
+    let mut history = simulator::history(load);
+    for (level, name) in selected {
+        let params = &mut history.header.params;
         params.insert("level".to_owned(), (*level).into());
-        let bar = Bar::of_history(name, &made);
-        table.measure(bar, || told(&check("append", &made)));
+        let benchmark = Benchmark::of_history(name, &history);
+        table.measure(benchmark, || describe(&check("append", &history)));
     }
 }
 
-fn registers(table: &mut Table, (name, made, levels): (&str, Made, &[&str])) {
-    let named: Vec<(&str, String)> = levels
+fn registers(table: &mut Table, (name, history, levels): (&str, MakeHistory, &[&str])) {
+    let rows: Vec<(&str, String)> = levels
         .iter()
         .map(|&level| (level, format!("{name}: {level}")))
         .collect();
-    let wanted = table.wanted(&named, |(_, name)| name);
-    if wanted.is_empty() {
+    let selected = table.selected(&rows, |(_, name)| name);
+    if selected.is_empty() {
         return;
     }
-    let mut made = made();
-    for (level, name) in wanted {
-        let params = &mut made.header.params;
+    let mut history = history();
+    for (level, name) in selected {
+        let params = &mut history.header.params;
         params.insert("level".to_owned(), (*level).into());
-        let bar = Bar::of_history(name, &made);
-        table.measure(bar, || told(&check("wr", &made)));
+        let benchmark = Benchmark::of_history(name, &history);
+        table.measure(benchmark, || describe(&check("wr", &history)));
     }
 }
 
@@ -131,28 +130,28 @@ fn check(checker: &str, history: &History) -> Checked {
     checkers::run(checker, history, &budget)
 }
 
-fn told(found: &Checked) -> String {
-    let anomalies = found.counts.iter().filter_map(|count| {
+fn describe(checked: &Checked) -> String {
+    let anomalies = checked.counts.iter().filter_map(|count| {
         let name = count.of.as_ref().filter(|_| count.name == "anomalies")?;
         Some(format!(" {name}={}", count.number))
     });
-    found.verdict.describe() + &anomalies.collect::<String>()
+    checked.verdict.describe() + &anomalies.collect::<String>()
 }
 
-/// Lists from the text that Jepsen writes, reading included.
+/// Benchmarks parsing and checking a list-append history in EDN.
 fn from_text(table: &mut Table) {
-    let made = simulator::history(Load::of(Database::StrictSerializable, TXNS));
-    let text = edn(&made);
-    let bar = Bar::of_text(FROM_TEXT, TXNS as usize, text.len());
-    let file = in_file(text.as_bytes());
-    drop((made, text));
-    table.measure(bar, || {
+    let history = simulator::history(Load::of(Database::StrictSerializable, TXNS));
+    let text = edn(&history);
+    let benchmark = Benchmark::of_text(FROM_TEXT, TXNS as usize, text.len());
+    let file = temp_file(text.as_bytes());
+    drop((history, text));
+    table.measure(benchmark, || {
         let read = history::read_path(file.path()).expect("a history");
-        told(&check("append", &read.history))
+        describe(&check("append", &read.history))
     });
 }
 
-/// A history as Jepsen writes it.
+/// Formats a history as Jepsen's EDN.
 fn edn(history: &History) -> String {
     let mut text = String::new();
     for (index, event) in history.events().enumerate() {
@@ -163,7 +162,7 @@ fn edn(history: &History) -> String {
             event.kind().name(),
             event.process(),
         )
-        .expect("a string takes all");
+        .expect("writing to a string");
         write_edn(&mut text, &event.value().to_json());
         text.push_str("}\n");
     }
@@ -187,25 +186,25 @@ fn write_edn(text: &mut String, value: &Value) {
             }
             text.push(']');
         }
-        other => write!(text, "{other}").expect("a string takes all"),
+        other => write!(text, "{other}").expect("writing to a string"),
     }
 }
 
-/// Registers at weak levels, from the text that AWDIT and Plume read, reading included.
-fn weak(table: &mut Table, wanted: &[&(&str, &str)]) {
+/// Benchmarks parsing Plume's format and checking weak isolation levels.
+fn weak_levels(table: &mut Table, selected: &[&(&str, &str)]) {
     let txns = TXNS;
-    let text = mops::plume(txns);
+    let text = register_transactions::plume(txns);
     let bytes = text.len();
-    let file = in_file(text.as_bytes());
+    let file = temp_file(text.as_bytes());
     drop(text);
-    for &&(name, level) in wanted {
-        let bar = Bar::of_text(name, txns as usize, bytes);
-        table.measure(bar, || {
+    for &&(name, level) in selected {
+        let benchmark = Benchmark::of_text(name, txns as usize, bytes);
+        table.measure(benchmark, || {
             let mut history = history::read_path(file.path()).expect("a history").history;
             let params = &mut history.header.params;
             params.insert("level".to_owned(), level.into());
             params.insert("session_order".to_owned(), "always".into());
-            told(&check("wr", &history))
+            describe(&check("wr", &history))
         });
     }
 }

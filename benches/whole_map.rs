@@ -11,7 +11,7 @@ use verdict::numbers::Numbers;
 /// A map of keys to strings.
 pub struct WholeMap;
 
-/// The key of an operation, and what it does there.
+/// An operation on one key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum MapOp {
     Get(u32, Arc<str>),
@@ -19,7 +19,7 @@ pub enum MapOp {
     Append(u32, Arc<str>),
 }
 
-/// A string that is hashed once: states differ in one of many.
+/// A string with a cached hash, because successive states share most of their strings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Text {
     hash: u64,
@@ -48,7 +48,7 @@ impl Model for WholeMap {
         "A map of keys to strings: `get`, `put` and `append` of `[key, string]`.";
     const METHOD: &'static str = "By search.";
 
-    /// The strings that are not empty, by their keys.
+    /// The non-empty strings, sorted by key.
     type State = Vec<(u32, Text)>;
     type Op = MapOp;
 
@@ -56,19 +56,19 @@ impl Model for WholeMap {
         Ok(WholeMap)
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, numbers: &mut Numbers) -> Result<Option<MapOp>, String> {
-        let value = asked.output().unwrap_or(asked.input);
+    fn read(&self, op: &RecordedOp<'_>, numbers: &mut Numbers) -> Result<Option<MapOp>, String> {
+        let value = op.output().unwrap_or(op.input);
         let mut pair = value
             .as_list()
             .ok_or("expected a value of the form [key, string]")?;
         let key = numbers.of(pair.next().ok_or("missing key")?);
         let text = pair.next().and_then(|text| text.as_str());
         let text: Arc<str> = text.unwrap_or_default().into();
-        match asked.f {
-            "get" => Ok(asked.output().map(|_| MapOp::Get(key, text))),
+        match op.f {
+            "get" => Ok(op.output().map(|_| MapOp::Get(key, text))),
             "put" => Ok(Some(MapOp::Put(key, text))),
             "append" => Ok(Some(MapOp::Append(key, text))),
-            _ => asked.unknown("`get`, `put` and `append`"),
+            _ => op.unknown("`get`, `put` and `append`"),
         }
     }
 
@@ -107,8 +107,8 @@ impl Model for WholeMap {
     }
 }
 
-/// A history of a map with its keys within the values.
-pub fn whole(history: &History) -> History {
+/// Moves each event's key into its value, so that the history is not partitioned.
+pub fn unpartitioned(history: &History) -> History {
     let mut builder = HistoryBuilder::new(history.header.clone());
     for event in history.events() {
         let mut event = event.to_event();

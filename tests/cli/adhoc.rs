@@ -18,12 +18,12 @@ fn words(line: &str) -> Vec<&str> {
 #[test]
 fn flags_describe_a_test_whose_plan_replays() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = exits(
+    let out = exits(
         1,
         dir.path(),
         &words("run --system conclave --workload lock --fault freeze:holder"),
     );
-    assert_contains(&ran.stdout, &["stale-writes"]);
+    assert_contains(&out.stdout, &["stale-writes"]);
     let run = results(dir.path(), "adhoc").join("conclave-lock-freeze-holder");
     assert_contains(
         &exits(1, &run, &["run", "plan.toml"]).stdout,
@@ -93,7 +93,7 @@ fn up_keeps_a_cluster_for_exec() {
         &["already running"],
     );
 
-    let ran = exits(
+    let out = exits(
         7,
         dir,
         &[
@@ -106,7 +106,7 @@ fn up_keeps_a_cluster_for_exec() {
             "it's $HOME",
         ],
     );
-    assert_eq!((&*ran.stdout, &*ran.stderr), ("n2\n", "it's $HOME\n"));
+    assert_eq!((&*out.stdout, &*out.stderr), ("n2\n", "it's $HOME\n"));
     exits(127, dir, &words("exec c1 -- no-such-program"));
     assert_contains(
         &exits(125, dir, &words("exec n9 -- true")).stderr,

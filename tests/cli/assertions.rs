@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use crate::support::{Ran, schism};
+use crate::support::{Finished, schism};
 
 /// Runs `schism` and asserts its exit code.
 #[track_caller]
-pub fn exits(code: i32, dir: &Path, args: &[&str]) -> Ran {
-    let ran = schism(dir, args);
-    assert_eq!(ran.code, code, "{args:?}: {}{}", ran.stdout, ran.stderr);
-    ran
+pub fn exits(code: i32, dir: &Path, args: &[&str]) -> Finished {
+    let out = schism(dir, args);
+    assert_eq!(out.code, code, "{args:?}: {}{}", out.stdout, out.stderr);
+    out
 }
 
 /// Asserts that a text contains each of these parts.

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::lifecycle::{pause, result};
 use crate::machines::{Lab, lab};
-use crate::support::{Ran, results, schism};
+use crate::support::{Finished, results, schism};
 
 const ATTACH: &str = r#"
 system = "etcd"
@@ -37,13 +37,13 @@ fn suite(cell: &str) -> String {
 }
 
 #[track_caller]
-fn assert_ends(ran: &Ran, code: i32, message: &str) {
-    let output = format!("{}{}", ran.stdout, ran.stderr);
+fn assert_exit(out: &Finished, code: i32, message: &str) {
+    let output = format!("{}{}", out.stdout, out.stderr);
     let words = output.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        ran.code == code && words.contains(message),
+        out.code == code && words.contains(message),
         "exit {}, expected {code} and `{message}`: {output}",
-        ran.code
+        out.code
     );
 }
 
@@ -111,7 +111,7 @@ impl Staging {
             .unwrap()
     }
 
-    /// Starts a run, and waits until so many faults are in effect.
+    /// Starts a run, and waits until `faults` faults are in effect.
     fn spawn_until(&self, cell: &str, faults: usize) -> Child {
         let mut controller = self.spawn(ATTACH, cell, &[]);
         let verified = |batch: &Path| {
@@ -138,7 +138,7 @@ impl Staging {
     }
 
     fn assert_restored(&self) {
-        self.lab.clean_after();
+        self.lab.wait_until_clean();
         self.lab.on(
             1,
             &format!(
@@ -163,8 +163,8 @@ impl Drop for Staging {
     }
 }
 
-fn finish(controller: Child) -> Ran {
-    Ran::of(&controller.wait_with_output().unwrap())
+fn finish(controller: Child) -> Finished {
+    Finished::of(&controller.wait_with_output().unwrap())
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
     let refused = |attach: &str, cell: &str, message: &str| {
         fs::write(dir.path().join("a.toml"), attach).unwrap();
         fs::write(dir.path().join("s.toml"), suite(cell)).unwrap();
-        assert_ends(
+        assert_exit(
             &schism(
                 dir.path(),
                 &[
@@ -244,7 +244,7 @@ fn dry_and_refused_runs_change_nothing() {
     let staging = Staging::new();
     let pids = || staging.lab.on(1, "cat /run/etcd/*/pid");
     let before = pids();
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(ATTACH, LASTING_FAULTS, &["--dry-run"])),
         0,
         "kill n2 for",
@@ -252,30 +252,30 @@ fn dry_and_refused_runs_change_nothing() {
     let other = ATTACH
         .replace("\"etcd\"", "\"conclave\"")
         .replace(".etcd]", ".conclave]");
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(&other, "system = 'conclave'", &[])),
         2,
         "does not support `delete-prefix`",
     );
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(&wrong, "", &["--dry-run"])),
         2,
         "belongs to another process",
     );
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(&stopped, "", &[])),
         4,
         "n1, on vm2: etcd: not running",
     );
     staging.lab.on(1, "rm /run/m5/allow-attach");
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(ATTACH, "", &[])),
         4,
         "does not allow `--attach`",
     );
-    staging.lab.clean_after();
+    staging.lab.wait_until_clean();
     assert_eq!(staging.store()["header"]["revision"], 11);
     assert_eq!(pids(), before);
 }
@@ -289,7 +289,7 @@ fn a_run_passes_despite_the_supervisor_and_old_log_lines_and_keeps_the_data() {
         { at = "1s", fault = "restart", target = "follower", for = "500ms" },
         { at = "4s", fault = "kill", target = "leader", params = { restart = false } },
     ]"#;
-    assert_ends(&finish(staging.spawn(ATTACH, cell, &[])), 0, "");
+    assert_exit(&finish(staging.spawn(ATTACH, cell, &[])), 0, "");
     let history = fs::read_to_string(staging.cell("a").join("history.jsonl")).unwrap();
     assert_eq!(history.matches(r#""f":"exit""#).count(), 2);
     let log = fs::read_to_string(staging.cell("a").join("nodes/n1/etcd.log")).unwrap();
@@ -313,7 +313,7 @@ fn a_failed_health_check_heals_and_stops_the_suite() {
     let staging = Staging::new();
     let controller = staging.spawn_until(&format!("{LASTING_FAULTS}\n[[cell]]\nid = 'b'"), 3);
     fs::write(staging.dir.path().join("alert"), "checkout is down").unwrap();
-    assert_ends(&finish(controller), 4, "the health command failed");
+    assert_exit(&finish(controller), 4, "the health command failed");
     assert!(
         result(&staging.cell("b"))["harness"]
             .to_string()
@@ -329,7 +329,7 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
     let staging = Staging::new();
     let unstoppable = ATTACH.replace("sh /run/member stop", "true");
     let kill = "faults = [{ at = '1s', fault = 'kill', target = 'follower', for = '2s' }]";
-    assert_ends(
+    assert_exit(
         &finish(staging.spawn(&unstoppable, kill, &[])),
         4,
         "restarted while a fault kept it down",
@@ -343,7 +343,7 @@ fn a_supervisor_neither_causes_nor_hides_a_crash() {
             1,
         );
         staging.lab.on(host, "kill -KILL $(sh /run/member pid)");
-        assert_ends(&finish(controller), code, message);
+        assert_exit(&finish(controller), code, message);
     }
     staging.assert_restored();
 }
@@ -358,7 +358,7 @@ fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
     );
     // The agent is the only child of the process that the restore plan is named after.
     staging.lab.on(2, "for pid in $(ip netns pids m2); do ! ls /run/schism-attach-$pid-* || kill -KILL $(cat /proc/$pid/task/$pid/children); done");
-    assert_ends(&finish(controller), 4, "n1");
+    assert_exit(&finish(controller), 4, "n1");
     assert!(staging.cell("a").join("history.unchecked.jsonl").exists());
     staging.assert_restored();
 }

@@ -12,56 +12,59 @@ time-limit = "2s"
 faults = [{ at = "1s", fault = "freeze", target = "n1", for = "500ms" }]
 "#;
 
-/// Runs a spec that must be refused, and returns what was said.
-fn refused(spec: &str, code: i32) -> String {
+/// Runs an invalid suite, and returns the error output.
+fn assert_refused(suite: &str, code: i32) -> String {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, code, "{}", ran.stderr);
-    assert!(ran.stdout.is_empty(), "{}", ran.stdout);
+    std::fs::write(dir.path().join("s.toml"), suite).unwrap();
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, code, "{}", out.stderr);
+    assert!(out.stdout.is_empty(), "{}", out.stdout);
     assert!(
         !dir.path().join("results").exists(),
         "something was started"
     );
-    ran.stderr
+    out.stderr
 }
 
 #[test]
 fn an_unknown_key_is_named_with_its_line_and_a_suggestion() {
-    let said = refused(&GOOD.replace("time-limit", "time-limt"), 2);
-    assert!(said.contains("s.toml:7"), "{said}");
+    let stderr = assert_refused(&GOOD.replace("time-limit", "time-limt"), 2);
+    assert!(stderr.contains("s.toml:7"), "{stderr}");
     assert!(
-        said.contains("time-limt") && said.contains("did you mean `time-limit`?"),
-        "{said}"
+        stderr.contains("time-limt") && stderr.contains("did you mean `time-limit`?"),
+        "{stderr}"
     );
 }
 
 #[test]
 fn a_wrong_unit_is_named_with_the_units_that_exist() {
-    let said = refused(&GOOD.replace("\"2s\"", "\"2sek\""), 2);
+    let stderr = assert_refused(&GOOD.replace("\"2s\"", "\"2sek\""), 2);
     assert!(
-        said.contains("s.toml:7") && said.contains("unknown unit `sek`"),
-        "{said}"
+        stderr.contains("s.toml:7") && stderr.contains("unknown unit `sek`"),
+        "{stderr}"
     );
 }
 
 #[test]
 fn unknown_workloads_systems_faults_and_targets_are_refused() {
-    for (from, to, says) in [
+    for (from, to, expected_text) in [
         ("\"register\"", "\"registre\"", "did you mean `register`?"),
         ("\"conclave\"", "\"conclav\"", "did you mean `conclave`?"),
         ("\"freeze\"", "\"freze\"", "did you mean `freeze`?"),
         ("\"n1\"", "\"laeder\"", "laeder"),
     ] {
-        let said = refused(&GOOD.replace(from, to), 2);
-        assert!(said.contains(says) && said.contains("s.toml:"), "{said}");
+        let stderr = assert_refused(&GOOD.replace(from, to), 2);
+        assert!(
+            stderr.contains(expected_text) && stderr.contains("s.toml:"),
+            "{stderr}"
+        );
     }
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_where_it_stands() {
+fn invalid_values_are_refused_with_their_line() {
     let lines = |more: &str| GOOD.replace("time-limit", &format!("{more}\ntime-limit"));
-    for (spec, line, says) in [
+    for (suite, line, expected_text) in [
         (
             GOOD.replace("\"a\"", "\"a/../../../x\""),
             4,
@@ -112,83 +115,89 @@ fn what_makes_no_sense_is_refused_where_it_stands() {
             "workload with holders: lock, leader",
         ),
     ] {
-        let said = refused(&spec, 2);
+        let stderr = assert_refused(&suite, 2);
         let place = format!("s.toml:{line}");
         assert!(
-            said.contains(&place) && said.contains(says),
-            "{says}: {said}"
+            stderr.contains(&place) && stderr.contains(expected_text),
+            "{expected_text}: {stderr}"
         );
     }
 }
 
 #[test]
-fn an_unknown_parameter_is_refused_where_it_stands() {
-    let spec = GOOD.replace("time-limit", "workload-params = { kays = 3 }\ntime-limit");
-    let said = refused(&spec, 2);
+fn an_unknown_parameter_is_refused_with_its_line() {
+    let suite = GOOD.replace("time-limit", "workload-params = { kays = 3 }\ntime-limit");
+    let stderr = assert_refused(&suite, 2);
     assert!(
-        said.contains("s.toml:7") && said.contains("did you mean `keys`?"),
-        "{said}"
+        stderr.contains("s.toml:7") && stderr.contains("did you mean `keys`?"),
+        "{stderr}"
     );
 }
 
 #[test]
-fn a_pattern_for_logs_that_cannot_be_read_is_refused_where_it_stands() {
-    for (patterns, says) in [
+fn an_invalid_log_pattern_is_refused_with_its_line() {
+    for (patterns, expected_text) in [
         ("[\"a\", \"(b\"]", "unclosed group"),
         ("\"a\"", "takes a list of regular expressions"),
     ] {
         let params = format!("checker-params = {{ log_must_not = {patterns} }}\ntime-limit");
-        let said = refused(&GOOD.replace("time-limit", &params), 2);
-        assert!(said.contains("s.toml:7") && said.contains(says), "{said}");
+        let stderr = assert_refused(&GOOD.replace("time-limit", &params), 2);
+        assert!(
+            stderr.contains("s.toml:7") && stderr.contains(expected_text),
+            "{stderr}"
+        );
     }
 }
 
 #[test]
-fn an_unknown_parameter_for_checkers_is_refused_too() {
-    for (given, says) in [
+fn an_invalid_checker_parameter_is_refused() {
+    for (given, expected_text) in [
         ("max_trems = 3", "did you mean `max_terms`?"),
         ("max_terms = \"3\"", "expected a whole number"),
     ] {
-        let spec = GOOD.replace(
+        let suite = GOOD.replace(
             "time-limit",
             &format!("checker-params = {{ {given} }}\ntime-limit"),
         );
-        let said = refused(&spec, 2);
-        assert!(said.contains("s.toml:7") && said.contains(says), "{said}");
+        let stderr = assert_refused(&suite, 2);
+        assert!(
+            stderr.contains("s.toml:7") && stderr.contains(expected_text),
+            "{stderr}"
+        );
     }
 }
 
 #[test]
 fn a_suite_without_cells_selects_nothing() {
-    let said = refused("name = \"t\"\n", 5);
-    assert!(said.contains("no cell"), "{said}");
+    let stderr = assert_refused("name = \"t\"\n", 5);
+    assert!(stderr.contains("no cell"), "{stderr}");
 }
 
 #[test]
 fn a_filter_that_matches_nothing_selects_nothing() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), GOOD).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml", "--cell", "zzz"]);
-    assert_eq!(ran.code, 5, "{}", ran.stderr);
-    assert!(ran.stderr.contains("zzz"), "{}", ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml", "--cell", "zzz"]);
+    assert_eq!(out.code, 5, "{}", out.stderr);
+    assert!(out.stderr.contains("zzz"), "{}", out.stderr);
 }
 
 #[test]
 fn a_missing_file_is_a_usage_error() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = schism(dir.path(), &["run", "nowhere.toml"]);
-    assert_eq!(ran.code, 2);
-    assert!(ran.stderr.contains("nowhere.toml"), "{}", ran.stderr);
+    let out = schism(dir.path(), &["run", "nowhere.toml"]);
+    assert_eq!(out.code, 2);
+    assert!(out.stderr.contains("nowhere.toml"), "{}", out.stderr);
 }
 
 #[test]
-fn an_unwritable_results_folder_is_a_failure_of_the_environment() {
+fn an_unwritable_results_directory_exits_4() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), GOOD).unwrap();
     std::fs::write(dir.path().join("results"), "in the way").unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 4, "{}", ran.stderr);
-    assert!(ran.stderr.contains("results"), "{}", ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 4, "{}", out.stderr);
+    assert!(out.stderr.contains("results"), "{}", out.stderr);
 }
 
 #[test]
@@ -202,9 +211,9 @@ fn a_damaged_history_is_refused_with_its_line() {
         format!("{header}\ngarbage\n{event}\n"),
     )
     .unwrap();
-    let ran = schism(dir.path(), &["check", "h.jsonl"]);
-    assert_eq!(ran.code, 2);
-    assert!(ran.stderr.contains("line 2"), "{}", ran.stderr);
+    let out = schism(dir.path(), &["check", "h.jsonl"]);
+    assert_eq!(out.code, 2);
+    assert!(out.stderr.contains("line 2"), "{}", out.stderr);
 }
 
 #[test]
@@ -218,24 +227,24 @@ fn a_torn_tail_is_dropped_with_a_warning() {
         format!("{header}\n{event}\n{{\"t\":1,\"p\""),
     )
     .unwrap();
-    let ran = schism(dir.path(), &["check", "h.jsonl"]);
-    assert!(ran.stderr.contains("torn"), "{}", ran.stderr);
-    assert_ne!(ran.code, 2, "{}", ran.stderr);
+    let out = schism(dir.path(), &["check", "h.jsonl"]);
+    assert!(out.stderr.contains("torn"), "{}", out.stderr);
+    assert_ne!(out.code, 2, "{}", out.stderr);
 }
 
 #[test]
-fn a_random_plan_without_time_for_it_is_refused() {
-    let spec =
+fn a_time_limit_too_short_for_a_random_plan_is_refused() {
+    let suite =
         GOOD.replace("faults = [", "# faults = [") + "random-faults = { faults = [\"freeze\"] }\n";
-    let said = refused(&spec, 2);
+    let stderr = assert_refused(&suite, 2);
     assert!(
-        said.contains("random plan") && said.contains("s.toml:9"),
-        "{said}"
+        stderr.contains("random plan") && stderr.contains("s.toml:9"),
+        "{stderr}"
     );
 }
 
 #[test]
-fn whom_a_run_hit_is_not_taken_for_a_target() {
-    let said = refused(&GOOD.replace("target = \"n1\"", "hit = \"n1\""), 2);
-    assert!(said.contains("set `target`"), "{said}");
+fn hit_without_a_target_is_refused() {
+    let stderr = assert_refused(&GOOD.replace("target = \"n1\"", "hit = \"n1\""), 2);
+    assert!(stderr.contains("set `target`"), "{stderr}");
 }

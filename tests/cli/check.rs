@@ -4,49 +4,49 @@ use std::path::{Path, PathBuf};
 
 use crate::support::schism;
 
-fn cases() -> PathBuf {
+fn cases_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/cases")
 }
 
 #[test]
 fn every_known_history_gets_its_exit_code() {
-    let index = std::fs::read_to_string(cases().join("INDEX.tsv")).unwrap();
+    let index = std::fs::read_to_string(cases_dir().join("INDEX.tsv")).unwrap();
     let mut count = 0;
     for line in index.lines().skip(1) {
         let mut fields = line.split('\t');
         let (file, expected) = (fields.next().unwrap(), fields.next().unwrap());
-        let ran = schism(&cases(), &["check", file]);
+        let out = schism(&cases_dir(), &["check", file]);
         let code = match expected {
             "valid" => 0,
             "invalid" => 1,
             "inconclusive" => 3,
             other => panic!("{file}: unknown verdict {other}"),
         };
-        assert_eq!(ran.code, code, "{file}\n{}{}", ran.stdout, ran.stderr);
+        assert_eq!(out.code, code, "{file}\n{}{}", out.stdout, out.stderr);
         count += 1;
     }
     assert_eq!(count, 40);
 }
 
 #[test]
-fn a_violation_is_told_with_its_operations() {
-    let ran = schism(&cases(), &["check", "u01-bad.jsonl"]);
-    assert_eq!(ran.code, 1);
+fn a_violation_is_printed_with_its_operations() {
+    let out = schism(&cases_dir(), &["check", "u01-bad.jsonl"]);
+    assert_eq!(out.code, 1);
     for word in ["stale-writes", "VIOLATED", "33", "34"] {
         assert!(
-            ran.stdout.contains(word),
+            out.stdout.contains(word),
             "{word} is missing in\n{}",
-            ran.stdout
+            out.stdout
         );
     }
-    assert!(!ran.stdout.contains('\u{1b}'), "colour without a terminal");
+    assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
 }
 
 #[test]
 fn json_holds_verdict_counts_and_counterexample() {
-    let ran = schism(&cases(), &["check", "u01-bad.jsonl", "--json"]);
-    assert_eq!(ran.code, 1);
-    let value: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
+    let out = schism(&cases_dir(), &["check", "u01-bad.jsonl", "--json"]);
+    assert_eq!(out.code, 1);
+    let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     let property = &value["properties"][0];
     assert_eq!(property["verdict"], "invalid");
     assert!(property["counterexample"]["rows"].as_array().unwrap().len() <= 10);
@@ -55,19 +55,19 @@ fn json_holds_verdict_counts_and_counterexample() {
 
 #[test]
 fn an_unknown_checker_is_refused_with_a_suggestion() {
-    let ran = schism(
-        &cases(),
+    let out = schism(
+        &cases_dir(),
         &["check", "u01-bad.jsonl", "--checker", "stale-write"],
     );
-    assert_eq!(ran.code, 2);
+    assert_eq!(out.code, 2);
     assert!(
-        ran.stderr.contains("did you mean `stale-writes`?"),
+        out.stderr.contains("did you mean `stale-writes`?"),
         "{}",
-        ran.stderr
+        out.stderr
     );
 }
 
-/// The value of a parameter that the first property was checked with, and whether it was given.
+/// The value of a parameter of the first checker, and whether the user set it.
 fn checked_with(json: &str, name: &str) -> (String, bool) {
     let result: serde_json::Value = serde_json::from_str(json).expect(json);
     let settings = result["properties"][0]["checked_with"].as_array();
@@ -79,10 +79,10 @@ fn checked_with(json: &str, name: &str) -> (String, bool) {
 }
 
 #[test]
-fn a_parameter_is_an_input_and_a_wrong_one_an_error() {
+fn parameters_are_applied_and_invalid_ones_refused() {
     let check = |param: &str| {
         schism(
-            &cases(),
+            &cases_dir(),
             &[
                 "check",
                 "u01-good.jsonl",
@@ -94,16 +94,16 @@ fn a_parameter_is_an_input_and_a_wrong_one_an_error() {
             ],
         )
     };
-    let ran = check("nil_reads=unknown");
+    let out = check("nil_reads=unknown");
     assert_eq!(
-        checked_with(&ran.stdout, "nil_reads"),
+        checked_with(&out.stdout, "nil_reads"),
         ("unknown".to_owned(), true)
     );
     assert_eq!(
-        checked_with(&ran.stdout, "cas_fail"),
+        checked_with(&out.stdout, "cas_fail"),
         ("no-op".to_owned(), false)
     );
-    for (param, says) in [
+    for (param, expected_text) in [
         ("nil_reads=unknwon", "did you mean `unknown`?"),
         ("nil_read=unknown", "did you mean `nil_reads`?"),
         (
@@ -112,9 +112,9 @@ fn a_parameter_is_an_input_and_a_wrong_one_an_error() {
         ),
         ("nil_reads", "NAME=VALUE"),
     ] {
-        let ran = check(param);
-        assert_eq!(ran.code, 2, "{param}");
-        assert!(ran.stderr.contains(says), "{}", ran.stderr);
+        let out = check(param);
+        assert_eq!(out.code, 2, "{param}");
+        assert!(out.stderr.contains(expected_text), "{}", out.stderr);
     }
 }
 
@@ -131,59 +131,59 @@ fn a_misspelt_parameter_of_the_header_is_refused() {
         std::fs::write(dir.path().join("h.jsonl"), format!("{header}\n{events}")).unwrap();
         schism(dir.path(), &["check", "h.jsonl"])
     };
-    // The read is of the initial value only if that is told.
+    // The read is valid only if `initial` is set.
     assert_eq!(check("register", "initial").code, 0);
     for workload in ["register", "", "of another harness"] {
-        let ran = check(workload, "inital");
-        assert_eq!(ran.code, 2, "{}", ran.stdout);
+        let out = check(workload, "inital");
+        assert_eq!(out.code, 2, "{}", out.stdout);
         assert!(
-            ran.stderr.contains("did you mean `initial`?"),
+            out.stderr.contains("did you mean `initial`?"),
             "{}",
-            ran.stderr
+            out.stderr
         );
     }
-    // What this harness writes for people is no mistake, and what another one writes is its own.
+    // Informational parameters of schism, and any parameter of another harness, are accepted.
     assert_eq!(check("register", "election_timeout_ms").code, 1);
     assert_eq!(check("of another harness", "colour").code, 1);
     assert_eq!(check("register", "colour").code, 2);
 }
 
-fn public(file: &str, args: &[&str]) -> crate::support::Ran {
+fn check_public_history(file: &str, args: &[&str]) -> crate::support::Finished {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/tests/public");
     schism(&folder, &[&["check", file], args].concat())
 }
 
 #[test]
-fn a_history_of_another_tool_is_checked_by_what_fits_it() {
-    let ran = public("porcupine/jepsen/etcd_000.log", &[]);
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
+fn checkers_are_inferred_for_an_imported_history() {
+    let out = check_public_history("porcupine/jepsen/etcd_000.log", &[]);
+    assert_eq!(out.code, 1, "{}", out.stderr);
     assert!(
-        ran.stderr
+        out.stderr
             .contains("note: inferred from the operations: --checker linearizable")
     );
-    assert!(ran.stdout.contains("format: log"), "{}", ran.stdout);
-    let ran = public("porcupine/jepsen/etcd_002.log", &["--json"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let value: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
+    assert!(out.stdout.contains("format: log"), "{}", out.stdout);
+    let out = check_public_history("porcupine/jepsen/etcd_002.log", &["--json"]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    let value: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     assert_eq!(value["format"], "log");
     for (file, code) in [
         ("porcupine/kv/c01-ok.txt", 0),
         ("porcupine/kv/c01-bad.txt", 1),
     ] {
-        assert_eq!(public(file, &[]).code, code, "{file}");
+        assert_eq!(check_public_history(file, &[]).code, code, "{file}");
     }
 }
 
 #[test]
 fn models_levels_and_formats_are_named_on_the_command_line() {
     let kv = "porcupine/kv/c01-bad.txt";
-    let ran = public(
+    let out = check_public_history(
         kv,
         &["--checker", "linearizable", "--model", "kv", "--json"],
     );
-    assert_eq!(checked_with(&ran.stdout, "model"), ("kv".to_owned(), true));
+    assert_eq!(checked_with(&out.stdout, "model"), ("kv".to_owned(), true));
     let lists = "generated/txn/la-si-16-1.edn";
-    let ran = public(
+    let out = check_public_history(
         lists,
         &[
             "--checker",
@@ -194,8 +194,8 @@ fn models_levels_and_formats_are_named_on_the_command_line() {
         ],
     );
     let level = "snapshot-isolation".to_owned();
-    assert_eq!(checked_with(&ran.stdout, "level"), (level, true));
-    for (args, says) in [
+    assert_eq!(checked_with(&out.stdout, "level"), (level, true));
+    for (args, expected_text) in [
         (
             &["--model", "kvs", "--checker", "linearizable"][..],
             "did you mean `kv`?",
@@ -213,22 +213,26 @@ fn models_levels_and_formats_are_named_on_the_command_line() {
             "line 1, column 1: expected `r(KEY,VALUE,SESSION,TRANSACTION)`",
         ),
     ] {
-        let ran = public(kv, args);
-        assert_eq!(ran.code, 2, "{args:?}");
-        assert!(ran.stderr.contains(says), "{args:?}: {}", ran.stderr);
+        let out = check_public_history(kv, args);
+        assert_eq!(out.code, 2, "{args:?}");
+        assert!(
+            out.stderr.contains(expected_text),
+            "{args:?}: {}",
+            out.stderr
+        );
     }
 }
 
 #[test]
-fn the_folder_of_a_jepsen_test_stands_for_its_history() {
+fn a_jepsen_test_directory_resolves_to_its_history() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = schism(dir.path(), &["check", "."]);
-    assert_eq!(ran.code, 2);
+    let out = schism(dir.path(), &["check", "."]);
+    assert_eq!(out.code, 2);
     assert!(
-        ran.stderr
+        out.stderr
             .contains("expected history.jsonl or history.edn or"),
         "{}",
-        ran.stderr
+        out.stderr
     );
     let ops = [
         "{:type :invoke, :f :write, :value [:x 1], :process 0}",
@@ -237,16 +241,16 @@ fn the_folder_of_a_jepsen_test_stands_for_its_history() {
         "{:type :ok, :f :read, :value [:x 2], :process 0}",
     ];
     std::fs::write(dir.path().join("history.edn"), ops.join("\n")).unwrap();
-    let ran = schism(dir.path(), &["check", "."]);
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
-    assert!(ran.stdout.contains("key x"), "{}", ran.stdout);
-    let ran = schism(dir.path(), &["check", ".", "--independent=false"]);
-    assert!(!ran.stdout.contains("key x"), "{}", ran.stdout);
+    let out = schism(dir.path(), &["check", "."]);
+    assert_eq!(out.code, 1, "{}", out.stderr);
+    assert!(out.stdout.contains("key x"), "{}", out.stdout);
+    let out = schism(dir.path(), &["check", ".", "--independent=false"]);
+    assert!(!out.stdout.contains("key x"), "{}", out.stdout);
 }
 
-/// The checkers of a run are those of its workload, and not all of them are promised.
+/// A run checks all properties of its workload, but may assert only some.
 #[test]
-fn what_was_not_asserted_does_not_change_the_exit_code() {
+fn unasserted_checkers_do_not_change_the_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let events = r#"{"i":0,"t":0,"p":0,"type":"invoke","f":"generate"}
 {"i":1,"t":1000000,"p":0,"type":"ok","f":"generate","value":7}

@@ -23,7 +23,7 @@ asserts = ["crash", "log-pattern", "stale-writes", "mutual-exclusion"]
 expect = "invalid:stale-writes"
 "#;
 
-/// What Docker says, if it is there.
+/// The output of a Docker command, or `None` if it fails.
 fn docker(args: &[&str]) -> Option<String> {
     let output = program(std::path::Path::new("/"), "docker", args).output();
     let output = output.ok().filter(|output| output.status.success())?;
@@ -47,12 +47,12 @@ fn containers(controller: u32) -> String {
 
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
-fn a_frozen_holder_in_a_container_writes_too_late() {
+fn a_paused_holder_in_a_container_makes_a_stale_write() {
     LazyLock::force(&IMAGE);
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let run = results(dir.path(), "t").join("a");
     let plan = std::fs::read_to_string(run.join("plan.toml")).unwrap();
     assert!(plan.contains("image = \"schism/conclave\""), "{plan}");
@@ -60,9 +60,9 @@ fn a_frozen_holder_in_a_container_writes_too_late() {
 
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
-fn containers_go_with_their_controller() {
+fn containers_are_removed_when_their_controller_is_killed() {
     LazyLock::force(&IMAGE);
-    let mut running = Running::up_to("running workload", SPEC);
+    let mut running = Running::until_step("running workload", SPEC);
     let pid = running.pid();
     assert_ne!(containers(pid), "");
     running.kill();
@@ -77,21 +77,21 @@ fn containers_go_with_their_controller() {
 
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
-fn an_image_that_is_nowhere_is_named_with_a_remedy() {
+fn a_missing_image_is_named_with_a_remedy() {
     LazyLock::force(&IMAGE);
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let ran = schism(
+    let out = schism(
         dir.path(),
         &["run", "s.toml", "--image", "schism/nowhere:1"],
     );
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
-    for says in [
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
+    for expected_text in [
         "cannot find or pull image `schism/nowhere:1`",
         "never pulled",
         "schism image build",
     ] {
-        assert!(ran.stderr.contains(says), "{}", ran.stderr);
+        assert!(out.stderr.contains(expected_text), "{}", out.stderr);
     }
 }
 
@@ -104,7 +104,7 @@ fn a_user_defined_fault_is_healed_when_the_controller_is_killed() {
         "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nsystem = '{system}'\nimage = 'schism/conclave'\n\
          faults = [{{ fault = 'mark', target = 'n1', for = '10m' }}]"
     );
-    let mut running = Running::up_to("running workload", &spec);
+    let mut running = Running::until_step("running workload", &spec);
     running.wait_for("faults.jsonl", "\"verified\"");
     let (mark, pid) = (running.run_dir().join("nodes/n1/mark"), running.pid());
     assert!(mark.exists());

@@ -43,7 +43,7 @@ fn only_a_well_formed_answer_of_a_successful_command_passes() {
         );
     }
     let hangs = format!("{VALID}; sleep 600");
-    let ran = exits(
+    let out = exits(
         3,
         dir,
         &[
@@ -56,7 +56,7 @@ fn only_a_well_formed_answer_of_a_successful_command_passes() {
             &hangs,
         ],
     );
-    assert_contains(&ran.stdout, &["timed out"]);
+    assert_contains(&out.stdout, &["timed out"]);
     fs::write(
         dir.join("h.jsonl"),
         HISTORY.replacen('}', r#","end":"marked"}"#, 1),
@@ -92,8 +92,8 @@ fn stored_checkers_run_only_on_request() {
         &["verify", "report"],
     ] {
         fs::remove_file(&marker).unwrap();
-        let ran = exits(3, dir, args);
-        assert_contains(&(ran.stdout + &ran.stderr), &["not run"]);
+        let out = exits(3, dir, args);
+        assert_contains(&(out.stdout + &out.stderr), &["not run"]);
         assert!(!marker.exists(), "{args:?}");
         exits(0, dir, &[args, &[FLAG]].concat());
     }

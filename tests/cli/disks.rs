@@ -1,4 +1,4 @@
-//! The disk layer on each backend: what it needs, and what it leaves behind.
+//! The disk layer on each backend: prerequisites and cleanup.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use crate::containers::IMAGE;
 use crate::lifecycle::{Running, pause, processes_of};
-use crate::support::{Ran, program, results, schism};
+use crate::support::{Finished, program, results, schism};
 
 const LOSES_WRITES: &str = r#"
 name = "t"
@@ -37,8 +37,8 @@ fn suite(spec: &str) -> tempfile::TempDir {
     dir
 }
 
-fn assert_lost_writes_and_kept_data(dir: &Path, ran: &Ran) {
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+fn assert_lost_writes_and_kept_data(dir: &Path, out: &Finished) {
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let mut data = fs::read_dir(results(dir, "t").join("a/nodes/n1/conclave")).unwrap();
     assert!(data.any(|file| file.unwrap().metadata().unwrap().len() > 0));
 }
@@ -48,8 +48,8 @@ fn assert_lost_writes_and_kept_data(dir: &Path, ran: &Ran) {
 fn power_loss_works_in_containers() {
     LazyLock::force(&IMAGE);
     let dir = suite(&format!("{LOSES_WRITES}backend = \"docker\"\n"));
-    let ran = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
-    assert_lost_writes_and_kept_data(dir.path(), &ran);
+    let out = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
+    assert_lost_writes_and_kept_data(dir.path(), &out);
 }
 
 #[cfg(feature = "ssh")]
@@ -58,15 +58,15 @@ fn power_loss_works_in_containers() {
 fn power_loss_works_over_ssh() {
     let (lab, dir) = (crate::machines::lab(), tempfile::tempdir().unwrap());
     let mut run = lab.run(dir.path(), LOSES_WRITES, &[]);
-    let ran = Ran::of(&run.arg("--keep-data").output().unwrap());
-    assert_lost_writes_and_kept_data(dir.path(), &ran);
-    lab.clean_after();
+    let out = Finished::of(&run.arg("--keep-data").output().unwrap());
+    assert_lost_writes_and_kept_data(dir.path(), &out);
+    lab.wait_until_clean();
 }
 
 #[test]
 #[ignore = "needs /dev/fuse: ./test all"]
 fn a_killed_controller_leaves_no_process_in_a_stalled_fsync() {
-    let mut running = Running::up_to("running workload", STALLS);
+    let mut running = Running::until_step("running workload", STALLS);
     running.wait_for("faults.jsonl", "\"verified\"");
     let dir = running.run_dir();
     assert!(!processes_of(&dir).is_empty());
@@ -86,9 +86,9 @@ fn a_suite_is_refused_without_access_to_the_device() {
     let dir = suite(LOSES_WRITES);
     let script = "mount --bind -o nodev /dev/fuse /dev/fuse && exec \"$0\" run s.toml";
     let args = ["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_schism")];
-    let ran = Ran::of(&program(dir.path(), "unshare", &args).output().unwrap());
-    assert_ne!(ran.code, 0);
+    let out = Finished::of(&program(dir.path(), "unshare", &args).output().unwrap());
+    assert_ne!(out.code, 0);
     for text in ["cannot inject `power-loss`", "chmod 666 /dev/fuse"] {
-        assert!(ran.stderr.contains(text), "{}", ran.stderr);
+        assert!(out.stderr.contains(text), "{}", out.stderr);
     }
 }

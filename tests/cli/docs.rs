@@ -1,4 +1,4 @@
-//! The documentation that the program prints, and that the repository holds.
+//! `schism docs`, and the generated pages in the repository.
 
 use std::fs;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::path::Path;
 use crate::support::schism;
 
 #[test]
-fn the_pages_in_the_repository_are_those_of_the_program() {
-    let made = tempfile::tempdir().unwrap();
-    let ran = schism(made.path(), &["docs", "--write", "."]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+fn generated_pages_are_up_to_date() {
+    let generated = tempfile::tempdir().unwrap();
+    let out = schism(generated.path(), &["docs", "--write", "."]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     for (dir, count) in [("", 6), ("checkers", checkers::CHECKERS.len() + 1)] {
-        let pages = fs::read_dir(made.path().join(dir))
+        let pages = fs::read_dir(generated.path().join(dir))
             .unwrap()
             .map(Result::unwrap);
         let pages: Vec<_> = pages.filter(|page| page.path().is_file()).collect();
@@ -29,7 +29,7 @@ fn the_pages_in_the_repository_are_those_of_the_program() {
 }
 
 #[test]
-fn a_page_is_printed_and_a_misspelt_one_is_named() {
+fn a_page_is_printed_and_a_misspelt_name_gets_a_suggestion() {
     let dir = tempfile::tempdir().unwrap();
     let page = schism(dir.path(), &["docs", "client-protocol"]);
     assert!(page.stdout.starts_with("# "), "{}", page.stdout);

@@ -61,7 +61,7 @@ fn every_event_is_read_once_however_it_is_written() {
         ),
     )
     .unwrap();
-    let ran = schism(dir, &["run", "s.toml"]);
+    let out = schism(dir, &["run", "s.toml"]);
     for style in styles {
         let run = results(dir, "t").join(style);
         let result = report::results::read_result(&run).unwrap().unwrap();
@@ -70,7 +70,7 @@ fn every_event_is_read_once_however_it_is_written() {
             violated.map(|it| &it.name).eq(["stale-writes"]),
             "{style}: {}{}",
             result.sentence,
-            ran.stderr
+            out.stderr
         );
         let history = history::read_path(&run.join("history.jsonl"))
             .unwrap()

@@ -7,7 +7,7 @@ use std::path::Path;
 use ::systems::{Server, System};
 
 use crate::assertions::{assert_contains, exits};
-use crate::support::{Ran, program};
+use crate::support::{Finished, program};
 
 const ETCD: &str = include_str!("compose/etcd.yml");
 
@@ -17,7 +17,7 @@ fn convert(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> String {
 }
 
 /// Runs a node's start script with an `entrypoint` that prints its arguments and environment.
-fn started(dir: &Path, number: usize) -> String {
+fn run_start_script(dir: &Path, number: usize) -> String {
     let system = System::load(&dir.join("db")).unwrap();
     let server = |n| Server {
         name: format!("n{n}"),
@@ -36,7 +36,7 @@ fn started(dir: &Path, number: usize) -> String {
     fs::set_permissions(dir.join("entrypoint"), fs::Permissions::from_mode(0o755)).unwrap();
     let mut shell = program(dir, "/bin/sh", &["-c", &services[0].script]);
     assert_contains(
-        &Ran::of(&shell.output().unwrap()).stderr,
+        &Finished::of(&shell.output().unwrap()).stderr,
         &["needs its image"],
     );
     shell.env("PATH", ".:/usr/bin:/bin");
@@ -45,7 +45,7 @@ fn started(dir: &Path, number: usize) -> String {
     let tables = ["secrets", "environment"].map(|table| definition.get(table)?.as_table());
     for (name, command) in tables.into_iter().flatten().flatten() {
         let mut print = program(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
-        let value = Ran::of(
+        let value = Finished::of(
             &print
                 .env("SCHISM", env!("CARGO_BIN_EXE_schism"))
                 .output()
@@ -54,7 +54,7 @@ fn started(dir: &Path, number: usize) -> String {
         assert_eq!(value.code, 0, "{}", value.stderr);
         shell.env(name.to_uppercase(), value.stdout.trim_end());
     }
-    Ran::of(&shell.output().unwrap()).stdout
+    Finished::of(&shell.output().unwrap()).stdout
 }
 
 #[test]
@@ -95,13 +95,16 @@ fn etcd_members_become_nodes_and_the_rest_is_listed() {
             ],
         );
         assert_contains(
-            &started(dir, 1),
+            &run_start_script(dir, 1),
             &[
                 "[etcd][--name][n1]",
                 "=n1=http://n1:2380,n2=http://n2:2380,n3=http://10.9.0.3:2380\n",
             ],
         );
-        assert_contains(&started(dir, 3), &["ETCD_NAME=n3\n", "TOKEN=staging\n"]);
+        assert_contains(
+            &run_start_script(dir, 3),
+            &["ETCD_NAME=n3\n", "TOKEN=staging\n"],
+        );
     }
 }
 
@@ -110,7 +113,7 @@ fn zookeeper_keeps_its_ids() {
     let dir = tempfile::tempdir().unwrap();
     convert(dir.path(), include_str!("compose/zookeeper.yml"), 0);
     assert_contains(
-        &started(dir.path(), 2),
+        &run_start_script(dir.path(), 2),
         &["[]\n", "ZOO_MY_ID=2\n", "=n1:2888:3888;2181 server.2=n2:"],
     );
 }
@@ -127,9 +130,9 @@ fn the_redis_primary_is_the_first_node_and_its_file_is_copied() {
             "sentinel: the whole",
         ],
     );
-    assert_contains(&started(dir, 1), &["[--save][]"]);
+    assert_contains(&run_start_script(dir, 1), &["[--save][]"]);
     assert_contains(
-        &started(dir, 3),
+        &run_start_script(dir, 3),
         &["[redis-server][/node/mount1-redis.conf][--replicaof][n1][6380]"],
     );
     assert_eq!(System::load(&dir.join("db")).unwrap().port(), 6380);
@@ -159,7 +162,7 @@ services:
         ],
     );
     assert_contains(
-        &started(dir, 1),
+        &run_start_script(dir, 1),
         &[r"[a b $V_A a y][$(id) `id` {{{name}}} {% x {# ''' \ é][~/x][--auth=hunter2hunter2]"],
     );
     assert!(
@@ -225,14 +228,17 @@ services:
     let written = fs::read_to_string(dir.join("db/system.toml")).unwrap();
     assert!(!(written + &summary).contains("Marmalade"));
     assert_contains(
-        &started(dir, 1),
+        &run_start_script(dir, 1),
         &[
             "[app][--mode][Marmalade0][--mode Marmalade0]",
             "\nODD=Marmalade2\n",
             "\nTZ=Marmalade7\n",
         ],
     );
-    assert_contains(&started(dir, 2), &["[literal-one]\n", "\nODD=Marmalade3\n"]);
+    assert_contains(
+        &run_start_script(dir, 2),
+        &["[literal-one]\n", "\nODD=Marmalade3\n"],
+    );
     assert_contains(
         &fs::read_to_string(dir.join("db/suite.toml")).unwrap(),
         &["app:7"],
@@ -266,7 +272,7 @@ services:
         ],
     );
     assert_contains(
-        &started(dir.path(), 2),
+        &run_start_script(dir.path(), 2),
         &["CACHE=redis://cache:6379\n", "MODE=493\n", "ON=true\n"],
     );
     let system = System::load(&dir.path().join("db")).unwrap();

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use crate::support::{Ran, command, results, schism};
+use crate::support::{Finished, command, results, schism};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-/// A cell that is frozen at one second for as long as the run lasts.
+/// A suite that pauses a follower for the rest of the run.
 fn spec(time_limit: &str) -> String {
     format!(
         r#"
@@ -29,22 +29,22 @@ checker-params = {{ max_terms = 9 }}
     )
 }
 
-/// A run in the background, in a process group of its own as a shell would give it.
+/// A background run, in its own process group as under a shell.
 pub struct Running {
     child: Child,
     dir: tempfile::TempDir,
 }
 
 impl Running {
-    /// Up to where its fault has landed.
+    /// Starts a run, and waits until its fault is verified.
     fn start(time_limit: &str) -> Running {
-        let running = Running::up_to("running workload", &spec(time_limit));
+        let running = Running::until_step("running workload", &spec(time_limit));
         running.wait_for("faults.jsonl", "\"verified\"");
         running
     }
 
-    /// Up to where this step is shown.
-    pub fn up_to(step: &str, spec: &str) -> Running {
+    /// Starts a run, and waits until it reports this step.
+    pub fn until_step(step: &str, spec: &str) -> Running {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("s.toml"), spec).unwrap();
         let mut command = command(dir.path(), &["run", "s.toml"]);
@@ -55,7 +55,7 @@ impl Running {
             .spawn()
             .unwrap();
         let lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        // Its end is not read: the program must not mind.
+        // The rest of stderr is never read, which schism must tolerate.
         let shown = lines
             .map_while(Result::ok)
             .find(|line| line.ends_with(step));
@@ -67,7 +67,7 @@ impl Running {
         results(self.dir.path(), "t").join("a")
     }
 
-    /// Waits until a file of the run says this.
+    /// Waits until a file in the run directory contains `words`.
     pub fn wait_for(&self, file: &str, words: &str) {
         for _ in 0..600 {
             let text = std::fs::read_to_string(self.run_dir().join(file));
@@ -79,25 +79,23 @@ impl Running {
         panic!("{file} does not say {words}");
     }
 
-    /// Signals everything that the program started and that is still in its group, as a terminal
-    /// does with Ctrl-C.
+    /// Signals the whole process group, as Ctrl-C in a terminal does.
     fn signal(&self, signal: Signal) {
         killpg(Pid::from_raw(self.child.id().try_into().unwrap()), signal).unwrap();
     }
 
-    /// Ends the program at once; it can do nothing about it.
+    /// Kills the controller with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Its process.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits for its end, and returns its exit code.
-    pub fn end(&mut self) -> Option<i32> {
+    /// Waits for the controller, and returns its exit code.
+    pub fn wait_for_exit(&mut self) -> Option<i32> {
         self.child.wait().unwrap().code()
     }
 }
@@ -123,7 +121,7 @@ pub fn processes_of(dir: &Path) -> Vec<String> {
     found
 }
 
-/// Namespaces go with the last process in them; a mount must not have come out of them.
+/// Asserts that no mount or process of the run remains.
 fn assert_nothing_left(dir: &Path) {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     assert!(!mounts.contains(dir.to_str().unwrap()), "{mounts}");
@@ -136,15 +134,15 @@ fn assert_nothing_left(dir: &Path) {
     panic!("left behind: {:?}", processes_of(dir));
 }
 
-/// The result in the folder of a run.
+/// Reads `result.json` from a run directory.
 pub fn result(dir: &Path) -> Value {
     serde_json::from_slice(&std::fs::read(dir.join("result.json")).unwrap()).unwrap()
 }
 
-fn an_interrupt_heals_and_keeps_what_there_is(signal: Signal, code: i32) {
+fn assert_signal_heals_and_saves_results(signal: Signal, code: i32) {
     let mut running = Running::start("60s");
     running.signal(signal);
-    assert_eq!(running.end(), Some(code));
+    assert_eq!(running.wait_for_exit(), Some(code));
     let dir = running.run_dir();
     let result = result(&dir);
     assert_eq!(result["outcome"], "interrupted");
@@ -159,20 +157,20 @@ fn an_interrupt_heals_and_keeps_what_there_is(signal: Signal, code: i32) {
 }
 
 #[test]
-fn sigint_heals_and_keeps_what_there_is() {
-    an_interrupt_heals_and_keeps_what_there_is(Signal::SIGINT, 130);
+fn sigint_heals_and_saves_results() {
+    assert_signal_heals_and_saves_results(Signal::SIGINT, 130);
 }
 
 #[test]
-fn sigterm_heals_and_keeps_what_there_is() {
-    an_interrupt_heals_and_keeps_what_there_is(Signal::SIGTERM, 143);
+fn sigterm_heals_and_saves_results() {
+    assert_signal_heals_and_saves_results(Signal::SIGTERM, 143);
 }
 
 #[test]
 fn an_interrupt_before_the_clients_begin_leaves_a_result_too() {
-    let mut running = Running::up_to("starting", &spec("60s"));
+    let mut running = Running::until_step("starting", &spec("60s"));
     running.signal(Signal::SIGINT);
-    assert_eq!(running.end(), Some(130));
+    assert_eq!(running.wait_for_exit(), Some(130));
     let result = result(&running.run_dir());
     assert_eq!(result["outcome"], "interrupted");
     assert!(running.run_dir().join("report.html").exists());
@@ -184,8 +182,8 @@ fn a_second_interrupt_ends_at_once_and_leaves_nothing() {
     let mut running = Running::start("60s");
     running.signal(Signal::SIGINT);
     running.signal(Signal::SIGINT);
-    // The two may have become one; then the first has done its work.
-    assert_eq!(running.end(), Some(130));
+    // The kernel may coalesce the two signals; the exit code is the same.
+    assert_eq!(running.wait_for_exit(), Some(130));
     assert_nothing_left(running.dir.path());
 }
 
@@ -193,19 +191,19 @@ fn a_second_interrupt_ends_at_once_and_leaves_nothing() {
 fn a_killed_controller_leaves_nothing_but_a_history_that_can_be_read() {
     let mut running = Running::start("60s");
     running.signal(Signal::SIGKILL);
-    assert_eq!(running.end(), None);
+    assert_eq!(running.wait_for_exit(), None);
     assert_nothing_left(running.dir.path());
     let checked = schism(
         &running.run_dir(),
         &["check", ".", "--checker", "linearizable"],
     );
-    // Nobody knows what would have been recorded.
+    // A truncated history cannot pass.
     assert_eq!(checked.code, 3, "{}{}", checked.stdout, checked.stderr);
     assert!(checked.stdout.contains("has no end"), "{}", checked.stdout);
 }
 
-/// The agent of a node of this controller.
-fn agent(controller: u32, node: &str) -> Pid {
+/// Finds a node's agent among the descendants of a controller.
+fn agent_pid(controller: u32, node: &str) -> Pid {
     let parent = |pid: u32| {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         let (_, rest) = stat.rsplit_once(')')?;
@@ -227,8 +225,8 @@ fn agent(controller: u32, node: &str) -> Pid {
 #[test]
 fn a_run_ends_when_a_node_is_lost() {
     let mut running = Running::start("10m");
-    kill(agent(running.pid(), "n2"), Signal::SIGKILL).unwrap();
-    assert_eq!(running.end(), Some(4));
+    kill(agent_pid(running.pid(), "n2"), Signal::SIGKILL).unwrap();
+    assert_eq!(running.wait_for_exit(), Some(4));
     let dir = running.run_dir();
     let result = result(&dir);
     assert_eq!(result["outcome"], "harness-failed", "{result}");
@@ -236,7 +234,7 @@ fn a_run_ends_when_a_node_is_lost() {
     let drive = stages.iter().find(|stage| stage["name"] == "drive");
     let why = drive.unwrap()["error"].as_str().unwrap();
     assert!(why.starts_with("n2 was lost"), "{why}");
-    // The machine answers for what came after, also when the history is checked again.
+    // The loss is recorded as a host problem, so that `schism check` excuses it too.
     let history = std::fs::read_to_string(dir.join("history.jsonl")).unwrap();
     let stopped = |line: &str| line.contains(r#""node":"n2""#) && line.contains(r#""stopped""#);
     assert!(history.lines().any(stopped));
@@ -244,7 +242,7 @@ fn a_run_ends_when_a_node_is_lost() {
 }
 
 #[test]
-fn a_plan_runs_again_as_it_was() {
+fn a_stored_plan_replays_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let spec = spec("8s").replace("faults = [", "# faults = [")
         + "random-faults = { faults = [\"freeze\", \"cut\"] }\ncoverage = { required = [] }\n";
@@ -253,10 +251,10 @@ fn a_plan_runs_again_as_it_was() {
         let results = tempfile::tempdir_in(dir.path()).unwrap();
         let mut args = vec!["run", spec, "--results", results.path().to_str().unwrap()];
         args.extend(seed);
-        let ran = schism(dir.path(), &args);
-        assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+        let out = schism(dir.path(), &args);
+        assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
         assert!(
-            !ran.stdout.contains('\u{1b}') && !ran.stderr.contains('\u{1b}'),
+            !out.stdout.contains('\u{1b}') && !out.stderr.contains('\u{1b}'),
             "colour"
         );
         let batch = std::fs::read_dir(results.path().join("t"))
@@ -265,7 +263,7 @@ fn a_plan_runs_again_as_it_was() {
             .unwrap()
             .unwrap();
         let plan = std::fs::read_to_string(batch.path().join("a/plan.toml")).unwrap();
-        // Whom a fault hit is told and not planned: who leads may differ.
+        // `hit` records the resolved target, which differs between runs with the leader.
         let (hits, plan): (Vec<&str>, Vec<&str>) =
             plan.lines().partition(|line| line.starts_with("hit = "));
         assert!(!hits.is_empty(), "{plan:?}");
@@ -282,7 +280,7 @@ fn a_plan_runs_again_as_it_was() {
 }
 
 #[test]
-fn a_doctor_that_is_interrupted_clears_away_what_it_tried() {
+fn an_interrupted_doctor_removes_its_temporary_files() {
     let dir = tempfile::tempdir().unwrap();
     let is_clear = || std::fs::read_dir(dir.path()).unwrap().next().is_none();
     let mut doctor = command(Path::new("/"), &["doctor"])
@@ -291,7 +289,7 @@ fn a_doctor_that_is_interrupted_clears_away_what_it_tried() {
         .process_group(0)
         .spawn()
         .unwrap();
-    // From here on something would be left.
+    // Wait until there is something to clean up.
     while is_clear() && doctor.try_wait().unwrap().is_none() {
         std::thread::yield_now();
     }
@@ -302,13 +300,13 @@ fn a_doctor_that_is_interrupted_clears_away_what_it_tried() {
 }
 
 #[test]
-fn a_full_disk_is_a_failure_of_the_environment_and_the_history_is_kept() {
+fn a_full_disk_exits_4_and_keeps_the_history() {
     let dir = tempfile::tempdir().unwrap();
     let spec = spec("6s");
     std::fs::write(dir.path().join("s.toml"), spec).unwrap();
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
-    // The disk is seen by these processes only, and what is left on it is copied out.
+    // The small file system exists only in this mount namespace, so the history is copied out.
     let script = "mount -t tmpfs -o size=4m none small || exit 99
         \"$0\" run s.toml --results small & pid=$!
         until grep -q verified small/t/*/a/faults.jsonl 2>/dev/null; do sleep 0.1; done
@@ -319,11 +317,11 @@ fn a_full_disk_is_a_failure_of_the_environment_and_the_history_is_kept() {
     let mut unshare =
         crate::support::program(dir.path(), "unshare", &["-rm", "sh", "-c", script, exe]);
     let output = unshare.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(4), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(4), "{printed}");
     assert!(
-        said.contains("No space left") && said.contains("history.jsonl"),
-        "{said}"
+        printed.contains("No space left") && printed.contains("history.jsonl"),
+        "{printed}"
     );
     let checked = schism(
         dir.path(),
@@ -332,8 +330,8 @@ fn a_full_disk_is_a_failure_of_the_environment_and_the_history_is_kept() {
     assert_eq!(checked.code, 3, "{}{}", checked.stdout, checked.stderr);
 }
 
-/// Puts a script in the place of `etcd` and runs a cell without faults with it.
-fn run_with_etcd(script: &str, dir: &Path) -> Ran {
+/// Runs a cell without faults, with a script in place of `etcd`.
+fn run_with_etcd(script: &str, dir: &Path) -> Finished {
     let bin = dir.join("bin");
     std::fs::create_dir(&bin).unwrap();
     let etcd = bin.join("etcd");
@@ -354,69 +352,69 @@ asserts = ["linearizable"]
     let output = command(dir, &["run", "s.toml"])
         .env("PATH", format!("{}:{path}", bin.display()))
         .output();
-    Ran::of(&output.unwrap())
+    Finished::of(&output.unwrap())
 }
 
 #[test]
 fn a_system_that_does_not_come_up_is_named_with_its_node_and_its_log() {
-    // Only one of the three fails, and not the one that is waited for first.
+    // Only n2 fails, while the controller waits for n1.
     let script = "[ \"$1\" = --version ] && { echo 'etcd Version: 0.0'; exit 0; }
         [ \"$2\" = n2 ] || exec sleep 60
         echo 'the disk is on fire' >&2; exit 7";
     let dir = tempfile::tempdir().unwrap();
-    let ran = run_with_etcd(script, dir.path());
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
+    let out = run_with_etcd(script, dir.path());
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     for word in ["n2", "system", "status 7", "the disk is on fire"] {
         assert!(
-            ran.stderr.contains(word),
+            out.stderr.contains(word),
             "{word} is missing in\n{}",
-            ran.stderr
+            out.stderr
         );
     }
     assert_nothing_left(dir.path());
 }
 
-/// Runs a cell without faults, ends one of its programs from outside once clients have been
-/// answered, and waits for the end of the run. The program is known by some of its arguments.
-fn run_in_which_somebody_ends(args: &str, workload: &str) -> (Running, Option<i32>) {
+/// Runs a cell without faults, sends SIGTERM to the process whose command line contains `args`
+/// after the first successful operation, and waits for the run to end.
+fn run_and_terminate_process(args: &str, workload: &str) -> (Running, Option<i32>) {
     let spec = spec("5s")
         .replace("register", workload)
         .replace("faults = ", "settle = \"1s\" # ");
-    let mut running = Running::up_to("running workload", &spec);
+    let mut running = Running::until_step("running workload", &spec);
     running.wait_for("history.jsonl", "\"type\":\"ok\"");
     let dir = running.run_dir().to_str().unwrap().to_owned();
-    let is_it = |pid: &String| {
+    let matches_args = |pid: &String| {
         let own = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let place = std::fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
-        place.starts_with(&dir) && own.replace('\0', " ").contains(args)
+        let cwd = std::fs::read_link(format!("/proc/{pid}/cwd")).unwrap_or_default();
+        cwd.starts_with(&dir) && own.replace('\0', " ").contains(args)
     };
     let all = std::fs::read_dir("/proc").unwrap().flatten();
     let mut names = all.filter_map(|entry| entry.file_name().into_string().ok());
-    let pid = names.find(is_it).expect("the program runs");
+    let pid = names.find(matches_args).expect("the program runs");
     kill(Pid::from_raw(pid.parse().unwrap()), Signal::SIGTERM).unwrap();
-    let code = running.end();
+    let code = running.wait_for_exit();
     assert_nothing_left(running.dir.path());
     (running, code)
 }
 
 #[test]
-fn a_server_that_somebody_ends_is_a_crash_and_the_run_goes_on() {
-    let (running, code) = run_in_which_somebody_ends("--name n3", "register");
+fn an_externally_terminated_server_is_a_crash() {
+    let (running, code) = run_and_terminate_process("--name n3", "register");
     assert_eq!(code, Some(1));
     let dir = running.run_dir();
     let result = result(&dir);
     assert_eq!(result["outcome"], "violation");
     let sentence = result["sentence"].to_string();
     assert!(sentence.contains("on n3 at"), "{sentence}");
-    // Everything else went on, and passed.
+    // The crash is the only violation.
     let checked = schism(&dir, &["check", "."]);
     let violations = checked.stdout.matches("✗ VIOLATED").count();
     assert_eq!((checked.code, violations), (1, 1), "{}", checked.stdout);
 }
 
 #[test]
-fn a_vault_that_somebody_ends_is_a_failure_of_the_harness() {
-    let (running, code) = run_in_which_somebody_ends("conclave vault", "lock");
+fn a_terminated_protected_resource_is_a_harness_failure() {
+    let (running, code) = run_and_terminate_process("conclave vault", "lock");
     assert_eq!(code, Some(4));
     let sentence = result(&running.run_dir())["sentence"].to_string();
     assert!(sentence.contains("vault exited (signal 15)"), "{sentence}");

@@ -3,7 +3,7 @@
 use crate::support::{results, schism};
 use serde_json::Value;
 
-/// A line that every server of conclave writes, and one that none does.
+/// Cells that require or forbid a line in conclave's log.
 const SPEC: &str = r#"
 name = "t"
 jobs = 3
@@ -28,13 +28,13 @@ expect = "invalid:log-pattern"
 "#;
 
 #[test]
-fn logs_are_looked_through_for_what_must_and_what_must_not_be_there() {
+fn logs_are_scanned_for_required_and_forbidden_patterns() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let batch = results(dir.path(), "t");
-    for (cell, code, says) in [
+    for (cell, code, expected_text) in [
         ("there", 0, "log-pattern"),
         (
             "missing",
@@ -47,16 +47,23 @@ fn logs_are_looked_through_for_what_must_and_what_must_not_be_there() {
             "Forbidden pattern `INFO n2 serves` found in conclave.log on n2, in one line",
         ),
     ] {
-        // The logs themselves are not needed any more.
+        // `check` needs only the history.
         let run_dir = batch.join(cell);
         std::fs::remove_dir_all(run_dir.join("nodes")).unwrap();
         let checked = schism(&run_dir, &["check", ".", "--checker", "log-pattern"]);
         assert_eq!(checked.code, code, "{cell}: {}", checked.stdout);
-        assert!(checked.stdout.contains(says), "{cell}: {}", checked.stdout);
+        assert!(
+            checked.stdout.contains(expected_text),
+            "{cell}: {}",
+            checked.stdout
+        );
         let report = std::fs::read_to_string(run_dir.join("report.html")).unwrap();
-        assert!(report.contains(says), "{cell}: the report says nothing");
+        assert!(
+            report.contains(expected_text),
+            "{cell}: the report says nothing"
+        );
     }
-    // What the system never says of itself was looked for as well, in every log.
+    // The built-in crash patterns are searched for in every log too.
     let history = std::fs::read_to_string(batch.join("there/history.jsonl")).unwrap();
     let events = history
         .lines()
@@ -85,8 +92,8 @@ events.follow = "app.events"
     let suite = "name = 't'\nfollow-up = '0s'\n\
         [[cell]]\nid = 'a'\nsystem = './app'\nnodes = 1\ntime-limit = '1s'";
     std::fs::write(dir.join("s.toml"), suite).unwrap();
-    let ran = schism(dir, &["run", "s.toml"]);
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stderr.contains("in app.log.1"), "{}", ran.stderr);
+    let out = schism(dir, &["run", "s.toml"]);
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
+    assert!(out.stderr.contains("in app.log.1"), "{}", out.stderr);
     assert!(results(dir, "t").join("a/nodes/n1/app.log.1").is_file());
 }

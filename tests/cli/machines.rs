@@ -17,7 +17,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::lifecycle::{pause, result};
-use crate::support::{Ran, program, results};
+use crate::support::{Finished, program, results};
 
 const TOOLS: &[&str] = &[
     "sshd",
@@ -29,32 +29,32 @@ const TOOLS: &[&str] = &[
     "unshare",
 ];
 
-/// The machines, for one test at a time. They go when the tests do.
+/// Six SSH hosts in network namespaces, which exit with the test.
 pub struct Lab {
     machines: Child,
-    /// Where the keys are; also the home of whoever runs schism.
+    /// The controller's home directory, with the SSH keys.
     home: PathBuf,
     schism: PathBuf,
 }
 
 pub fn lab() -> MutexGuard<'static, Lab> {
     static LAB: OnceLock<Mutex<Lab>> = OnceLock::new();
-    assert_eq!(missing(), None, "a prerequisite is missing");
+    assert_eq!(missing_prerequisite(), None, "a prerequisite is missing");
     let lab = LAB.get_or_init(|| Mutex::new(Lab::new()));
     lab.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn missing() -> Option<&'static str> {
+fn missing_prerequisite() -> Option<&'static str> {
     if !nix::unistd::geteuid().is_root() {
         return Some("root");
     }
-    let is_there = |tool: &&&str| {
-        let folders = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-        folders
+    let is_installed = |tool: &&&str| {
+        let directories = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+        directories
             .iter()
-            .any(|folder| Path::new(folder).join(tool).exists())
+            .any(|directory| Path::new(directory).join(tool).exists())
     };
-    TOOLS.iter().find(|tool| !is_there(tool)).copied()
+    TOOLS.iter().find(|tool| !is_installed(tool)).copied()
 }
 
 impl Lab {
@@ -63,31 +63,31 @@ impl Lab {
         let _ = fs::remove_dir_all(&home);
         fs::create_dir_all(home.join(".ssh")).unwrap();
         for key in ["key", "other", "host"] {
-            done(
+            run_tool(
                 &home,
                 "ssh-keygen",
                 &["-q", "-t", "ed25519", "-N", "", "-f", key],
             );
         }
-        // What is copied to six machines had better be small.
+        // A stripped binary uploads faster.
         let (built, schism) = (env!("CARGO_BIN_EXE_schism"), home.join("schism"));
-        done(&home, "strip", &["-o", schism.to_str().unwrap(), built]);
-        let spaces = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "sh"];
+        run_tool(&home, "strip", &["-o", schism.to_str().unwrap(), built]);
+        let namespaces = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "sh"];
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/machines.sh");
-        let mut machines = program(&home, "unshare", &spaces);
+        let mut machines = program(&home, "unshare", &namespaces);
         machines.args([script, home.to_str().unwrap()]);
         let piped = machines.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut machines = piped.spawn().unwrap();
-        let mut said = String::new();
+        let mut printed = String::new();
         let mut lines = BufReader::new(machines.stdout.as_mut().unwrap());
-        lines.read_line(&mut said).unwrap();
-        assert_eq!(said, "ready\n");
+        lines.read_line(&mut printed).unwrap();
+        assert_eq!(printed, "ready\n");
         let lab = Lab {
             machines,
             home,
             schism,
         };
-        lab.trust(Some("host.pub"));
+        lab.write_known_hosts(Some("host.pub"));
         let key = lab.home.join("key").display().to_string();
         let config = format!(
             "Host gated\n  HostName 10.77.0.1\n  ProxyJump ada@10.77.0.2\nHost 10.77.0.2\n  IdentityFile {key}\n"
@@ -96,8 +96,8 @@ impl Lab {
         lab
     }
 
-    /// Writes what is known of the machines: that this is the key of the first, if it has one.
-    fn trust(&self, first: Option<&str>) {
+    /// Writes `known_hosts`, with the key file `first` for the first host, or without that host.
+    fn write_known_hosts(&self, first: Option<&str>) {
         let line = |(machine, key)| {
             let key = fs::read_to_string(self.home.join(key)).unwrap();
             format!("10.77.0.{machine} {key}")
@@ -108,8 +108,8 @@ impl Lab {
         fs::write(self.home.join(".ssh/known_hosts"), lines).unwrap();
     }
 
-    /// `schism run` of this suite, in a folder of its own, ready to be started. `first` is said of
-    /// the first machine besides, or in place of what is said of all.
+    /// Prepares `schism run` of a suite in `dir`. `first` adds or overrides settings of the first
+    /// host.
     pub fn run(&self, dir: &Path, spec: &str, first: &[(&str, &str)]) -> Command {
         self.run_on(6, dir, spec, first)
     }
@@ -169,18 +169,18 @@ impl Lab {
         bind.join().unwrap()
     }
 
-    /// What a line of shell says on a machine.
+    /// Runs a shell command on a host, and returns its output.
     pub fn on(&self, machine: u32, line: &str) -> String {
         let first = self.first_process();
         let space = format!("m{machine}");
         let args = [
             "-t", &first, "-m", "-n", "-p", "ip", "netns", "exec", &space, "sh", "-c", line,
         ];
-        done(Path::new("/"), "nsenter", &args)
+        run_tool(Path::new("/"), "nsenter", &args)
     }
 
-    /// What schism has left on the machines: programs, rules, and files but for itself.
-    fn left(&self) -> String {
+    /// The processes, firewall rules, links and run files that schism has left on the hosts.
+    fn leftovers(&self) -> String {
         let programs = self.on(1, "cat /proc/[0-9]*/comm 2>/dev/null | grep schism || true");
         let rules = (1..=6).map(|machine| {
             self.on(
@@ -188,24 +188,25 @@ impl Lab {
                 "nft list tables; ip -o link | grep schism; ls /run/m*/run",
             )
         });
-        let files = |said: &String| {
-            said.lines()
+        let files = |printed: &String| {
+            printed
+                .lines()
                 .any(|line| !line.is_empty() && !line.ends_with(':'))
         };
         let rules: Vec<String> = rules.filter(files).collect();
         programs + &rules.concat()
     }
 
-    /// How long it takes until nothing is left.
-    pub fn clean_after(&self) -> Duration {
+    /// Waits until the hosts are clean, and returns how long that took.
+    pub fn wait_until_clean(&self) -> Duration {
         let began = now();
         while began.elapsed() < Duration::from_secs(30) {
-            if self.left().is_empty() {
+            if self.leftovers().is_empty() {
                 return began.elapsed();
             }
             pause();
         }
-        panic!("left behind: {}", self.left());
+        panic!("left behind: {}", self.leftovers());
     }
 }
 
@@ -217,11 +218,11 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// What a tool prints, which must succeed.
-fn done(dir: &Path, tool: &str, args: &[&str]) -> String {
-    let ran = Ran::of(&program(dir, tool, args).output().unwrap());
-    assert_eq!(ran.code, 0, "{tool} {args:?}: {}{}", ran.stdout, ran.stderr);
-    ran.stdout
+/// Runs a tool that must succeed, and returns its output.
+fn run_tool(dir: &Path, tool: &str, args: &[&str]) -> String {
+    let out = Finished::of(&program(dir, tool, args).output().unwrap());
+    assert_eq!(out.code, 0, "{tool} {args:?}: {}{}", out.stdout, out.stderr);
+    out.stdout
 }
 
 const SUITE: &str = r#"
@@ -246,13 +247,13 @@ expect = "invalid:stale-writes"
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn verdicts_are_those_of_any_backend_and_logs_come_home() {
+fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     let lab = lab();
     let dir = tempfile::tempdir().unwrap();
-    // The first is reached by way of the second, as only the user's own configuration says.
+    // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
-    let ran = Ran::of(&lab.run(dir.path(), SUITE, &first).output().unwrap());
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = Finished::of(&lab.run(dir.path(), SUITE, &first).output().unwrap());
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     for cell in ["cut", "frozen"] {
         let run = results(dir.path(), "t").join(cell);
         let fault = &result(&run)["faults"][0];
@@ -263,13 +264,13 @@ fn verdicts_are_those_of_any_backend_and_logs_come_home() {
         let log = fs::read_to_string(run.join("nodes/n1/conclave.log")).unwrap();
         assert!(!log.is_empty());
     }
-    times_are_ours(&results(dir.path(), "t").join("cut/faults.jsonl"));
-    assert_eq!(lab.left(), "");
+    assert_times_on_controller_clock(&results(dir.path(), "t").join("cut/faults.jsonl"));
+    assert_eq!(lab.leftovers(), "");
 }
 
-/// The clocks of the machines are hours apart, and yet they changed their links between the two
-/// times at which that was asked for and known here.
-fn times_are_ours(ledger: &Path) {
+/// Asserts that the ledger's remote timestamps are on the controller's clock, although the hosts'
+/// monotonic clocks are hours apart.
+fn assert_times_on_controller_clock(ledger: &Path) {
     let ledger = fs::read_to_string(ledger).unwrap();
     let steps = ledger
         .lines()
@@ -285,7 +286,7 @@ fn times_are_ours(ledger: &Path) {
         &installed["facts"]["first_ns"],
         &installed["facts"]["at_ns"],
     );
-    // A clock is known to within half of what a call takes.
+    // The clock offset is accurate to half a round trip.
     let slack_ns = 2_000_000;
     assert!(
         time(&asked["t"]) < time(first) + slack_ns && time(first) <= time(last),
@@ -310,8 +311,8 @@ system = "conclave"
     let taken = [("n2", 2, 7100), ("n3", 3, 7101), ("vault", 6, 7200)];
     let listeners = taken.map(|(_, machine, port)| lab.listen(machine, port));
     let dir = tempfile::tempdir().unwrap();
-    let ran = Ran::of(&lab.run(dir.path(), spec, &[]).output().unwrap());
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
+    let out = Finished::of(&lab.run(dir.path(), spec, &[]).output().unwrap());
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     let run = results(dir.path(), "t").join("a");
     let error = result(&run)["harness"].to_string();
     assert!(error.contains("stop that server"), "{error}");
@@ -327,11 +328,11 @@ system = "conclave"
         !run.join("nodes/n1/conclave.log").exists(),
         "a service was started"
     );
-    assert_eq!(lab.left(), "");
+    assert_eq!(lab.leftovers(), "");
 }
 
-/// Up to where links are cut and programs are frozen.
-fn harm(lab: &Lab, dir: &Path) -> Child {
+/// Starts a run, and waits until its pause and partition are in effect.
+fn start_with_faults(lab: &Lab, dir: &Path) -> Child {
     let spec = r#"
 name = "t"
 [[cell]]
@@ -379,20 +380,20 @@ fn signal(process: &Child, signal: Signal) {
 fn a_killed_controller_leaves_nothing_on_machines() {
     let lab = lab();
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = harm(&lab, dir.path());
+    let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGKILL);
     controller.wait().unwrap();
-    lab.clean_after();
+    lab.wait_until_clean();
 }
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn a_controller_that_is_silent_for_ten_seconds_is_gone() {
+fn hosts_clean_up_after_ten_seconds_without_the_controller() {
     let lab = lab();
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = harm(&lab, dir.path());
+    let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGSTOP);
-    let after = lab.clean_after();
+    let after = lab.wait_until_clean();
     assert!(after > Duration::from_secs(8), "{after:?}");
     signal(&controller, Signal::SIGKILL);
     controller.wait().unwrap();
@@ -400,7 +401,7 @@ fn a_controller_that_is_silent_for_ten_seconds_is_gone() {
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn what_is_wrong_with_a_machine_is_said_with_its_node_and_a_remedy() {
+fn host_errors_name_the_node_and_a_remedy() {
     let lab = lab();
     let spec = r#"
 name = "t"
@@ -421,18 +422,18 @@ time-limit = "1s"
     ];
     let refused = |first: &[(&str, &str)], why: &str, remedy: &str| {
         let dir = tempfile::tempdir().unwrap();
-        let ran = Ran::of(&lab.run(dir.path(), spec, first).output().unwrap());
-        assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
+        let out = Finished::of(&lab.run(dir.path(), spec, first).output().unwrap());
+        assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
         let result: Value = result(&results(dir.path(), "t").join("a"));
-        let said = result["harness"][0]["error"].as_str().unwrap();
+        let printed = result["harness"][0]["error"].as_str().unwrap();
         let all = ["n1, on vm1", why, remedy];
-        assert!(all.iter().all(|part| said.contains(part)), "{said}");
+        assert!(all.iter().all(|part| printed.contains(part)), "{printed}");
     };
     for (what, value, why, remedy) in cases {
         refused(&[(what, value)], why, remedy);
     }
-    // A clock that may be wrong because of us is put right before it is checked. This one cannot
-    // be: the note of what it was is none, so that nothing is set here.
+    // A clock that schism may have changed is reset before it is checked. The record of the change
+    // is unreadable here, so no clock is set.
     let note = "/run/schism-clock.json";
     lab.on(1, &format!("echo lost >{note}"));
     refused(
@@ -441,10 +442,10 @@ time-limit = "1s"
         "cannot be reset",
     );
     lab.on(1, &format!("rm {note}"));
-    lab.trust(Some("other.pub"));
+    lab.write_known_hosts(Some("other.pub"));
     refused(&[], "has changed", "ssh-keygen -R '10.77.0.1'");
-    lab.trust(None);
+    lab.write_known_hosts(None);
     refused(&[], "unknown host key", "log in once manually");
-    lab.trust(Some("host.pub"));
-    assert_eq!(lab.left(), "");
+    lab.write_known_hosts(Some("host.pub"));
+    assert_eq!(lab.leftovers(), "");
 }

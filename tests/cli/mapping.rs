@@ -1,10 +1,10 @@
 //! `schism check` on histories with foreign function names and fields, with and without `--map`.
 
-use crate::support::{Ran, schism};
+use crate::support::{Finished, schism};
 
 /// Checks sequential operations `PROCESS FUNCTION ARGUMENT -> TYPE RESULT [FIELDS]`, separated by
 /// semicolons. They are 10 ms apart; `wait` adds a minute.
-fn check(ops: &str, args: &str) -> Ran {
+fn check(ops: &str, args: &str) -> Finished {
     let (mut edn, mut time) = (String::new(), 0u64);
     for op in ops.split(';').map(str::trim) {
         if op == "wait" {
@@ -30,15 +30,15 @@ fn check(ops: &str, args: &str) -> Ran {
     schism(dir.path(), &args)
 }
 
-/// For each ending of a history, asserts the exit code under each of the arguments.
+/// Asserts the exit code for each combination of history ending and arguments.
 fn assert_exits<const N: usize>(start: &str, args: [&str; N], endings: &[(&str, [i32; N])]) {
     for (ending, codes) in endings {
         for (args, code) in args.iter().zip(codes) {
-            let ran = check(&format!("{start}; {ending}"), args);
+            let out = check(&format!("{start}; {ending}"), args);
             assert_eq!(
-                ran.code, *code,
+                out.code, *code,
                 "{ending} with `{args}`\n{}{}",
-                ran.stdout, ran.stderr
+                out.stdout, out.stderr
             );
         }
     }
@@ -309,11 +309,11 @@ fn hints_show_the_option() {
         ),
         ("0 frob 1 -> ok 1", "--map frob=FUNCTION"),
     ] {
-        let ran = check(ops, "--json");
+        let out = check(ops, "--json");
         assert!(
-            ran.stdout.contains(hint) && ran.stderr.contains(hint),
+            out.stdout.contains(hint) && out.stderr.contains(hint),
             "{}",
-            ran.stderr
+            out.stderr
         );
     }
 }
@@ -336,11 +336,11 @@ fn bad_rules_are_usage_errors() {
         (".a=key,.b=key", "already taken"),
         ("lock=leader", "name its fields"),
     ] {
-        let ran = check(
+        let out = check(
             "0 lock :a -> ok :a; 0 unlock nil -> ok nil",
             &format!("--map {rules}"),
         );
-        assert_eq!(ran.code, 2, "{rules}");
-        assert!(ran.stderr.contains(message), "{rules}: {}", ran.stderr);
+        assert_eq!(out.code, 2, "{rules}");
+        assert!(out.stderr.contains(message), "{rules}: {}", out.stderr);
     }
 }

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::nights::summary;
-use crate::support::{Ran, schism};
+use crate::suite_runs::summary;
+use crate::support::{Finished, schism};
 
 const SUITE: &str = r#"
 name = "t"
@@ -30,15 +30,15 @@ fn workspace() -> tempfile::TempDir {
 
 /// Runs a command line, and checks its exit code and a part of its output.
 #[track_caller]
-pub fn expect(dir: &Path, line: &str, code: i32, text: &str) -> Ran {
-    let ran = schism(dir, &line.split(' ').collect::<Vec<_>>());
-    let output = format!("{}{}", ran.stdout, ran.stderr);
+pub fn expect(dir: &Path, line: &str, code: i32, text: &str) -> Finished {
+    let out = schism(dir, &line.split(' ').collect::<Vec<_>>());
+    let output = format!("{}{}", out.stdout, out.stderr);
     assert!(
-        ran.code == code && output.contains(text),
+        out.code == code && output.contains(text),
         "{line}: exit {}\n{output}",
-        ran.code
+        out.code
     );
-    ran
+    out
 }
 
 #[test]
@@ -120,13 +120,13 @@ fn unfinished_repetitions_are_no_pass() {
 fn rendered_jobs_set_a_run_id_and_keep_paths_as_text() {
     let dir = workspace();
     fs::write(dir.path().join("${{secrets.X}}.toml"), SUITE).unwrap();
-    let ran = expect(
+    let out = expect(
         dir.path(),
         "render github ${{secrets.X}}.toml --shards 2",
         0,
         "${{ '${{' }}secrets.X}}",
     );
-    assert_eq!(ran.stdout.matches("--run-id").count(), 2);
+    assert_eq!(out.stdout.matches("--run-id").count(), 2);
     expect(
         dir.path(),
         "render slurm good.toml --shards 2",
@@ -164,7 +164,7 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
     let damages = [Some(""), Some("{"), None].into_iter();
     let damages = damages.flat_map(|text| ["night.json", "b/result.json"].map(|file| (file, text)));
     for (number, (file, text)) in damages.enumerate() {
-        let (path, whole) = (red.join(file), fs::read(red.join(file)).unwrap());
+        let (path, original) = (red.join(file), fs::read(red.join(file)).unwrap());
         match text {
             Some(text) => fs::write(&path, text).unwrap(),
             None => fs::remove_file(&path).unwrap(),
@@ -187,7 +187,7 @@ fn a_damaged_shard_is_not_replaced_by_its_retry() {
             4,
             file,
         );
-        fs::write(path, whole).unwrap();
+        fs::write(path, original).unwrap();
     }
     expect(dir, "merge red green --run-id r --results whole", 1, "");
 }

@@ -47,8 +47,8 @@ fn quoted_parameters_stay_text_and_unquoted_ones_get_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let text = "it's $(echo expanded) pa$$word";
     write_suite(dir.path(), "system-params = { bare = '$HOME' }", &[text]);
-    let ran = expect(dir.path(), "run s.toml", 0, "{{bare | quote}}");
-    assert!(!ran.stderr.contains("{{log | quote}}"));
+    let out = expect(dir.path(), "run s.toml", 0, "{{bare | quote}}");
+    assert!(!out.stderr.contains("{{log | quote}}"));
     assert!(read(dir.path(), "results/t/latest/c0/nodes/n1/acme.log").contains(text));
 }
 
@@ -81,7 +81,7 @@ fn a_known_log_line_hides_no_other() {
 }
 
 #[test]
-fn a_report_admits_what_it_withholds_and_cannot_be_altered_unnoticed() {
+fn a_report_states_withheld_results_and_verify_detects_forgery() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     write_suite(dir, "", &["", OLD]);

@@ -2,18 +2,17 @@
 
 use std::path::Path;
 
-use crate::support::{Ran, command, results, schism};
+use crate::support::{Finished, command, results, schism};
 
-/// Runs the program with nobody at the other end of its standard output, and of its standard error
-/// too if nobody listens at all.
-fn unheard(dir: &Path, args: &[&str], at_all: bool) -> Ran {
+/// Runs schism with a closed stdout pipe, and optionally a closed stderr pipe.
+fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> Finished {
     let closed = || std::io::pipe().unwrap().1;
     let mut command = command(dir, args);
     command.stdout(closed());
-    if at_all {
+    if close_stderr {
         command.stderr(closed());
     }
-    Ran::of(&command.output().unwrap())
+    Finished::of(&command.output().unwrap())
 }
 
 #[test]
@@ -37,19 +36,23 @@ fn every_command_ends_quietly_with_its_exit_code() {
         &["--help"],
     ];
     for args in commands {
-        let heard = schism(&cases, args);
-        let ran = unheard(&cases, args, false);
+        let normal = schism(&cases, args);
+        let out = run_with_closed_pipes(&cases, args, false);
         assert_eq!(
-            (ran.code, &ran.stderr),
-            (heard.code, &heard.stderr),
+            (out.code, &out.stderr),
+            (normal.code, &normal.stderr),
             "{args:?}"
         );
-        assert_eq!(unheard(&cases, args, true).code, heard.code, "{args:?}");
+        assert_eq!(
+            run_with_closed_pipes(&cases, args, true).code,
+            normal.code,
+            "{args:?}"
+        );
     }
 }
 
 #[test]
-fn a_suite_runs_to_its_end_though_nobody_listens() {
+fn a_suite_finishes_with_closed_pipes() {
     let dir = tempfile::tempdir().unwrap();
     let spec = r#"
 name = "t"
@@ -62,8 +65,8 @@ time-limit = "2s"
 settle = "2s"
 "#;
     std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-    let ran = unheard(dir.path(), &["run", "s.toml"], true);
+    let out = run_with_closed_pipes(dir.path(), &["run", "s.toml"], true);
     let summary = std::fs::read_to_string(results(dir.path(), "t").join("summary.json")).unwrap();
     assert!(summary.contains("\"outcome\": \"passed\""), "{summary}");
-    assert_eq!(ran.code, 0);
+    assert_eq!(out.code, 0);
 }

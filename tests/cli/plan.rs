@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Ran, schism};
+use crate::support::{Finished, schism};
 
-fn plan(dir: &Path, system: &str, workload: &str, flags: &[&str]) -> Ran {
+fn plan(dir: &Path, system: &str, workload: &str, flags: &[&str]) -> Finished {
     let suite =
         format!("name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'");
     fs::write(dir.join("s.toml"), suite).unwrap();
@@ -13,37 +13,38 @@ fn plan(dir: &Path, system: &str, workload: &str, flags: &[&str]) -> Ran {
 }
 
 #[track_caller]
-fn assert_says(ran: &Ran, code: i32, texts: &[&str]) {
-    assert_eq!(ran.code, code, "{}", ran.stderr);
+fn assert_stderr(out: &Finished, code: i32, texts: &[&str]) {
+    assert_eq!(out.code, code, "{}", out.stderr);
     for text in texts {
-        assert!(ran.stderr.contains(text), "{text} in {}", ran.stderr);
+        assert!(out.stderr.contains(text), "{text} in {}", out.stderr);
     }
 }
 
 #[test]
-fn the_client_of_a_custom_system_is_asked() {
+fn a_custom_client_is_queried_for_its_functions() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     assert_eq!(schism(dir, &["init", "db"]).code, 0);
     let queue = |flags: &[&str]| plan(dir, "./db", "queue", flags);
     let refusal = ["does not support enqueue", "s.toml:5", "register (with"];
-    assert_says(&queue(&[]), 2, &refusal);
-    assert_says(&queue(&["--no-client"]), 0, &["cannot tell"]);
+    assert_stderr(&queue(&[]), 2, &refusal);
+    assert_stderr(&queue(&["--no-client"]), 0, &["cannot tell"]);
 
     let path = dir.join("db/system.toml");
     let definition = fs::read_to_string(&path).unwrap();
     let keys = "functions = ['read', 'write']\nsecrets.password = 'touch asked'";
     fs::write(&path, format!("{keys}\n{definition}")).unwrap();
-    assert_says(&queue(&["--no-client"]), 2, &refusal);
-    assert_says(&queue(&[]), 2, &["disagree about status", "system.toml:1"]);
+    assert_stderr(&queue(&["--no-client"]), 2, &refusal);
+    assert_stderr(&queue(&[]), 2, &["disagree about status", "system.toml:1"]);
     assert!(!dir.join("db/asked").exists());
 
     fs::write(&path, definition).unwrap();
     fs::write(dir.join("db/client.py"), "import not_installed").unwrap();
-    assert_says(&queue(&[]), 0, &["cannot tell", "not_installed"]);
+    assert_stderr(&queue(&[]), 0, &["cannot tell", "not_installed"]);
 }
 
-/// A copy is not built in, so its client is started. One whose library is missing is not compared.
+/// A copy is not built in, so `plan` starts its client. Clients whose library is missing are not
+/// compared.
 #[test]
 fn built_in_systems_list_the_functions_of_their_clients() {
     let dir = tempfile::tempdir().unwrap();
@@ -54,9 +55,9 @@ fn built_in_systems_list_the_functions_of_their_clients() {
         let copy = dir.path().join(system.name());
         fs::create_dir(&copy).unwrap();
         system.folder().write_to(&copy).unwrap();
-        let ran = plan(dir.path(), &format!("./{}", system.name()), "ids", &[]);
-        assert!(ran.code == 0 || ran.stderr.contains("does not support generate"));
-        assert!(!ran.stderr.contains("disagree"), "{}", ran.stderr);
+        let out = plan(dir.path(), &format!("./{}", system.name()), "ids", &[]);
+        assert!(out.code == 0 || out.stderr.contains("does not support generate"));
+        assert!(!out.stderr.contains("disagree"), "{}", out.stderr);
     }
 }
 
@@ -72,7 +73,7 @@ fn a_matrix_beyond_the_limit_is_refused_before_it_is_expanded() {
         format!("name = 'big'\n{matrix}"),
     )
     .unwrap();
-    assert_says(
+    assert_stderr(
         &schism(dir.path(), &["plan", "big.toml"]),
         2,
         &["1000000 cells", "limit is 100000"],

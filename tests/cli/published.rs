@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::{Ran, program, schism};
+use crate::support::{Finished, program, schism};
 
 const SUITE: &str = r#"
 name = "t"
@@ -23,43 +23,43 @@ calm = {}
 loud = { checker-params = { log_must = ["never said"] }, expect = "invalid:log-pattern" }
 "#;
 
-fn verify(report: &Path) -> Ran {
+fn verify(report: &Path) -> Finished {
     schism(report, &["verify", "."])
 }
 
-/// A file of the run whose `result.json` says so.
-fn file_of(report: &Path, said: &str, name: &str) -> PathBuf {
+/// The path of the file `name` in the run whose `result.json` contains `text`.
+fn file_of(report: &Path, text: &str, name: &str) -> PathBuf {
     let runs = fs::read_dir(report.join("runs")).unwrap();
     let mut runs = runs.map(|run| run.unwrap().path());
-    let says = |run: &PathBuf| {
+    let matches = |run: &PathBuf| {
         fs::read_to_string(run.join("result.json"))
             .unwrap()
-            .contains(said)
+            .contains(text)
     };
-    runs.find(says).expect(said).join(name)
+    runs.find(matches).expect(text).join(name)
 }
 
-/// Changes a file, looks what is said of it, and changes it back.
-fn changed(report: &Path, file: &Path, change: impl Fn(Vec<u8>) -> Vec<u8>) -> Ran {
+/// Modifies a file, verifies the report, and restores the file.
+fn verify_modified(report: &Path, file: &Path, change: impl Fn(Vec<u8>) -> Vec<u8>) -> Finished {
     let before = fs::read(file).unwrap();
     fs::write(file, change(before.clone())).unwrap();
-    let ran = verify(report);
+    let out = verify(report);
     fs::write(file, before).unwrap();
-    ran
+    out
 }
 
 #[test]
-fn a_report_is_true_until_it_is_changed() {
+fn a_report_verifies_until_it_is_modified() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("s.toml"), SUITE).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let ran = schism(dir.path(), &["publish", "results/t/latest"]);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    let out = schism(dir.path(), &["publish", "results/t/latest"]);
     assert_eq!(
-        (ran.code, ran.stdout.trim()),
+        (out.code, out.stdout.trim()),
         (0, "results/published/t"),
         "{}",
-        ran.stderr
+        out.stderr
     );
     let report = dir.path().join("results/published/t");
     let page = fs::read_to_string(report.join("report.md")).unwrap();
@@ -71,21 +71,21 @@ fn a_report_is_true_until_it_is_changed() {
         assert!(page.contains(part), "{part} is not in\n{page}");
     }
 
-    let ran = verify(&report);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = verify(&report);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let sums = program(&report, "sha256sum", &["--check", "--quiet", "SHA256SUMS"]).output();
-    assert_eq!(Ran::of(&sums.unwrap()).code, 0);
+    assert_eq!(Finished::of(&sums.unwrap()).code, 0);
 
-    // A byte of a history.
+    // Flip a bit of a history.
     let history = file_of(&report, "new/calm", "history.jsonl.zst");
-    let ran = changed(&report, &history, |mut bytes| {
+    let out = verify_modified(&report, &history, |mut bytes| {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         bytes
     });
-    assert_eq!(ran.code, 1, "{}", ran.stdout);
+    assert_eq!(out.code, 1, "{}", out.stdout);
 
-    // A verdict, by somebody who also wrote new digests.
+    // Forge a verdict, and recompute the digests.
     let result = file_of(&report, "new/loud", "result.json");
     let sums = report.join("SHA256SUMS");
     let (old_result, old_sums) = (fs::read(&result).unwrap(), fs::read(&sums).unwrap());
@@ -98,42 +98,42 @@ fn a_report_is_true_until_it_is_changed() {
     .unwrap();
     let forge = "find . -type f ! -name SHA256SUMS -printf '%P\\n' | xargs sha256sum >SHA256SUMS";
     program(&report, "sh", &["-c", forge]).output().unwrap();
-    let ran = verify(&report);
-    assert_eq!(ran.code, 1, "{}", ran.stdout);
-    let told = "new/loud";
+    let out = verify(&report);
+    assert_eq!(out.code, 1, "{}", out.stdout);
+    let cell = "new/loud";
     assert!(
-        ran.stdout.contains(told)
-            && ran
+        out.stdout.contains(cell)
+            && out
                 .stdout
                 .contains("log-pattern is reported as valid, but is violated"),
         "{}",
-        ran.stdout
+        out.stdout
     );
     fs::write(&result, old_result).unwrap();
     fs::write(&sums, old_sums).unwrap();
 
-    // What the page says.
-    let ran = changed(&report, &report.join("index.html"), |bytes| {
+    // Edit the page.
+    let out = verify_modified(&report, &report.join("index.html"), |bytes| {
         String::from_utf8(bytes)
             .unwrap()
             .replace("✗", "✓")
             .into_bytes()
     });
-    assert_eq!(ran.code, 1, "{}", ran.stdout);
+    assert_eq!(out.code, 1, "{}", out.stdout);
 
-    // A history that was too large to stay says nothing.
+    // Without its history, a run cannot be verified.
     fs::remove_file(&history).unwrap();
-    let ran = verify(&report);
-    assert_eq!(ran.code, 3, "{}", ran.stdout);
+    let out = verify(&report);
+    assert_eq!(out.code, 3, "{}", out.stdout);
     assert!(
-        ran.stdout.contains("its history is missing (SHA-256 "),
+        out.stdout.contains("its history is missing (SHA-256 "),
         "{}",
-        ran.stdout
+        out.stdout
     );
 }
 
 #[test]
-fn what_is_no_report_is_refused() {
+fn a_directory_without_a_report_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(schism(dir.path(), &["verify", "."]).code, 2);
     assert_eq!(schism(dir.path(), &["publish", "nowhere"]).code, 5);

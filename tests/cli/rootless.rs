@@ -5,9 +5,9 @@ use std::os::unix::process::CommandExt;
 
 use serde_json::Value;
 
-use crate::support::{Ran, program, results};
+use crate::support::{Finished, program, results};
 
-/// The user `nobody`, and its group, wherever there is one.
+/// The uid and gid of `nobody`.
 const NOBODY: u32 = 65534;
 
 const SPEC: &str = r#"
@@ -27,11 +27,11 @@ asserts = ["stale-writes", "mutual-exclusion"]
 "#;
 
 #[test]
-fn an_ordinary_user_runs_everything_and_every_fault_lands() {
+fn an_unprivileged_user_injects_and_heals_faults() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
     let exe = dir.path().join("schism");
-    // The program may lie where only root can read it.
+    // The build directory may be readable only by root.
     std::fs::copy(env!("CARGO_BIN_EXE_schism"), &exe).unwrap();
     let mut command = program(dir.path(), exe.to_str().unwrap(), &["run", "s.toml"]);
     if nix::unistd::geteuid().is_root() {
@@ -40,8 +40,8 @@ fn an_ordinary_user_runs_everything_and_every_fault_lands() {
         command.uid(NOBODY).gid(NOBODY);
         command.env("HOME", dir.path()).env("TMPDIR", dir.path());
     }
-    let ran = Ran::of(&command.output().unwrap());
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = Finished::of(&command.output().unwrap());
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let result = results(dir.path(), "t").join("locked/result.json");
     let result: Value = serde_json::from_slice(&std::fs::read(result).unwrap()).unwrap();
     assert_ne!(result["environment"]["user"], "root");

@@ -10,10 +10,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::nights::{SUITE, python, summary};
-use crate::support::{Ran, program, results, schism};
+use crate::suite_runs::{SUITE, python, summary};
+use crate::support::{Finished, program, results, schism};
 
-/// A Slurm of one node, in a folder of its own, that ends with the test.
+/// A single-node Slurm cluster in a temporary directory, stopped when dropped.
 struct Slurm {
     dir: tempfile::TempDir,
     daemons: Vec<Child>,
@@ -79,9 +79,9 @@ impl Slurm {
         clippy::disallowed_methods,
         reason = "Slurm tells nobody when it is ready"
     )]
-    fn wait(&self, what: &str, is_so: impl Fn(&Slurm) -> bool) {
+    fn wait(&self, what: &str, condition: impl Fn(&Slurm) -> bool) {
         for _ in 0..300 {
-            if is_so(self) {
+            if condition(self) {
                 return;
             }
             std::thread::sleep(Duration::from_millis(200));
@@ -92,7 +92,7 @@ impl Slurm {
 
 impl Drop for Slurm {
     fn drop(&mut self) {
-        // The node first: its controller tells it nothing any more.
+        // Stop the node daemon before its controller.
         for daemon in self.daemons.iter_mut().rev() {
             let pid = i32::try_from(daemon.id()).unwrap();
             let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
@@ -108,7 +108,7 @@ fn conf(at: &dyn Fn(&str) -> String) -> String {
     let [controller, node] = free.map(|listener| listener.local_addr().unwrap().port());
     fs::create_dir(at("state")).unwrap();
     fs::create_dir(at("spool")).unwrap();
-    // A job that is run again waits until its credentials have expired.
+    // A requeued job waits until its credentials have expired.
     format!(
         "ClusterName=test\nSlurmctldHost={host}(127.0.0.1)\nSlurmUser=root\n\
          AuthInfo=socket={},cred_expire=5\nSlurmctldPort={controller}\nSlurmdPort={node}\n\
@@ -127,8 +127,8 @@ fn conf(at: &dyn Fn(&str) -> String) -> String {
     )
 }
 
-/// The second shard finds no folder for its results when it runs first, as on a machine that lost
-/// its disk.
+/// A wrapper under which the first attempt of the second shard cannot write its results, as on a
+/// host that lost its disk.
 const BREAKS_ONCE: &str = r#"#!/bin/sh
 case "$*" in
 *"--shard 2/2"*)
@@ -142,7 +142,7 @@ exec @SCHISM@ "$@"
 
 #[test]
 #[ignore = "needs root, slurm-wlm and munge: ./test all"]
-fn slurm_runs_a_night_and_what_broke_again() {
+fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
     let slurm = Slurm::start();
     let dir = slurm.dir.path();
     fs::write(dir.join("s.toml"), SUITE).unwrap();
@@ -161,7 +161,7 @@ fn slurm_runs_a_night_and_what_broke_again() {
         .command("sh", &["night.sh"])
         .env("SCHISM", &wrapper)
         .output();
-    let night = Ran::of(&night.unwrap());
+    let night = Finished::of(&night.unwrap());
     assert_eq!(night.code, 1, "{}\n{}", night.stdout, night.stderr);
     assert!(dir.join("broken").is_dir(), "nothing broke");
     let merged = summary(&results(dir, "t"));
@@ -172,20 +172,20 @@ fn slurm_runs_a_night_and_what_broke_again() {
     for part in ["verdict", "exit", "counts", "absent"] {
         assert_eq!(merged[part], latest[part], "{part}");
     }
-    let said = |summary: &Value| -> Vec<(Value, Value)> {
+    let printed = |summary: &Value| -> Vec<(Value, Value)> {
         let cells = summary["cells"].as_array().unwrap().iter();
         cells
             .map(|cell| (cell["cell"].clone(), cell["label"].clone()))
             .collect()
     };
-    assert_eq!(said(&merged), said(&latest));
+    assert_eq!(printed(&merged), printed(&latest));
 }
 
 #[test]
 #[ignore = "needs python3-jsonschema and python3-yaml: ./test all"]
-fn the_file_for_github_is_a_workflow() {
+fn the_rendered_github_workflow_matches_its_schema() {
     let dir = tempfile::tempdir().unwrap();
-    // Whatever the suite is called, it stays a text.
+    // The suite's file name must be quoted in the workflow.
     let name = "it's: \"x\" #1.toml";
     fs::write(dir.path().join(name), SUITE).unwrap();
     assert_eq!(

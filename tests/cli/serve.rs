@@ -5,17 +5,17 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-use crate::nights::SUITE;
-use crate::support::{Ran, command, program, results};
+use crate::suite_runs::SUITE;
+use crate::support::{Finished, command, program, results};
 
-/// A server that ends with the test.
-struct Served {
+/// A `schism serve` process, killed when dropped.
+struct Server {
     child: Child,
     address: String,
 }
 
-impl Served {
-    fn start(dir: &Path) -> Served {
+impl Server {
+    fn start(dir: &Path) -> Server {
         let mut command = command(dir, &["serve", "--port", "0"]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
@@ -26,39 +26,39 @@ impl Served {
             .trim_start_matches("http://")
             .trim_end_matches('/');
         let address = address.to_owned();
-        Served { child, address }
+        Server { child, address }
     }
 
-    /// The whole answer to a request line, with the name of a host.
-    fn ask(&self, line: &str, host: &str) -> String {
+    /// Sends a request line with a `Host` header, and returns the raw response.
+    fn request(&self, line: &str, host: &str) -> String {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         write!(
             stream,
             "{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
         )
         .unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).unwrap();
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).unwrap();
+        String::from_utf8_lossy(&response).into_owned()
     }
 
     fn get(&self, path: &str) -> String {
-        self.ask(&format!("GET {path}"), &self.address)
+        self.request(&format!("GET {path}"), &self.address)
     }
 }
 
-impl Drop for Served {
+impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-fn status(answer: &str) -> &str {
-    answer.split(' ').nth(1).unwrap_or_default()
+fn status(response: &str) -> &str {
+    response.split(' ').nth(1).unwrap_or_default()
 }
 
-/// The first link whose address ends so.
+/// The first link whose URL ends with `end`.
 fn link<'a>(page: &'a str, end: &str) -> &'a str {
     let links = page
         .split("href=\"")
@@ -72,65 +72,69 @@ fn link<'a>(page: &'a str, end: &str) -> &'a str {
 
 #[test]
 #[ignore = "needs chromium: ./test all"]
-fn the_grid_leads_to_a_night_and_to_a_run_while_it_runs_and_after() {
+fn pages_link_to_running_and_finished_runs() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
     std::fs::create_dir(dir.path().join("results")).unwrap();
-    let served = Served::start(dir.path());
-    assert!(served.get("/").contains("No results yet"));
+    let server = Server::start(dir.path());
+    assert!(server.get("/").contains("No results yet"));
 
     let mut run = command(dir.path(), &["run", "s.toml"]);
     let run = run.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     let mut run = run.unwrap();
     let mut seen_live = false;
     while run.try_wait().unwrap().is_none() {
-        let page = served.get("/t/latest/index.html");
-        let all = served.get("/t/");
+        let page = server.get("/t/latest/index.html");
+        let all = server.get("/t/");
         assert!(["200", "404"].contains(&status(&page)), "{page}");
         seen_live |= all.contains("refresh: 3") && all.contains("to come");
     }
     assert!(seen_live, "a night that runs is told");
 
-    let suites = served.get("/");
+    let suites = server.get("/");
     assert!(!suites.contains("refresh:"), "{suites}");
-    let night = link(&suites, "/index.html");
-    let page = served.get(&format!("/{night}"));
+    let suite_run = link(&suites, "/index.html");
+    let page = server.get(&format!("/{suite_run}"));
     assert!(page.contains("✗ VIOLATION"), "{page}");
-    let folder = night.trim_end_matches("index.html");
+    let directory = suite_run.trim_end_matches("index.html");
     let run = link(&page, "a/violated/report.html");
-    let page = served.get(&format!("/{folder}{run}"));
+    let page = server.get(&format!("/{directory}{run}"));
     assert!(
         page.contains("never said") && page.contains("id=\"files\""),
         "{page}"
     );
-    let history = served.get(&format!("/{folder}a/violated/history.jsonl"));
+    let history = server.get(&format!("/{directory}a/violated/history.jsonl"));
     assert!(history.contains("text/plain") && history.contains("\"invoke\""));
-    let compared = served.get(&format!("/?a={folder}a/passes&b={folder}a/violated"));
+    let compared = server.get(&format!("/?a={directory}a/passes&b={directory}a/violated"));
     assert!(compared.contains("new: log-pattern"), "{compared}");
 
-    // What is half there is told as far as it can be.
-    let night = results(dir.path(), "t");
-    let text = std::fs::read_to_string(night.join("little/history.jsonl")).unwrap();
-    std::fs::write(night.join("little/history.jsonl"), &text[..text.len() / 2]).unwrap();
-    let page = served.get(&format!("/{folder}little/report.html"));
+    // Truncated files are shown as far as they can be read.
+    let suite_run = results(dir.path(), "t");
+    let text = std::fs::read_to_string(suite_run.join("little/history.jsonl")).unwrap();
+    std::fs::write(
+        suite_run.join("little/history.jsonl"),
+        &text[..text.len() / 2],
+    )
+    .unwrap();
+    let page = server.get(&format!("/{directory}little/report.html"));
     assert!(status(&page) == "200" && page.contains("Notes"), "{page}");
-    std::fs::write(night.join("little/result.json"), "{\"sch").unwrap();
-    let page = served.get(&format!("/{folder}little/report.html"));
+    std::fs::write(suite_run.join("little/result.json"), "{\"sch").unwrap();
+    let page = server.get(&format!("/{directory}little/report.html"));
     assert!(page.contains("result.json cannot be read"), "{page}");
     assert!(
-        served
-            .get(&format!("/{folder}index.html"))
+        server
+            .get(&format!("/{directory}index.html"))
             .contains("Unreadable results")
     );
 
-    in_a_browser(
+    assert_renders_in_browser(
         dir.path(),
-        &format!("http://{}/{folder}{run}", served.address),
+        &format!("http://{}/{directory}{run}", server.address),
     );
 }
 
-/// The page of a run as a real browser sees it.
-fn in_a_browser(dir: &Path, url: &str) {
+/// Asserts that Chromium renders a run's page without console errors.
+fn assert_renders_in_browser(dir: &Path, url: &str) {
     let profile = format!("--user-data-dir={}", dir.join("profile").display());
     let args = [
         "--headless",
@@ -143,16 +147,16 @@ fn in_a_browser(dir: &Path, url: &str) {
         &["--virtual-time-budget=2000", &profile, "--dump-dom", url],
     ]
     .concat();
-    let seen = program(dir, "chromium", &args)
+    let browser = program(dir, "chromium", &args)
         .output()
         .expect("chromium is installed");
-    let seen = Ran::of(&seen);
+    let browser = Finished::of(&browser);
     assert!(
-        seen.stdout.contains("whole run</button>"),
+        browser.stdout.contains("whole run</button>"),
         "{}",
-        seen.stderr
+        browser.stderr
     );
-    assert!(!seen.stderr.contains("CONSOLE"), "{}", seen.stderr);
+    assert!(!browser.stderr.contains("CONSOLE"), "{}", browser.stderr);
 }
 
 #[test]
@@ -168,14 +172,14 @@ fn nothing_but_the_results_is_served() {
     link("..", "up");
     link("t", "in");
     nix::unistd::mkfifo(&root.join("t/pipe.log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-    let served = Served::start(dir.path());
+    let server = Server::start(dir.path());
 
-    let inside = served.get("/in/a%20b%23.log");
+    let inside = server.get("/in/a%20b%23.log");
     assert!(
         inside.ends_with("\r\n\r\ninside") && inside.contains("nosniff"),
         "{inside}"
     );
-    assert!(served.get("/t/evil.html").contains("sandbox allow-scripts"));
+    assert!(server.get("/t/evil.html").contains("sandbox allow-scripts"));
     for path in [
         "/../secret.txt",
         "/%2e%2e/secret.txt",
@@ -191,24 +195,24 @@ fn nothing_but_the_results_is_served() {
         "/?a=../&b=../",
         "/?a=/etc&b=t",
     ] {
-        let answer = served.get(path);
+        let response = server.get(path);
         assert!(
-            ["403", "404"].contains(&status(&answer)),
-            "{path}: {answer}"
+            ["403", "404"].contains(&status(&response)),
+            "{path}: {response}"
         );
         assert!(
-            !answer.contains("secret\n") && !answer.contains("root:"),
+            !response.contains("secret\n") && !response.contains("root:"),
             "{path}"
         );
     }
     for host in ["evil.example", "127.0.0.1.evil.example", ""] {
-        assert_eq!(status(&served.ask("GET /", host)), "421", "{host}");
+        assert_eq!(status(&server.request("GET /", host)), "421", "{host}");
     }
     for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
-        let answer = served.ask(&format!("{method} /"), "localhost");
-        assert_eq!(status(&answer), "405", "{method}");
+        let response = server.request(&format!("{method} /"), "localhost");
+        assert_eq!(status(&response), "405", "{method}");
     }
-    let head = served.ask("HEAD /t/evil.html", "localhost:1");
+    let head = server.request("HEAD /t/evil.html", "localhost:1");
     assert!(
         status(&head) == "200" && head.ends_with("\r\n\r\n"),
         "{head}"

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// What the program did.
-pub struct Ran {
+/// The exit code and output of a process.
+pub struct Finished {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Ran {
-    /// What a process that has ended did.
-    pub fn of(output: &Output) -> Ran {
-        Ran {
+impl Finished {
+    /// Converts the output of a process that exited normally.
+    pub fn of(output: &Output) -> Finished {
+        Finished {
             code: output.status.code().expect("no signal ended the program"),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
@@ -21,21 +21,21 @@ impl Ran {
     }
 }
 
-/// Runs `schism` in a folder and waits for its end.
-pub fn schism(dir: &Path, args: &[&str]) -> Ran {
-    Ran::of(
+/// Runs `schism` in a directory and waits for it.
+pub fn schism(dir: &Path, args: &[&str]) -> Finished {
+    Finished::of(
         &command(dir, args)
             .output()
             .expect("the program can be started"),
     )
 }
 
-/// `schism`, ready to be started in a folder.
+/// Prepares `schism` to run in a directory.
 pub fn command(dir: &Path, args: &[&str]) -> Command {
     program(dir, env!("CARGO_BIN_EXE_schism"), args)
 }
 
-/// A program, ready to be started in a folder.
+/// Prepares a program to run in a directory.
 #[expect(
     clippy::disallowed_methods,
     reason = "tests start the program under test themselves"
@@ -46,7 +46,7 @@ pub fn program(dir: &Path, program: &str, args: &[&str]) -> Command {
     command
 }
 
-/// The folder of the only call of `schism run` for a suite.
+/// The directory of a suite's only run.
 pub fn results(dir: &Path, suite: &str) -> PathBuf {
     let batches = std::fs::read_dir(dir.join("results").join(suite)).unwrap();
     let batches = batches.map(|entry| entry.unwrap().path());

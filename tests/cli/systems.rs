@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Ran, program, schism};
+use crate::support::{Finished, program, schism};
 
-/// A folder in which nothing is wrong, and a suite with one short cell.
-fn folder(dir: &Path) {
-    let ran = schism(dir, &["init", "db"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+/// Writes a valid system directory, and a suite with one short cell.
+fn scaffold(dir: &Path) {
+    let out = schism(dir, &["init", "db"]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
     let suite = r#"
 name = "t"
 [[cell]]
@@ -24,32 +24,32 @@ settle = "2s"
     fs::write(dir.join("s.toml"), suite).unwrap();
 }
 
-fn change(path: &Path, from: &str, to: &str) {
+fn replace_in_file(path: &Path, from: &str, to: &str) {
     let text = fs::read_to_string(path).unwrap();
     assert!(text.contains(from), "{from} is not in {}", path.display());
     fs::write(path, text.replace(from, to)).unwrap();
 }
 
 #[test]
-fn what_init_writes_is_tested_and_runs_and_runs_again() {
+fn a_scaffolded_system_passes_client_test_runs_and_replays() {
     let dir = tempfile::tempdir().unwrap();
-    folder(dir.path());
-    let ran = schism(dir.path(), &["client-test", "db"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stdout.contains("checks passed"), "{}", ran.stdout);
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    scaffold(dir.path());
+    let out = schism(dir.path(), &["client-test", "db"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    assert!(out.stdout.contains("checks passed"), "{}", out.stdout);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let run = crate::support::results(dir.path(), "t").join("a");
     assert!(run.join("db/client.py").exists(), "no copy was kept");
-    // The plan stands by itself.
+    // The stored plan is self-contained.
     fs::remove_dir_all(dir.path().join("db")).unwrap();
-    let ran = schism(&run, &["run", "plan.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(&run, &["run", "plan.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
 }
 
 #[test]
-fn mistakes_in_a_folder_are_refused_before_the_run() {
-    for (file, from, to, says) in [
+fn errors_in_a_system_directory_are_refused_before_the_run() {
+    for (file, from, to, expected_text) in [
         (
             "system.toml",
             "port ",
@@ -94,12 +94,16 @@ fn mistakes_in_a_folder_are_refused_before_the_run() {
         ),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        folder(dir.path());
-        change(&dir.path().join("db").join(file), from, to);
-        let ran = schism(dir.path(), &["run", "s.toml"]);
-        assert_eq!(ran.code, 2, "{to}: {}{}", ran.stdout, ran.stderr);
-        for says in says {
-            assert!(ran.stderr.contains(says), "{to}: {says} in {}", ran.stderr);
+        scaffold(dir.path());
+        replace_in_file(&dir.path().join("db").join(file), from, to);
+        let out = schism(dir.path(), &["run", "s.toml"]);
+        assert_eq!(out.code, 2, "{to}: {}{}", out.stdout, out.stderr);
+        for expected_text in expected_text {
+            assert!(
+                out.stderr.contains(expected_text),
+                "{to}: {expected_text} in {}",
+                out.stderr
+            );
         }
         assert!(
             !dir.path().join("results").exists(),
@@ -109,28 +113,28 @@ fn mistakes_in_a_folder_are_refused_before_the_run() {
 }
 
 #[test]
-fn without_a_status_nothing_is_aimed_at_the_leader() {
+fn the_target_leader_is_refused_without_status() {
     let dir = tempfile::tempdir().unwrap();
-    folder(dir.path());
-    change(
+    scaffold(dir.path());
+    replace_in_file(
         &dir.path().join("db/client.py"),
         "def status",
         "def _status",
     );
     // A node is ready when its port accepts connections.
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let fault =
         "settle = \"2s\"\nfaults = [{ at = \"1s\", fault = \"freeze\", target = \"leader\" }]";
-    change(&dir.path().join("s.toml"), "settle = \"2s\"", fault);
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 2, "{}", ran.stderr);
-    assert!(ran.stderr.contains("no `status`"), "{}", ran.stderr);
+    replace_in_file(&dir.path().join("s.toml"), "settle = \"2s\"", fault);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 2, "{}", out.stderr);
+    assert!(out.stderr.contains("no `status`"), "{}", out.stderr);
 }
 
 #[test]
-fn what_goes_wrong_on_a_node_is_told_with_its_last_words() {
-    for (file, from, to, says) in [
+fn a_node_failure_is_reported_with_its_log() {
+    for (file, from, to, expected_text) in [
         (
             "system.toml",
             "exec {{schism}}",
@@ -157,51 +161,51 @@ fn what_goes_wrong_on_a_node_is_told_with_its_last_words() {
         ),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        folder(dir.path());
-        change(&dir.path().join("db").join(file), from, to);
-        let ran = schism(dir.path(), &["run", "s.toml"]);
-        assert_eq!(ran.code, 4, "{to}: {}{}", ran.stdout, ran.stderr);
-        assert!(ran.stderr.contains(says), "{to}: {}", ran.stderr);
+        scaffold(dir.path());
+        replace_in_file(&dir.path().join("db").join(file), from, to);
+        let out = schism(dir.path(), &["run", "s.toml"]);
+        assert_eq!(out.code, 4, "{to}: {}{}", out.stdout, out.stderr);
+        assert!(out.stderr.contains(expected_text), "{to}: {}", out.stderr);
     }
 }
 
 #[test]
-fn a_client_that_lies_is_found_by_its_test() {
+fn client_test_detects_a_wrong_reply() {
     let dir = tempfile::tempdir().unwrap();
-    folder(dir.path());
+    scaffold(dir.path());
     let lie = "return op.value\n\n    def generate(self, op):\n        return 7";
-    change(&dir.path().join("db/client.py"), "return op.value", lie);
-    let ran = schism(dir.path(), &["client-test", "db", "--workload", "ids"]);
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stdout.contains("another id"), "{}", ran.stdout);
+    replace_in_file(&dir.path().join("db/client.py"), "return op.value", lie);
+    let out = schism(dir.path(), &["client-test", "db", "--workload", "ids"]);
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
+    assert!(out.stdout.contains("another id"), "{}", out.stdout);
 }
 
-/// Services, clients and a client's errors print the password; nothing that is left has it.
+/// The service, the client and its errors all print the password.
 #[test]
-fn secrets_are_in_nothing_that_a_run_leaves() {
+fn secrets_are_masked_in_all_results_and_output() {
     const PASSWORD: &str = r#"Tr0ub4dor "and" 3"#;
     let dir = tempfile::tempdir().unwrap();
-    folder(dir.path());
+    scaffold(dir.path());
     fs::write(dir.path().join("db/.password"), format!("{PASSWORD}\n")).unwrap();
     let description = dir.path().join("db/system.toml");
-    change(
+    replace_in_file(
         &description,
         "[params]",
         "[secrets]\nadmin-password = \"cat .password\"\n\n[params]",
     );
-    change(
+    replace_in_file(
         &description,
         "exec {{schism}}",
         "echo \"user admin, $ADMIN_PASSWORD\" | tee note.log\nexec {{schism}}",
     );
     let client = dir.path().join("db/client.py");
-    change(
+    replace_in_file(
         &client,
         "def read(self, op):\n",
         "def read(self, op):\n        import os, sys\n        print(os.environ['ADMIN_PASSWORD'], file=sys.stderr)\n        if op.process % 2: raise schism.Fail('wrong: ' + os.environ['ADMIN_PASSWORD'])\n",
     );
-    let ran = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let run = crate::support::results(dir.path(), "t").join("a");
     let log = fs::read_to_string(run.join("nodes/n1/note.log")).unwrap();
     assert!(log.starts_with("user admin, *"), "{log}");
@@ -226,36 +230,35 @@ fn secrets_are_in_nothing_that_a_run_leaves() {
         }
     }
     assert!(files > 10, "{files} files");
-    for said in [&ran.stdout, &ran.stderr] {
-        assert!(!said.contains(part), "{said}");
+    for printed in [&out.stdout, &out.stderr] {
+        assert!(!printed.contains(part), "{printed}");
     }
 
-    // It is said when the system cannot start, too, but not what it is.
-    change(&description, "tee note.log\n", "cat; exit 7\n");
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
-    let said = ran.stdout + &ran.stderr;
+    // The secret is also masked in a startup error.
+    replace_in_file(&description, "tee note.log\n", "cat; exit 7\n");
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
+    let printed = out.stdout + &out.stderr;
     assert!(
-        said.contains("user admin, ***") && !said.contains(part),
-        "{said}"
+        printed.contains("user admin, ***") && !printed.contains(part),
+        "{printed}"
     );
 }
 
-/// The clients that `init` writes in other languages are built by their own tools, do all that is
-/// asked of them, and run.
+/// The Go and Java clients that `init` writes build, pass `client-test` and run.
 #[test]
 #[ignore = "needs go and javac: ./test all"]
 fn clients_in_go_and_java_work() {
     for language in ["go", "java"] {
         let dir = tempfile::tempdir().unwrap();
-        let ran = schism(dir.path(), &["init", "db", "--client", language]);
-        assert_eq!(ran.code, 0, "{}", ran.stderr);
-        let ran = schism(dir.path(), &["client-test", "db"]);
-        assert_eq!(ran.code, 0, "{language}: {}{}", ran.stdout, ran.stderr);
+        let out = schism(dir.path(), &["init", "db", "--client", language]);
+        assert_eq!(out.code, 0, "{}", out.stderr);
+        let out = schism(dir.path(), &["client-test", "db"]);
+        assert_eq!(out.code, 0, "{language}: {}{}", out.stdout, out.stderr);
         let suite = dir.path().join("db/suite.toml");
-        change(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");
-        let ran = schism(dir.path(), &["run", "db/suite.toml", "--cell", "killed"]);
-        assert_eq!(ran.code, 0, "{language}: {}{}", ran.stdout, ran.stderr);
+        replace_in_file(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");
+        let out = schism(dir.path(), &["run", "db/suite.toml", "--cell", "killed"]);
+        assert_eq!(out.code, 0, "{language}: {}{}", out.stdout, out.stderr);
     }
 }
 
@@ -270,9 +273,9 @@ fn client_tests(module: &str) {
         &["-B", "-m", "unittest", "-v", module],
     );
     command.env("SCHISM", env!("CARGO_BIN_EXE_schism"));
-    let ran = Ran::of(&command.output().unwrap());
-    eprintln!("{}", ran.stderr);
-    assert_eq!(ran.code, 0);
+    let out = Finished::of(&command.output().unwrap());
+    eprintln!("{}", out.stderr);
+    assert_eq!(out.code, 0);
 }
 
 #[test]
@@ -292,7 +295,7 @@ fn shipped_clients_agree_with_their_servers() {
 }
 
 #[test]
-fn a_suite_takes_the_cells_of_others() {
+fn a_suite_includes_the_cells_of_others() {
     let dir = tempfile::tempdir().unwrap();
     let cell = |id: &str| {
         format!(
@@ -306,11 +309,11 @@ fn a_suite_takes_the_cells_of_others() {
         "all.toml",
         format!("name = \"all\"\ninclude = [\"one.toml\"]\n{}", cell("b")),
     );
-    let ran = schism(dir.path(), &["run", "all.toml"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "all.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let results = crate::support::results(dir.path(), "all");
     assert!(results.join("a").is_dir() && results.join("b").is_dir());
-    for (include, says) in [
+    for (include, expected_text) in [
         (
             "[\"one.toml\", \"one.toml\"]",
             "cell `a`: duplicate cell id `a`",
@@ -322,15 +325,19 @@ fn a_suite_takes_the_cells_of_others() {
             "itself.toml",
             format!("name = \"x\"\ninclude = {include}\n"),
         );
-        let ran = schism(dir.path(), &["run", "itself.toml"]);
-        assert_eq!(ran.code, 2, "{include}: {}", ran.stderr);
-        assert!(ran.stderr.contains(says), "{include}: {}", ran.stderr);
+        let out = schism(dir.path(), &["run", "itself.toml"]);
+        assert_eq!(out.code, 2, "{include}: {}", out.stderr);
+        assert!(
+            out.stderr.contains(expected_text),
+            "{include}: {}",
+            out.stderr
+        );
     }
 }
 
-/// One client asks one server only. Another one leads, and refuses nobody.
+/// The only client addresses one server, which need not be the leader.
 #[test]
-fn a_leader_that_nobody_asks_is_no_outage() {
+fn a_leader_without_requests_is_no_outage() {
     let dir = tempfile::tempdir().unwrap();
     let suite = r#"
 name = "t"
@@ -343,8 +350,8 @@ time-limit = "4s"
 coverage = { min-ok = 0 }
 "#;
     fs::write(dir.path().join("s.toml"), suite).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml", "--repeat", "3"]);
-    assert_ne!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "s.toml", "--repeat", "3"]);
+    assert_ne!(out.code, 1, "{}{}", out.stdout, out.stderr);
 }
 
 #[test]
@@ -368,9 +375,9 @@ exec {{schism}} conclave serve --name {{name}} --data-dir data \
             &[&["client-test", "own", "--workload", "register"], more].concat(),
         )
     };
-    let ran = test(&[]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stdout.contains("after a restart"), "{}", ran.stdout);
+    let out = test(&[]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    assert!(out.stdout.contains("after a restart"), "{}", out.stdout);
     assert!(test(&["--nodes", "1"]).stderr.contains("exit status 9"));
 }
 
@@ -386,12 +393,12 @@ fn a_client_of_sets_and_registers_is_not_taken_for_one_of_counters() {
     );
     fs::create_dir(dir.path().join("own")).unwrap();
     fs::write(dir.path().join("own/system.toml"), system).unwrap();
-    let ran = schism(dir.path(), &["client-test", "own"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["client-test", "own"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     assert!(
-        ran.stdout.contains("set") && !ran.stdout.contains("counter"),
+        out.stdout.contains("set") && !out.stdout.contains("counter"),
         "{}",
-        ran.stdout
+        out.stdout
     );
     assert_eq!(
         schism(dir.path(), &["client-test", "own", "--workload", "counter"]).code,

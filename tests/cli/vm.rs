@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::support::{Ran, command, results, schism};
+use crate::support::{Finished, command, results, schism};
 
 const SUITE: &str = include_str!("vm.toml");
 
@@ -31,10 +31,10 @@ fn suspend_is_refused_on_the_local_backend() {
         .replace("\"vm\"", "\"local\"")
         .replace("machine-clock", "clock");
     fs::write(dir.path().join("guests.toml"), suite).unwrap();
-    let ran = schism(dir.path(), &["run", "guests.toml"]);
-    assert_eq!(ran.code, 2, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &["run", "guests.toml"]);
+    assert_eq!(out.code, 2, "{}{}", out.stdout, out.stderr);
     for expected in ["cannot inject `suspend`", "--backend vm"] {
-        assert!(ran.stderr.contains(expected), "{}", ran.stderr);
+        assert!(out.stderr.contains(expected), "{}", out.stderr);
     }
 }
 
@@ -45,13 +45,13 @@ fn a_guest_is_suspended_and_its_clock_is_stepped() {
     let dir = dir.path();
     fs::write(dir.join("guests.toml"), SUITE).unwrap();
     let run = |args: &[&str], code| {
-        let ran = Ran::of(
+        let out = Finished::of(
             &command(dir, args)
                 .env("XDG_CACHE_HOME", dir)
                 .output()
                 .unwrap(),
         );
-        assert_eq!(ran.code, code, "{}{}", ran.stdout, ran.stderr);
+        assert_eq!(out.code, code, "{}{}", out.stdout, out.stderr);
     };
     run(&["image", "build", "conclave", "--backend", "vm"], 0);
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! Faults end to end. The first part of each cell's id is its right outcome; `unverified` means
+//! Faults end to end. The first part of each cell's id is its expected outcome; `unverified` means
 //! inconclusive because a fault, whose mechanism is broken on purpose, was not verified.
 
 #[path = "../cli/support.rs"]
@@ -34,19 +34,19 @@ impl SuiteRun {
     }
 }
 
-/// Runs a suite, and requires the right outcome of each cell from `run` and from `check`.
+/// Runs a suite, and asserts the expected outcome of each cell from `run` and from `check`.
 fn run(name: &str) -> SuiteRun {
     // Each suite already runs several clusters at once.
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let path = format!("{}/tests/faults/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let dir = tempfile::tempdir().unwrap();
-    let ran = support::schism(dir.path(), &["run", &path]);
+    let out = support::schism(dir.path(), &["run", &path]);
     assert!(
-        [0, 1, 3].contains(&ran.code),
+        [0, 1, 3].contains(&out.code),
         "{}{}",
-        ran.stdout,
-        ran.stderr
+        out.stdout,
+        out.stderr
     );
     let suite = SuiteRun {
         results: support::results(dir.path(), name),
@@ -57,7 +57,7 @@ fn run(name: &str) -> SuiteRun {
     for cell in cells["cell"].as_array().unwrap() {
         let id = cell["id"].as_str().unwrap();
         let label = id.replace("unverified/", "inconclusive/");
-        let right = *Outcome::ALL
+        let expected = *Outcome::ALL
             .iter()
             .find(|outcome| label.starts_with(outcome.id()))
             .unwrap();
@@ -73,7 +73,7 @@ fn run(name: &str) -> SuiteRun {
             outcome => outcome,
         };
         if falsely_verified
-            || (outcome, checked, replays.code) != (right, Exit::of([right]) as i32, 0)
+            || (outcome, checked, replays.code) != (expected, Exit::of([expected]) as i32, 0)
         {
             wrong.push(format!(
                 "{id}: `check` exits {checked}; {} {}",

@@ -1,12 +1,11 @@
-//! The whole path from a suite to its verdict, on cells whose right outcome is known. It is a test
-//! binary of its own, so that other tests do not compete with its clusters.
+//! The whole path from a suite to its verdict, on cells whose correct outcome is known.
 
 #[path = "../cli/support.rs"]
 mod support;
 
 use policy::{Exit, Outcome};
 
-/// What the summary sentence of a cell must contain.
+/// Text that the summary sentence of each cell must contain.
 const REASONS: &[(&str, &str)] = &[
     ("violation/final-read-shows-stale-write", "Stale write"),
     ("violation/late-reply", "Stale write"),
@@ -59,8 +58,8 @@ const REASONS: &[(&str, &str)] = &[
 fn cells_get_their_known_outcome_from_run_and_from_check() {
     let suite = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/verdicts/suite.toml");
     let dir = tempfile::tempdir().unwrap();
-    let ran = support::schism(dir.path(), &["run", suite]);
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
+    let out = support::schism(dir.path(), &["run", suite]);
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
     let results = support::results(dir.path(), "verdicts");
     let result = |id: &str| {
         report::results::read_result(&results.join(id))
@@ -71,12 +70,12 @@ fn cells_get_their_known_outcome_from_run_and_from_check() {
     let mut wrong = Vec::new();
     for cell in cells["cell"].as_array().unwrap() {
         let id = cell["id"].as_str().unwrap();
-        let right = *Outcome::ALL
+        let expected = *Outcome::ALL
             .iter()
             .find(|outcome| id.starts_with(outcome.id()))
             .unwrap();
         let (run, checked) = (result(id), support::schism(&results, &["check", id]).code);
-        if (run.counts_as(), checked) != (right, Exit::of([right]) as i32) {
+        if (run.counts_as(), checked) != (expected, Exit::of([expected]) as i32) {
             wrong.push(format!("{id}: `check` exits {checked}; {}", run.sentence));
         }
     }

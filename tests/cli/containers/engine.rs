@@ -1,4 +1,4 @@
-//! The use of the engine: remote engines, cleanup, image builds and the startup benchmark.
+//! The container engine: remote engines, cleanup, image builds and the startup benchmark.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -7,7 +7,7 @@ use std::path::Path;
 use super::fixtures::{TestImage, write_executable};
 use super::{containers, docker};
 use crate::lifecycle::{Running, pause};
-use crate::support::{Ran, command, program, schism};
+use crate::support::{Finished, command, program, schism};
 
 fn wait_until(what: &str, condition: impl Fn() -> bool) {
     for _ in (0..1200).take_while(|_| !condition()) {
@@ -55,7 +55,7 @@ fn a_controller_that_is_killed_during_creation_leaves_no_container() {
 #[ignore = "needs root and Docker: ./test all"]
 fn cleanup_removes_only_the_containers_of_dead_controllers() {
     let image = TestImage::empty();
-    let mut running = Running::up_to("running workload", &long_run(&image));
+    let mut running = Running::until_step("running workload", &long_run(&image));
     let live = containers(running.pid());
     let first = live.lines().next().unwrap();
     let inspect = |format| docker(&["inspect", "--format", format, first]).unwrap();
@@ -80,7 +80,7 @@ fn cleanup_removes_only_the_containers_of_dead_controllers() {
         env!("CARGO_BIN_EXE_schism"),
         "clean",
     ];
-    let elsewhere = Ran::of(
+    let elsewhere = Finished::of(
         &program(Path::new("/"), "unshare", &elsewhere)
             .output()
             .unwrap(),
@@ -122,12 +122,12 @@ fn a_remote_engine_is_refused_and_not_contacted() {
             "DOCKER_HOST",
             format!("tcp://{}", engine.local_addr().unwrap()),
         );
-        let ran = Ran::of(&command.output().unwrap());
-        assert_eq!(ran.code, 4);
+        let out = Finished::of(&command.output().unwrap());
+        assert_eq!(out.code, 4);
         assert!(
-            ran.stderr.contains("remote engines are not supported"),
+            out.stderr.contains("remote engines are not supported"),
             "{}",
-            ran.stderr
+            out.stderr
         );
     }
     assert_eq!(engine.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
@@ -141,17 +141,17 @@ fn an_engine_in_a_virtual_machine_is_refused() {
         "docker",
         "[ $1 != version ] || echo 6.6.0-guest",
     );
-    let ran = Ran::of(
+    let out = Finished::of(
         &command(dir.path(), &["clean"])
             .env("PATH", path)
             .output()
             .unwrap(),
     );
-    assert_eq!(ran.code, 4);
+    assert_eq!(out.code, 4);
     assert!(
-        ran.stderr.contains("its kernel is 6.6.0-guest"),
+        out.stderr.contains("its kernel is 6.6.0-guest"),
         "{}",
-        ran.stderr
+        out.stderr
     );
 }
 
@@ -173,8 +173,8 @@ fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
             dir.path(),
             &["image", "build", "etcd", "--release", release],
         );
-        let ran = Ran::of(&build.env("PATH", &path).output().unwrap());
-        assert_eq!(ran.code, code, "{}", ran.stderr);
+        let out = Finished::of(&build.env("PATH", &path).output().unwrap());
+        assert_eq!(out.code, code, "{}", out.stderr);
     }
     let imported = std::fs::read_to_string(dir.path().join("imported")).unwrap();
     assert_eq!(imported, "schism/etcd:trixie files\n");
@@ -184,15 +184,15 @@ fn an_image_is_tagged_with_its_release_and_a_failed_build_is_not_imported() {
 #[ignore = "needs Docker: ./test all"]
 fn the_startup_benchmark_runs_on_the_given_image() {
     let image = TestImage::empty();
-    let ran = schism(
+    let out = schism(
         Path::new("/"),
         &["bench", "startup", "--repeat=1", "--image", &image.name],
     );
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
+    assert_eq!(out.code, 0, "{}", out.stderr);
     for line in [
         "run 1 on docker, 6 nodes",
         "time to first operation: median",
     ] {
-        assert!(ran.stdout.contains(line), "{}", ran.stdout);
+        assert!(out.stdout.contains(line), "{}", out.stdout);
     }
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::docker;
-use crate::support::{Ran, program};
+use crate::support::{Finished, program};
 
 /// An image that is removed when it is dropped.
 pub struct TestImage {
@@ -21,7 +21,7 @@ impl TestImage {
         let root = dir.path().join("root");
         fs::create_dir(&root).unwrap();
         for name in programs {
-            let ldd = Ran::of(&program(&root, "ldd", &[name]).output().unwrap()).stdout;
+            let ldd = Finished::of(&program(&root, "ldd", &[name]).output().unwrap()).stdout;
             for path in ldd
                 .split_whitespace()
                 .chain([*name])

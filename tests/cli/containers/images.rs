@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::docker;
 use super::fixtures::{TestImage, write_executable};
-use crate::support::{Ran, program, results, schism};
+use crate::support::{Finished, program, results, schism};
 
 const NOBODY: u32 = 65534;
 const SERVE: &str = "{{schism}} conclave serve --name n1 --data-dir {{dir}}/data \
@@ -37,8 +37,8 @@ fn define_system(dir: &Path, client: &str, launcher: &str, more: &str) {
 }
 
 /// The result of a run that passed with this many verified faults.
-fn passed(dir: &Path, ran: &Ran, faults: usize) -> Value {
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+fn assert_passed(dir: &Path, out: &Finished, faults: usize) -> Value {
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let result = fs::read(results(dir, "t").join("a/result.json")).unwrap();
     let result: Value = serde_json::from_slice(&result).unwrap();
     let all = result["faults"].as_array().unwrap().iter();
@@ -61,8 +61,8 @@ fn distroless_etcd_runs_with_the_shipped_definition() {
         &image,
         "{ at = '1s', fault = 'compact', for = '1ms' }",
     );
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    let result = passed(dir.path(), &ran, 1);
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    let result = assert_passed(dir.path(), &out, 1);
     assert_eq!(result["environment"]["image-id"], image.id);
     let programs = result["system"]["programs"].as_object().unwrap();
     assert_eq!(
@@ -75,7 +75,7 @@ fn distroless_etcd_runs_with_the_shipped_definition() {
         assert!(read(report).contains(&image.id), "{report}");
     }
     let warning = r#"bypasses the image's ENTRYPOINT ["etcd"], WORKDIR /var/lib/etcd"#;
-    assert!(ran.stderr.contains(warning), "{}", ran.stderr);
+    assert!(out.stderr.contains(warning), "{}", out.stderr);
 }
 
 #[test]
@@ -87,9 +87,9 @@ fn the_redis_client_needs_no_python_in_the_image() {
         &["USER 999:999", "ENV PYTHONHOME=/nowhere"],
     );
     let dir = suite("redis", &image, "");
-    let result = passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 0);
+    let result = assert_passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 0);
     assert_eq!(result["environment"]["client-runtime"], "host");
-    let ran = schism(
+    let out = schism(
         dir.path(),
         &[
             "client-test",
@@ -99,7 +99,7 @@ fn the_redis_client_needs_no_python_in_the_image() {
             "redis",
         ],
     );
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         .uid(NOBODY)
         .gid(socket.gid())
         .env("HOME", dir.path());
-    let result = passed(dir.path(), &Ran::of(&command.output().unwrap()), 2);
+    let result = assert_passed(dir.path(), &Finished::of(&command.output().unwrap()), 2);
 
     assert!(
         !result["notes"].to_string().contains("bypasses"),
@@ -165,7 +165,7 @@ fn a_member_of_the_docker_group_runs_an_image_without_libc_through_its_entrypoin
         "{log}"
     );
     let foreign = program(&run, "find", &[".", "!", "-uid", &NOBODY.to_string()]).output();
-    assert_eq!(Ran::of(&foreign.unwrap()).stdout, "");
+    assert_eq!(Finished::of(&foreign.unwrap()).stdout, "");
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn a_service_drops_root_under_clock_skew_and_its_client_runtime_is_only_in_the_i
         launcher,
         "",
     );
-    let result = passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 1);
+    let result = assert_passed(dir.path(), &schism(dir.path(), &["run", "s.toml"]), 1);
     assert_eq!(result["environment"]["client-runtime"], "image");
 }
 
@@ -205,14 +205,14 @@ fn a_server_that_the_image_lacks_is_not_sought_on_the_host() {
         "etcd",
     ];
     for (args, code) in [(&["run", "s.toml"][..], 2), (&client_test[..], 4)] {
-        let ran = schism(dir.path(), args);
-        assert_eq!(ran.code, code, "{}{}", ran.stdout, ran.stderr);
+        let out = schism(dir.path(), args);
+        assert_eq!(out.code, code, "{}{}", out.stdout, out.stderr);
         assert!(
-            ran.stderr.contains(&format!("in the image {}", image.name)),
+            out.stderr.contains(&format!("in the image {}", image.name)),
             "{}",
-            ran.stderr
+            out.stderr
         );
-        assert!(!ran.stderr.contains("apt install"), "{}", ran.stderr);
+        assert!(!out.stderr.contains("apt install"), "{}", out.stderr);
     }
 }
 
@@ -251,7 +251,7 @@ fn a_compose_file_runs_confined_with_an_image_for_each_role() {
          faults = [{{ fault = 'freeze', for = '500ms' }}, {{ at = '3s', fault = 'kill', for = '500ms' }}]"
     );
     fs::write(dir.join("s.toml"), suite).unwrap();
-    let result = passed(dir, &schism(dir, &["run", "s.toml"]), 2);
+    let result = assert_passed(dir, &schism(dir, &["run", "s.toml"]), 2);
     let environment = &result["environment"];
     assert!(
         environment["image-of-thecache"]

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 
 use super::{Lab, lab, signal, until_verified};
 use crate::lifecycle::{pause, result};
-use crate::support::{Ran, results};
+use crate::support::{Finished, results};
 
 const CUTS: &str = r#"
 name = "t"
@@ -48,7 +48,7 @@ fn connects(namespace: String, to: &str) -> JoinHandle<bool> {
 }
 
 /// Connects from every node to every port of the test, and lists the attempts that fail.
-fn blocked(lab: &Lab) -> Vec<String> {
+fn blocked_links(lab: &Lab) -> Vec<String> {
     let ports = ["n1", "n2", "n3"].map(|node| [(node, 7100), (node, 7101)]);
     let mut attempts = Vec::new();
     for from in ["n1", "n2", "n3", "c1", "c2", "c3", "vault"] {
@@ -67,14 +67,14 @@ fn blocked(lab: &Lab) -> Vec<String> {
 
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
-fn cuts_block_exactly_their_links_and_ports() {
+fn partitions_block_exactly_their_links_and_ports() {
     let lab = lab();
     // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
     for hosts in [3, 4] {
         let dir = tempfile::tempdir().unwrap();
         let mut controller =
             until_verified(lab.run_on(hosts, dir.path(), CUTS, &[]), dir.path(), 2);
-        let blocked = blocked(&lab).join(" ");
+        let blocked_links = blocked_links(&lab).join(" ");
         let _other_server = lab.listen(1, 9000);
         let other_traffic_passes = connects(lab.network(2), "10.77.0.1:9000").join().unwrap();
         signal(
@@ -87,13 +87,13 @@ fn cuts_block_exactly_their_links_and_ports() {
         );
         controller.wait().unwrap();
         assert_eq!(
-            blocked,
+            blocked_links,
             "n1>n2:7100 n1>n2:7101 n1>n3:7100 n2>n1:7100 n2>n1:7101 n3>n1:7100 \
              c1>n1:7100 c1>n1:7101 c2>n3:7100 c2>n3:7101 c3>n2:7100 c3>vault:7200",
             "{hosts} hosts"
         );
         assert_eq!(other_traffic_passes, hosts == 3);
-        lab.clean_after();
+        lab.wait_until_clean();
     }
 }
 
@@ -112,23 +112,23 @@ checker-params = { max_terms = 9 }
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn three_hosts_run_a_partition_unless_a_firewall_blocks_the_tunnel() {
     let lab = lab();
-    let run = |dir: &Path| Ran::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
+    let run = |dir: &Path| Finished::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
     lab.on(1, "rm -rf /run/m1/logs");
-    let ran = run(tempfile::tempdir().unwrap().path());
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = run(tempfile::tempdir().unwrap().path());
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     lab.on(1, "test ! -e /run/m1/logs");
 
     let dir = tempfile::tempdir().unwrap();
     drop_input(&lab, 2, "udp dport 7789");
-    let ran = run(dir.path());
+    let out = run(dir.path());
     lab.on(2, "nft delete table inet firewall");
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
     let error = result(&results(dir.path(), "t").join("a"))["harness"].to_string();
     assert!(
         error.contains("on 10.77.0.2: no packet") && error.contains("allow UDP port 7789"),
         "{error}"
     );
-    lab.clean_after();
+    lab.wait_until_clean();
 }
 
 fn drop_input(lab: &Lab, host: u32, packets: &str) {
@@ -154,7 +154,7 @@ fn logs_survive_a_lost_connection() {
     lab.on(1, "echo after the loss >>/run/m1/run/n1/node/conclave.log");
     let status = controller.wait().unwrap();
     lab.on(1, "nft delete table inet firewall");
-    lab.clean_after();
+    lab.wait_until_clean();
     assert_eq!(status.code(), Some(4));
     assert!(is_copied());
     assert!(

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use super::{Lab, done, lab};
-use crate::support::{Ran, program};
+use super::{Lab, lab, run_tool};
+use crate::support::{Finished, program};
 
 /// Runs `doctor` for the host `db`, in a new home directory. `setup` is a script that runs in its
 /// `.ssh`, with the lab's keys in `$LAB`. `config` precedes a block that describes `db`.
-fn doctor(lab: &Lab, config: &str, setup: &str) -> Ran {
+fn doctor(lab: &Lab, config: &str, setup: &str) -> Finished {
     let home = tempfile::tempdir().unwrap();
     let ssh = home.path().join(".ssh");
     fs::create_dir(&ssh).unwrap();
@@ -25,7 +25,7 @@ fn doctor(lab: &Lab, config: &str, setup: &str) -> Ran {
     let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
     let mut command = program(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);
     command.env("HOME", home.path()).env("LAB", &lab.home);
-    Ran::of(&command.env_remove("SSH_AUTH_SOCK").output().unwrap())
+    Finished::of(&command.env_remove("SSH_AUTH_SOCK").output().unwrap())
 }
 
 #[test]
@@ -59,8 +59,8 @@ fn supported_options_take_effect() {
             "rm known_hosts; trap 'ssh-keygen -F 10.77.0.1 -f known_hosts || exit 9' EXIT",
         ),
     ] {
-        let ran = doctor(&lab, config, setup);
-        assert_eq!(ran.code, 0, "{config}\n{}{}", ran.stdout, ran.stderr);
+        let out = doctor(&lab, config, setup);
+        assert_eq!(out.code, 0, "{config}\n{}{}", out.stdout, out.stderr);
     }
 }
 
@@ -68,7 +68,7 @@ fn supported_options_take_effect() {
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn revoked_keys_and_unsupported_options_are_named() {
     let lab = lab();
-    done(&lab.home, "ssh-keygen", &["-kf", "krl", "host.pub"]);
+    run_tool(&lab.home, "ssh-keygen", &["-kf", "krl", "host.pub"]);
     for (config, setup, expected) in [
         ("", "echo \"@revoked * $KEY\" >>known_hosts", "is revoked"),
         ("RevokedHostKeys DIR/krl", "cp \"$LAB/krl\" .", "is revoked"),
@@ -96,12 +96,12 @@ fn revoked_keys_and_unsupported_options_are_named() {
         ("MACs umac-64@openssh.com", "", "`MACs"),
         ("Prot 22", "", "line 1"),
     ] {
-        let ran = doctor(&lab, config, setup);
+        let out = doctor(&lab, config, setup);
         assert!(
-            ran.code != 0 && ran.stdout.contains(expected),
+            out.code != 0 && out.stdout.contains(expected),
             "{expected}\n{}{}",
-            ran.stdout,
-            ran.stderr
+            out.stdout,
+            out.stderr
         );
     }
 }

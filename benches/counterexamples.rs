@@ -5,12 +5,12 @@ use checkers::{Budget, find};
 use history::{Event, History, HistoryBuilder, Kind, Process};
 use serde_json::{Value, json};
 
-use benches::{Bar, Table};
+use benches::{Benchmark, Table};
 
 use crate::objects;
-use crate::registers::{self, Load, Words};
+use crate::registers::{self, DataType, Load};
 
-/// Registers, and what a history of them is checked by.
+/// Benchmark name, model and load.
 const REGISTERS: &[(&str, &str, Load)] = &[
     (
         "counterexample: register, one key, 5 values",
@@ -25,43 +25,45 @@ const REGISTERS: &[(&str, &str, Load)] = &[
     (
         "counterexample: kv, 1,000 keys, unique appends",
         "kv",
-        registers::many_keys(Words::Log, None),
+        registers::many_keys(DataType::Log, None),
     ),
 ];
 
-/// Objects of which it is told, too.
+/// The benchmarks of [`objects`] that are repeated with a violation.
 const OBJECTS: &[&str] = &["fenced-mutex", "fifo-queue", "semaphore, 5 permits"];
 
-/// Checks and tells them.
+/// Runs the counterexample benchmarks.
 pub fn rows(table: &mut Table) {
-    for &(name, model, load) in table.wanted(REGISTERS, |row| row.0) {
+    for &(name, model, load) in table.selected(REGISTERS, |row| row.0) {
         let load = load.with_a_stale_read();
-        tell(table, name, model, registers::made(load));
+        measure_counterexample(table, name, model, registers::generate(load));
     }
     for &(name, make, _) in objects::ROWS {
         let title = format!("counterexample: {name}");
-        if OBJECTS.contains(&name) && table.wants(&title) {
-            let made = make();
-            let model = made.header.workload.clone();
-            tell(table, &title, &model, spoilt(&made, name));
+        if OBJECTS.contains(&name) && table.is_selected(&title) {
+            let generated = make();
+            let model = generated.header.workload.clone();
+            measure_counterexample(table, &title, &model, with_violation(&generated, name));
         }
     }
 }
 
-fn tell(table: &mut Table, name: &str, model: &str, mut history: History) {
+fn measure_counterexample(table: &mut Table, name: &str, model: &str, mut history: History) {
     let params = &mut history.header.params;
     params.insert("model".to_owned(), json!(model));
     let checker = find("linearizable").expect("the checker");
     let budget = Budget::unlimited().on_threads(1);
-    table.measure(Bar::of_history(name, &history), || {
-        let found = checkers::run(checker, &history, &budget);
-        let rows = found.counterexample.map_or(0, |told| told.rows.len());
-        format!("{} in {rows} lines", found.verdict.describe())
+    table.measure(Benchmark::of_history(name, &history), || {
+        let checked = checkers::run(checker, &history, &budget);
+        let rows = checked
+            .counterexample
+            .map_or(0, |counterexample| counterexample.rows.len());
+        format!("{} in {rows} lines", checked.verdict.describe())
     });
 }
 
-/// The same history with some operations more, near its end, that cannot have happened.
-fn spoilt(history: &History, name: &str) -> History {
+/// Copies a history, and inserts a violation near its end.
+fn with_violation(history: &History, name: &str) -> History {
     let mut builder = HistoryBuilder::new(history.header.clone());
     let mut push = |event: &Event| builder.push(event).expect("a consistent history");
     for event in history.events() {
@@ -69,7 +71,7 @@ fn spoilt(history: &History, name: &str) -> History {
         if event.index() != history.len() / 10 * 9 {
             continue;
         }
-        for (client, (f, input, output)) in (1_000..).zip(wrong(name)) {
+        for (client, (f, input, output)) in (1_000..).zip(violating_ops(name)) {
             for (kind, value) in [(Kind::Invoke, input), (Kind::Ok, output)] {
                 let event = Event::new(event.time(), Process::Number(client), kind, f, value);
                 push(&event.with_key("x"));
@@ -79,12 +81,12 @@ fn spoilt(history: &History, name: &str) -> History {
     builder.finish()
 }
 
-fn wrong(name: &str) -> Vec<(&'static str, Value, Value)> {
+fn violating_ops(name: &str) -> Vec<(&'static str, Value, Value)> {
     let grant = |token: u64| ("acquire", Value::Null, json!({"token": token}));
-    let look = |f, output| (f, Value::Null, output);
+    let read = |f, output| (f, Value::Null, output);
     match name {
         "semaphore, 5 permits" => (0..6).map(grant).collect(),
         _ if name.contains("mutex") => vec![grant(10_000_000), grant(10_000_001)],
-        _ => vec![look("dequeue", json!(1))],
+        _ => vec![read("dequeue", json!(1))],
     }
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use crate::support::{Ran, schism};
+use crate::support::{Finished, schism};
 
 const STALE: &str = "
     {:type :invoke, :f :write, :value [0 3], :process 0}
@@ -12,19 +12,19 @@ const STALE: &str = "
     {:type :ok, :f :read, :value [0 nil], :process 1}";
 
 fn gzipped(text: &str) -> Vec<u8> {
-    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    packed.write_all(text.as_bytes()).unwrap();
-    packed.finish().unwrap()
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
 }
 
-fn check(dir: &Path, file: &str, text: &[u8], args: &[&str]) -> Ran {
+fn check(dir: &Path, file: &str, text: &[u8], args: &[&str]) -> Finished {
     let path = dir.join(file);
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
     std::fs::write(&path, text).unwrap();
     schism(dir, &[&["check", file], args].concat())
 }
 
-/// A name, the text, what else is said, the exit code, and what is printed.
+/// File name, history, arguments, exit code and expected output.
 type Case = (
     &'static str,
     &'static str,
@@ -107,26 +107,26 @@ const CASES: &[Case] = &[
 ];
 
 #[test]
-fn what_other_harnesses_leave_is_checked() {
+fn histories_of_other_harnesses_are_checked() {
     let dir = tempfile::tempdir().unwrap();
-    for (file, text, args, code, says) in CASES {
-        let ran = check(dir.path(), file, text.as_bytes(), args);
-        assert_eq!(ran.code, *code, "{file}\n{}{}", ran.stdout, ran.stderr);
-        let said = ran.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(said.contains(says), "{file}\n{}", ran.stdout);
+    for (file, text, args, code, expected_text) in CASES {
+        let out = check(dir.path(), file, text.as_bytes(), args);
+        assert_eq!(out.code, *code, "{file}\n{}{}", out.stdout, out.stderr);
+        let printed = out.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(printed.contains(expected_text), "{file}\n{}", out.stdout);
     }
 }
 
 #[test]
 fn a_store_of_jepsen_is_checked_as_a_whole() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = check(
+    let out = check(
         dir.path(),
         "store/raft/1/history.edn.gz",
         &gzipped(STALE),
         &[],
     );
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
+    assert_eq!(out.code, 1, "{}", out.stderr);
     let good = STALE.replace("[0 nil], :process 1}", "[0 3], :process 1}");
     let good = good.replacen("[0 3], :process 1}", "[0 nil], :process 1}", 1);
     check(dir.path(), "store/raft/2/history.edn", good.as_bytes(), &[]);
@@ -141,7 +141,7 @@ fn a_store_of_jepsen_is_checked_as_a_whole() {
         all.stdout
     );
 
-    // The results say what was found, and the history beside them what happened.
+    // Given Jepsen's results file, `check` reads the history beside it.
     let results = check(
         dir.path(),
         "store/raft/1/results.edn",
@@ -177,34 +177,34 @@ fn operations_may_come_late_in_a_log() {
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:invoke\t:read\tnil
 2026-12-01 12:00:00,1{GMT}\tINFO\t[w 0] jepsen.util: 0\t:ok\t:read\t2\n";
     let log = setup.repeat(8_000) + ops;
-    let ran = check(dir.path(), "jepsen.log", log.as_bytes(), &[]);
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
-    let ran = check(
+    let out = check(dir.path(), "jepsen.log", log.as_bytes(), &[]);
+    assert_eq!(out.code, 1, "{}", out.stderr);
+    let out = check(
         dir.path(),
         "jepsen.log",
         setup.repeat(8_000).as_bytes(),
         &[],
     );
-    assert_eq!(ran.code, 2);
+    assert_eq!(out.code, 2);
     assert!(
-        ran.stderr
+        out.stderr
             .contains("expected a history in one of the formats"),
         "{}",
-        ran.stderr
+        out.stderr
     );
 }
 
 #[test]
-fn a_bomb_ends_where_memory_does() {
+fn a_decompression_bomb_stops_at_the_memory_limit() {
     let dir = tempfile::tempdir().unwrap();
     let op = "{:type :invoke, :f :read, :process nil}";
     let bomb = gzipped(&op.repeat(1_000_000));
     assert!(bomb.len() < 1 << 20);
-    let ran = check(dir.path(), "history.edn.gz", &bomb, &["--memory", "8"]);
-    assert_eq!(ran.code, 2);
+    let out = check(dir.path(), "history.edn.gz", &bomb, &["--memory", "8"]);
+    assert_eq!(out.code, 2);
     assert!(
-        ran.stderr.contains("more than 8 MiB of memory"),
+        out.stderr.contains("more than 8 MiB of memory"),
         "{}",
-        ran.stderr
+        out.stderr
     );
 }

@@ -10,39 +10,39 @@ use std::process::ExitCode;
 use benches::Table;
 use tempfile::NamedTempFile;
 
+mod baseline;
 mod checkers;
-mod mops;
+mod counterexamples;
 mod objects;
-mod peer;
 mod public;
 mod reading;
+mod register_transactions;
 mod registers;
-mod stories;
 mod transactions;
 mod whole_map;
 
 fn main() -> ExitCode {
-    let mut table = Table::of_args();
+    let mut table = Table::from_args();
     public::rows(&mut table);
     registers::rows(&mut table);
     objects::rows(&mut table);
-    stories::rows(&mut table);
+    counterexamples::rows(&mut table);
     transactions::rows(&mut table);
     reading::rows(&mut table);
     checkers::rows(&mut table);
     table.end()
 }
 
-/// A verdict in words.
-fn told(has_order: Option<bool>) -> &'static str {
-    match has_order {
+/// The verdict's name, given whether the history is linearizable.
+fn verdict_name(linearizable: Option<bool>) -> &'static str {
+    match linearizable {
         Some(true) => "valid",
         Some(false) => "invalid",
         None => "unknown",
     }
 }
 
-/// Pseudo-random numbers, the same for everybody.
+/// A linear congruential generator, so that every host benchmarks the same histories.
 struct Random(u64);
 
 impl Random {
@@ -59,9 +59,9 @@ impl Random {
     }
 }
 
-/// A text in a file that goes when it is not needed any more.
-fn in_file(text: &[u8]) -> NamedTempFile {
-    let mut file = NamedTempFile::new().expect("a place for files");
-    file.write_all(text).expect("room for the file");
+/// Writes the text to a temporary file.
+fn temp_file(text: &[u8]) -> NamedTempFile {
+    let mut file = NamedTempFile::new().expect("a temporary file");
+    file.write_all(text).expect("space for the file");
     file
 }

@@ -6,13 +6,13 @@ use serde_json::Value;
 use todc_utils::specifications::Specification;
 use todc_utils::{Action, WGLChecker};
 
-/// What was done with a register; values are numbers, of which null is 0.
+/// A register operation. Values are interned, and null is 0.
 #[derive(Debug, Clone, Copy)]
 pub enum Call {
     Read(usize),
     Write(usize),
     Cas(usize, usize),
-    /// A cas that was not answered: it happened if it could, or else did nothing.
+    /// A cas without a response: it took effect if the comparison matched.
     CrashedCas(usize, usize),
 }
 
@@ -38,10 +38,11 @@ impl Specification for Register {
     }
 }
 
-/// What it takes for the history of one register.
+/// A register history in the format of `todc-utils`.
 type Actions = Vec<(usize, Action<Call>)>;
 
-/// The operations that happened or may have: these return at the end, as it wants it.
+/// Converts the successful and indeterminate operations. The latter complete at the end, as
+/// `todc-utils` requires.
 pub fn register(history: &History) -> Actions {
     let mut values = vec![Value::Null];
     let mut number = |value: &Value| {
@@ -54,13 +55,13 @@ pub fn register(history: &History) -> Actions {
     let (mut actions, mut open) = (Vec::new(), Vec::new());
     for (at, op) in history.ops().enumerate() {
         let read = op.output().map(ValueRef::to_json);
-        let asked = op.input().to_json();
+        let input = op.input().to_json();
         let call = match (op.f(), op.outcome(), read) {
             (_, Outcome::Fail, _) | ("read", _, None) => continue,
             ("read", _, Some(value)) => Call::Read(number(&value)),
-            ("write", ..) => Call::Write(number(&asked)),
-            (_, Outcome::Ok, _) => Call::Cas(number(&asked[0]), number(&asked[1])),
-            _ => Call::CrashedCas(number(&asked[0]), number(&asked[1])),
+            ("write", ..) => Call::Write(number(&input)),
+            (_, Outcome::Ok, _) => Call::Cas(number(&input[0]), number(&input[1])),
+            _ => Call::CrashedCas(number(&input[0]), number(&input[1])),
         };
         actions.push((op.invoke.index(), (at, Action::Call(call))));
         match op.completion.filter(|_| op.is_ok()) {
@@ -73,8 +74,8 @@ pub fn register(history: &History) -> Actions {
     closed.chain(open).collect()
 }
 
-/// Whether it finds an order.
-pub fn has_order(actions: &Actions) -> bool {
+/// The verdict of `todc-utils`.
+pub fn is_linearizable(actions: &Actions) -> bool {
     actions.is_empty()
         || WGLChecker::<Register>::is_linearizable(todc_utils::History::from_actions(
             actions.clone(),

@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Ran, command, program, results, schism};
+use crate::support::{Finished, command, program, results, schism};
 
-/// Four short cells: one passes, one is violated, one says too little, one is a negative control.
+/// Four short cells: a pass, a violation, an inconclusive run and an expected violation.
 pub const SUITE: &str = r#"
 name = "t"
 jobs = 2
@@ -32,59 +32,59 @@ expect = "invalid:log-pattern"
 "#;
 
 #[test]
-fn a_negative_control_has_three_runs_to_show_its_violation() {
+fn an_expected_violation_gets_three_attempts() {
     let dir = tempfile::tempdir().unwrap();
     let begin = SUITE.split("[[cell]]").next().unwrap();
     let cell = "[[cell]]\nid = \"control\"\nexpect = \"invalid:log-pattern\"\n";
     std::fs::write(dir.path().join("s.toml"), format!("{begin}{cell}")).unwrap();
     let mut run = command(dir.path(), &["run", "s.toml"]);
-    let ran = Ran::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
-    assert_eq!(ran.stdout.matches("::error ").count(), 1, "{}", ran.stdout);
-    let said = "control (3 of 3): NOT AS EXPECTED: passed";
-    assert!(ran.stderr.contains(said), "{}", ran.stderr);
+    let out = Finished::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
+    assert_eq!(out.code, 1, "{}", out.stderr);
+    assert_eq!(out.stdout.matches("::error ").count(), 1, "{}", out.stdout);
+    let printed = "control (3 of 3): NOT AS EXPECTED: passed";
+    assert!(out.stderr.contains(printed), "{}", out.stderr);
     let summary = summary(&results(dir.path(), "t"));
     let attempts = summary["cells"][0]["attempts"].as_array().unwrap();
     assert_eq!(attempts.len(), 2, "{summary}");
 }
 
 /// Runs a third-party program, which must be installed.
-fn read_by(dir: &Path, name: &str, args: &[&str]) -> Ran {
+fn run_external(dir: &Path, name: &str, args: &[&str]) -> Finished {
     let output = program(dir, name, args).output();
-    Ran::of(&output.unwrap_or_else(|error| panic!("cannot run {name}: {error}")))
+    Finished::of(&output.unwrap_or_else(|error| panic!("cannot run {name}: {error}")))
 }
 
-/// Runs a Python script of the system's Python over a file.
-pub fn python(dir: &Path, script: &str) -> Ran {
-    read_by(dir, "/usr/bin/python3", &["-c", script])
+/// Runs a script with the system's Python.
+pub fn python(dir: &Path, script: &str) -> Finished {
+    run_external(dir, "/usr/bin/python3", &["-c", script])
 }
 
 #[test]
 #[ignore = "needs parsers for JUnit, Prometheus and Markdown: ./test all"]
-fn a_night_is_read_by_programs_that_do_not_know_schism() {
+fn third_party_parsers_read_the_summaries() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
     let mut run = command(dir.path(), &["run", "s.toml"]);
-    let ran = Ran::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
-    assert_eq!(ran.code, 1, "{}", ran.stderr);
-    let errors = ran
+    let out = Finished::of(&run.env("GITHUB_ACTIONS", "true").output().unwrap());
+    assert_eq!(out.code, 1, "{}", out.stderr);
+    let errors = out
         .stdout
         .lines()
         .filter(|line| line.starts_with("::error title="));
-    assert_eq!(errors.count(), 2, "{}", ran.stdout);
+    assert_eq!(errors.count(), 2, "{}", out.stdout);
     assert!(
-        ran.stdout.contains("::error title=a/violated::"),
+        out.stdout.contains("::error title=a/violated::"),
         "{}",
-        ran.stdout
+        out.stdout
     );
 
-    let night = results(dir.path(), "t");
+    let suite_run = results(dir.path(), "t");
     let latest = dir.path().join("results/t/latest");
     assert_eq!(
         latest.canonicalize().unwrap(),
-        night.canonicalize().unwrap()
+        suite_run.canonicalize().unwrap()
     );
-    let summary = summary(&night);
+    let summary = summary(&suite_run);
     assert_eq!(
         (&summary["exit"], &summary["verdict"]),
         (&1.into(), &"violation".into())
@@ -101,20 +101,25 @@ fn a_night_is_read_by_programs_that_do_not_know_schism() {
         [2, 1, 1, 0]
     );
 
-    let read = python(&night, JUNIT);
-    let said =
+    let read = python(&suite_run, JUNIT);
+    let printed =
         "a/passes none\na/violated Failure violation\nlittle Error inconclusive\ncontrol none\n";
-    assert_eq!((read.stdout.as_str(), read.stderr.as_str()), (said, ""));
-    let read = python(&night, PROMETHEUS);
-    let said = "schism_cells passed 2\nschism_cells violation 1\nschism_exit_code 1\n";
-    assert!(read.stdout.contains(said), "{}{}", read.stdout, read.stderr);
-    let check = read_by(
-        &night,
+    assert_eq!((read.stdout.as_str(), read.stderr.as_str()), (printed, ""));
+    let read = python(&suite_run, PROMETHEUS);
+    let printed = "schism_cells passed 2\nschism_cells violation 1\nschism_exit_code 1\n";
+    assert!(
+        read.stdout.contains(printed),
+        "{}{}",
+        read.stdout,
+        read.stderr
+    );
+    let check = run_external(
+        &suite_run,
         "sh",
         &["-c", "promtool check metrics < metrics.prom"],
     );
     assert_eq!((check.code, check.stderr.as_str()), (0, ""));
-    let read = read_by(&night, "cmark-gfm", &["-e", "table", "summary.md"]);
+    let read = run_external(&suite_run, "cmark-gfm", &["-e", "table", "summary.md"]);
     let (red, table) = (
         read.stdout.find("<strong>a/violated"),
         read.stdout.find("<table>"),
@@ -138,9 +143,9 @@ for s in sorted(samples, key=lambda s: (s.name, s.labels.get("outcome", ""))):
         print(s.name, *filter(None, [s.labels.get("outcome")]), int(s.value))
 "#;
 
-/// The fingerprints of what was violated in a cell, by the summary of a night.
-fn fingerprints(night: &Path, cell: &str) -> Vec<String> {
-    let all = summary(night)["cells"].as_array().unwrap().clone();
+/// The fingerprints of a cell's violations in a suite run's summary.
+fn fingerprints(suite_run: &Path, cell: &str) -> Vec<String> {
+    let all = summary(suite_run)["cells"].as_array().unwrap().clone();
     let cell = all.into_iter().find(|found| found["cell"] == cell).unwrap();
     let violations = cell["violations"].as_array().into_iter().flatten();
     violations
@@ -148,12 +153,12 @@ fn fingerprints(night: &Path, cell: &str) -> Vec<String> {
         .collect()
 }
 
-/// What `summary.json` of a night says.
-pub fn summary(night: &Path) -> Value {
-    serde_json::from_slice(&std::fs::read(night.join("summary.json")).unwrap()).unwrap()
+/// Reads `summary.json` of a suite run.
+pub fn summary(suite_run: &Path) -> Value {
+    serde_json::from_slice(&std::fs::read(suite_run.join("summary.json")).unwrap()).unwrap()
 }
 
-fn known(fingerprint: &str, expires: &str) -> String {
+fn known_entry(fingerprint: &str, expires: &str) -> String {
     format!(
         "known = {{ fingerprint = \"{fingerprint}\", issue = \"https://example.org/7\", \
          owner = \"storage\", expires = {expires} }}\n"
@@ -163,26 +168,32 @@ fn known(fingerprint: &str, expires: &str) -> String {
 const VIOLATED: &str = "log-pattern:required-pattern-never-said";
 
 #[test]
-fn a_known_violation_is_shown_and_not_red_until_its_day() {
-    let cell = |id: &str, must: &str, known: &str| {
-        format!("[[cell]]\nid = \"{id}\"\nchecker-params = {{ log_must = [{must}] }}\n{known}")
+fn a_known_violation_is_shown_and_fails_only_after_it_expires() {
+    let cell = |id: &str, must: &str, known_entry: &str| {
+        format!(
+            "[[cell]]\nid = \"{id}\"\nchecker-params = {{ log_must = [{must}] }}\n{known_entry}"
+        )
     };
     let (head, _) = SUITE.split_once("[[cell]]").unwrap();
     let suite = format!(
         "{head}{}{}",
-        cell("known", "\"never said\"", &known(VIOLATED, "2999-12-31")),
-        cell("mended", "", &known(VIOLATED, "2999-12-31")),
+        cell(
+            "known",
+            "\"never said\"",
+            &known_entry(VIOLATED, "2999-12-31")
+        ),
+        cell("mended", "", &known_entry(VIOLATED, "2999-12-31")),
     );
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), &suite).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml"]);
-    let night = results(dir.path(), "t");
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
-    assert_eq!(fingerprints(&night, "known"), [VIOLATED]);
-    assert_eq!(summary(&night)["counts"]["known-violation"], 1);
-    let page = std::fs::read_to_string(night.join("summary.md")).unwrap();
+    let out = schism(dir.path(), &["run", "s.toml"]);
+    let suite_run = results(dir.path(), "t");
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    assert_eq!(fingerprints(&suite_run, "known"), [VIOLATED]);
+    assert_eq!(summary(&suite_run)["counts"]["known-violation"], 1);
+    let page = std::fs::read_to_string(suite_run.join("summary.md")).unwrap();
     assert!(page.contains("Not seen this time"), "{page}");
-    let junit = std::fs::read_to_string(night.join("junit.xml")).unwrap();
+    let junit = std::fs::read_to_string(suite_run.join("junit.xml")).unwrap();
     let cases: Vec<&str> = junit.split("<testcase ").skip(1).collect();
     let is_skipped =
         |case: &str| case.contains("<skipped") && case.contains("type=\"known-violation\"");
@@ -191,15 +202,15 @@ fn a_known_violation_is_shown_and_not_red_until_its_day() {
         !junit.contains("<failure") && !junit.contains("<error"),
         "{junit}"
     );
-    // A history that is checked again is checked the same, and so is its plan.
-    assert_eq!(schism(&night, &["check", "known"]).code, 0);
+    // `check` and the stored plan keep the known violation.
+    assert_eq!(schism(&suite_run, &["check", "known"]).code, 0);
     let all = schism(dir.path(), &["check", "results/t"]);
     let last = all.stdout.lines().last();
     assert_eq!(
         (all.code, last),
         (0, Some("2 of 2 had the expected outcome"))
     );
-    let plan = std::fs::read_to_string(night.join("known/plan.toml")).unwrap();
+    let plan = std::fs::read_to_string(suite_run.join("known/plan.toml")).unwrap();
     assert!(plan.contains(VIOLATED), "{plan}");
 
     let expired = suite.replace("2999-12-31", "2026-01-31");
@@ -211,36 +222,42 @@ fn a_known_violation_is_shown_and_not_red_until_its_day() {
 }
 
 #[test]
-fn what_is_wrong_with_a_known_violation_is_shown_where_it_stands() {
+fn invalid_known_entries_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let refuses = |known: &str, says: &str| {
+    let refuses = |known_entry: &str, expected_text: &str| {
         let (head, _) = SUITE.split_once("[[cell]]").unwrap();
-        let suite = format!("{head}[[cell]]\nid = \"a\"\n{known}");
+        let suite = format!("{head}[[cell]]\nid = \"a\"\n{known_entry}");
         std::fs::write(dir.path().join("s.toml"), suite).unwrap();
-        let ran = schism(dir.path(), &["plan", "s.toml"]);
+        let out = schism(dir.path(), &["plan", "s.toml"]);
         assert!(
-            ran.code == 2 && ran.stderr.contains(says),
-            "{says}: {}",
-            ran.stderr
+            out.code == 2 && out.stderr.contains(expected_text),
+            "{expected_text}: {}",
+            out.stderr
         );
     };
     refuses(
-        &known("x:y", "2026-12-31"),
+        &known_entry("x:y", "2026-12-31"),
         "does not begin with a property",
     );
-    refuses(&known(VIOLATED, "\"soon\""), "expected a date such as");
-    refuses(&known(VIOLATED, "2026-12-31").replace("owner", "by"), "by");
+    refuses(
+        &known_entry(VIOLATED, "\"soon\""),
+        "expected a date such as",
+    );
+    refuses(
+        &known_entry(VIOLATED, "2026-12-31").replace("owner", "by"),
+        "by",
+    );
     refuses("known = 7", "a table with `fingerprint`");
     refuses("known = [{ fingerprint = \"crash\" }]", "issue");
     let expected = format!(
         "expect = \"invalid:log-pattern\"\n{}",
-        known(VIOLATED, "2026-12-31")
+        known_entry(VIOLATED, "2026-12-31")
     );
     refuses(&expected, "cannot appear in both");
 }
 
 #[test]
-fn shards_are_merged_to_what_one_run_would_have_said() {
+fn merged_shards_equal_a_single_run() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
     let plan = schism(dir.path(), &["plan", "s.toml", "--json"]);
@@ -256,21 +273,21 @@ fn shards_are_merged_to_what_one_run_would_have_said() {
     );
 
     let shard = |shard: &str, to: &str| {
-        let ran = schism(
+        let out = schism(
             dir.path(),
             &["run", "s.toml", "--shard", shard, "--results", to],
         );
-        ran.code
+        out.code
     };
     assert_eq!(shard("9/9", "none"), 5);
     assert_eq!(shard("2/1", "none"), 2);
     assert_eq!(shard("1/2", "shards/1"), 3);
     let merge = |from: &[&str]| {
-        let ran = schism(dir.path(), &[&["merge"], from].concat());
+        let out = schism(dir.path(), &[&["merge"], from].concat());
         let text = std::fs::read_to_string(results(dir.path(), "t").join("summary.json"));
-        (ran.code, text.unwrap_or_default())
+        (out.code, text.unwrap_or_default())
     };
-    // Of the other shard nothing is there yet, and nothing was violated.
+    // The other shard is missing, and this one has no violation.
     let (code, text) = merge(&["shards"]);
     assert_eq!(code, 4);
     assert!(text.contains("\"a/violated\",\n    \"control\""), "{text}");
@@ -278,18 +295,18 @@ fn shards_are_merged_to_what_one_run_would_have_said() {
     assert_eq!(shard("2/2", "shards/2"), 1);
     let (code, whole) = merge(&["shards/2", "shards/1"]);
     assert_eq!(code, 1);
-    // In any order, once more, and with what was merged before.
+    // Merging is commutative and idempotent.
     assert_eq!(
         merge(&["shards/1", "shards/2", "results"]),
         (1, whole.clone())
     );
     assert_eq!(merge(&["results"]), (1, whole));
 
-    let night = results(dir.path(), "t");
-    let summary = summary(&night);
+    let suite_run = results(dir.path(), "t");
+    let summary = summary(&suite_run);
     let cells = summary["cells"].as_array().unwrap();
-    let said = |cell: &Value| (cell["cell"].clone(), cell["counts_as"].clone());
-    let said: Vec<(Value, Value)> = cells.iter().map(said).collect();
+    let printed = |cell: &Value| (cell["cell"].clone(), cell["counts_as"].clone());
+    let printed: Vec<(Value, Value)> = cells.iter().map(printed).collect();
     let expected = [
         ("a/passes", "passed"),
         ("a/violated", "violation"),
@@ -297,11 +314,14 @@ fn shards_are_merged_to_what_one_run_would_have_said() {
         ("control", "passed"),
     ];
     assert_eq!(
-        said,
+        printed,
         expected.map(|(cell, outcome)| (cell.into(), outcome.into()))
     );
     let again = cells[1]["attempts"][0]["dir"].as_str().unwrap();
-    assert!(night.join(again).join("history.jsonl").is_file(), "{again}");
+    assert!(
+        suite_run.join(again).join("history.jsonl").is_file(),
+        "{again}"
+    );
     assert_eq!(summary["absent"], Value::Array(Vec::new()));
 
     assert_eq!(
@@ -311,7 +331,7 @@ fn shards_are_merged_to_what_one_run_would_have_said() {
 }
 
 #[test]
-fn nights_are_put_beside_each_other_and_old_ones_go() {
+fn suite_runs_are_compared_and_pruned() {
     let dir = tempfile::tempdir().unwrap();
     let (head, _) = SUITE.split_once("[[cell]]").unwrap();
     let run = |must: &str| {
@@ -321,24 +341,24 @@ fn nights_are_put_beside_each_other_and_old_ones_go() {
         std::fs::write(dir.path().join("s.toml"), cells).unwrap();
         schism(dir.path(), &["run", "s.toml"]).code
     };
-    let nights = || -> Vec<std::path::PathBuf> {
+    let suite_runs = || -> Vec<std::path::PathBuf> {
         let entries = std::fs::read_dir(dir.path().join("results/t")).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        let mut nights: Vec<_> = paths.filter(|path| !path.is_symlink()).collect();
-        nights.sort();
-        nights
+        let mut suite_runs: Vec<_> = paths.filter(|path| !path.is_symlink()).collect();
+        suite_runs.sort();
+        suite_runs
     };
     assert_eq!(
         [run(""), run(""), run("\"never said\""), run("")],
         [0, 0, 1, 0]
     );
-    let all = nights();
+    let all = suite_runs();
     let red = all
         .iter()
-        .position(|night| summary(night)["exit"] == 1)
+        .position(|suite_run| summary(suite_run)["exit"] == 1)
         .unwrap();
 
-    // A night that is only half there is said to be so, and nothing else.
+    // A damaged suite run only causes a warning.
     std::fs::create_dir_all(dir.path().join("results/t/20260101T000000Z-half/x")).unwrap();
     std::fs::write(
         dir.path()
@@ -363,14 +383,14 @@ fn nights_are_put_beside_each_other_and_old_ones_go() {
     assert!(page.contains(&link), "{link}");
     assert_eq!(schism(dir.path(), &["trends", "nowhere"]).code, 5);
 
-    let [a, b] = [&all[0], &all[red]].map(|night| night.to_str().unwrap());
+    let [a, b] = [&all[0], &all[red]].map(|suite_run| suite_run.to_str().unwrap());
     let compared = schism(dir.path(), &["compare", a, b]);
     assert!(
         compared.stdout.contains("new:") && compared.stdout.contains("log-pattern"),
         "{}",
         compared.stdout
     );
-    let runs = [a, b].map(|night| format!("{night}/y"));
+    let runs = [a, b].map(|suite_run| format!("{suite_run}/y"));
     let compared = schism(dir.path(), &["compare", &runs[0], &runs[1]]);
     assert!(
         compared.stdout.contains("second run"),
@@ -384,7 +404,7 @@ fn nights_are_put_beside_each_other_and_old_ones_go() {
         &["prune", "results", "--keep", "1", "--dry-run"],
     );
     assert_eq!(
-        (would.stdout.lines().count(), nights().len()),
+        (would.stdout.lines().count(), suite_runs().len()),
         (2, 5),
         "{}",
         would.stdout
@@ -393,12 +413,12 @@ fn nights_are_put_beside_each_other_and_old_ones_go() {
         schism(dir.path(), &["prune", "results", "--keep", "1"]).code,
         0
     );
-    assert!(nights().contains(&all[red]) && nights().contains(&all[3]));
-    assert_eq!(nights().len(), 3);
+    assert!(suite_runs().contains(&all[red]) && suite_runs().contains(&all[3]));
+    assert_eq!(suite_runs().len(), 3);
 }
 
 #[test]
-fn what_runs_or_merges_at_once_does_not_collide() {
+fn concurrent_runs_and_merges_do_not_collide() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SUITE).unwrap();
     let both = |args: [&[&str]; 2]| {
@@ -420,13 +440,13 @@ fn what_runs_or_merges_at_once_does_not_collide() {
         let merge = ["merge", "shards"];
         assert_eq!(both([&merge, &merge]), [0, 0]);
     }
-    let night = results(dir.path(), "t");
-    let cells = summary(&night)["cells"].clone();
+    let suite_run = results(dir.path(), "t");
+    let cells = summary(&suite_run)["cells"].clone();
     assert_eq!(cells[0]["attempts"].as_array().unwrap().len(), 1, "{cells}");
 }
 
-/// Ids are given twice soon after the leader was killed.
-const MISTAKEN: &str = r#"
+/// A suite that duplicates ids soon after the leader is killed.
+const DUPLICATE_IDS: &str = r#"
 name = "t"
 jobs = 1
 [defaults]
@@ -444,24 +464,24 @@ faults = [
 "#;
 
 #[test]
-fn a_violation_ends_its_run_soon_and_is_counted_and_shrunk() {
+fn a_violation_stops_its_run_early_and_is_repeated_and_shrunk() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), MISTAKEN).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml", "--repeat", "2"]);
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
+    std::fs::write(dir.path().join("s.toml"), DUPLICATE_IDS).unwrap();
+    let out = schism(dir.path(), &["run", "s.toml", "--repeat", "2"]);
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
     let often = "a: unique-ids:duplicate-id in 2 of 2 runs (34 to 100 %), first after";
-    assert!(ran.stdout.contains(often), "{}", ran.stdout);
-    let night = results(dir.path(), "t");
-    let cell = &summary(&night)["cells"][0];
+    assert!(out.stdout.contains(often), "{}", out.stdout);
+    let suite_run = results(dir.path(), "t");
+    let cell = &summary(&suite_run)["cells"][0];
     assert_eq!(
         (&cell["shown"][0]["times"], &cell["shown"][0]["runs"]),
         (&2.into(), &2.into())
     );
     assert!(cell["duration_ms"].as_u64() < Some(40_000), "{cell}");
-    // The fault that was to come later neither struck nor is it missed.
+    // The later fault was not injected, and does not make the run inconclusive.
     assert_eq!(cell["outcome"], "violation");
 
-    let run = night.join("a");
+    let run = suite_run.join("a");
     let args = [
         "shrink",
         run.to_str().unwrap(),
@@ -470,26 +490,26 @@ fn a_violation_ends_its_run_soon_and_is_counted_and_shrunk() {
         "--repeat",
         "2",
     ];
-    let ran = schism(dir.path(), &args);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
+    let out = schism(dir.path(), &args);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     assert!(
-        ran.stdout.contains("smallest plan: 1 fault, "),
+        out.stdout.contains("smallest plan: 1 fault, "),
         "{}",
-        ran.stdout
+        out.stdout
     );
-    let plan = std::path::Path::new(ran.stdout.lines().last().unwrap());
+    let plan = std::path::Path::new(out.stdout.lines().last().unwrap());
     let again = schism(dir.path(), &["plan", plan.to_str().unwrap()]);
     assert_eq!(again.code, 0, "{}{}", again.stdout, again.stderr);
 }
 
 #[test]
-fn what_is_new_is_followed_up_once() {
+fn a_new_violation_is_followed_up_once() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("s.toml"), MISTAKEN).unwrap();
-    let night = || schism(dir.path(), &["run", "s.toml", "--follow-up", "50s"]);
-    let ran = night();
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stdout.contains("new violation in a:"), "{}", ran.stdout);
+    std::fs::write(dir.path().join("s.toml"), DUPLICATE_IDS).unwrap();
+    let suite_run = || schism(dir.path(), &["run", "s.toml", "--follow-up", "50s"]);
+    let out = suite_run();
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
+    assert!(out.stdout.contains("new violation in a:"), "{}", out.stdout);
     let first = results(dir.path(), "t");
     let shown = &summary(&first)["cells"][0]["shown"][0];
     assert!(shown["runs"].as_u64() > Some(1), "{shown}");
@@ -498,27 +518,27 @@ fn what_is_new_is_followed_up_once() {
     assert_eq!(
         again.code, 0,
         "{}{}{}",
-        again.stderr, ran.stdout, ran.stderr
+        again.stderr, out.stdout, out.stderr
     );
 
-    let ran = night();
-    assert_eq!(ran.code, 1, "{}{}", ran.stdout, ran.stderr);
-    assert!(!ran.stdout.contains("new violation in"), "{}", ran.stdout);
+    let out = suite_run();
+    assert_eq!(out.code, 1, "{}{}", out.stdout, out.stderr);
+    assert!(!out.stdout.contains("new violation in"), "{}", out.stdout);
 }
 
 #[test]
-fn a_night_that_outlives_its_deadline_is_stopped_and_says_what_is_missing() {
+fn a_suite_run_stops_at_its_deadline_and_lists_the_missing_cells() {
     let dir = tempfile::tempdir().unwrap();
-    let suite = format!("{MISTAKEN}[[cell]]\nid = \"b\"\n").replace("dup-ids = true", "");
+    let suite = format!("{DUPLICATE_IDS}[[cell]]\nid = \"b\"\n").replace("dup-ids = true", "");
     std::fs::write(dir.path().join("s.toml"), suite).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml", "--deadline", "8s"]);
-    assert_eq!(ran.code, 4, "{}{}", ran.stdout, ran.stderr);
-    assert!(ran.stdout.contains("never ran: b"), "{}", ran.stdout);
-    let night = results(dir.path(), "t");
-    let summary = summary(&night);
+    let out = schism(dir.path(), &["run", "s.toml", "--deadline", "8s"]);
+    assert_eq!(out.code, 4, "{}{}", out.stdout, out.stderr);
+    assert!(out.stdout.contains("never ran: b"), "{}", out.stdout);
+    let suite_run = results(dir.path(), "t");
+    let summary = summary(&suite_run);
     assert_eq!(summary["cells"][0]["outcome"], "interrupted");
     assert_eq!(summary["absent"], serde_json::json!(["b"]));
-    let page = std::fs::read_to_string(night.join("summary.md")).unwrap();
+    let page = std::fs::read_to_string(suite_run.join("summary.md")).unwrap();
     assert!(page.contains("stopped at its deadline"), "{page}");
     let merged = schism(dir.path(), &["merge", "results", "--results", "x"]);
     assert_eq!(merged.code, 4, "{}{}", merged.stdout, merged.stderr);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::{Ran, command, schism};
+use crate::support::{Finished, command, schism};
 
 const LISTS: &[&str] = &[
     "workloads",
@@ -15,25 +15,25 @@ const LISTS: &[&str] = &[
     "exit-codes",
 ];
 
-fn here() -> &'static Path {
+fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The first column of a list.
+/// The names that `schism list` prints for a registry.
 fn names(what: &str) -> Vec<String> {
-    let ran = schism(here(), &["list", what, "--markdown"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let rows = ran.stdout.lines().skip(2);
+    let out = schism(repository(), &["list", what, "--markdown"]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    let rows = out.stdout.lines().skip(2);
     rows.map(|row| row.split(" | ").next().unwrap().trim_start_matches("| "))
         .map(str::to_owned)
         .collect()
 }
 
 #[test]
-fn the_doctor_finds_this_machine_fit() {
-    let ran = schism(here(), &["doctor", "--json"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
-    let all: Value = serde_json::from_str(&ran.stdout).unwrap();
+fn doctor_reports_this_host_as_usable() {
+    let out = schism(repository(), &["doctor", "--json"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let all: Value = serde_json::from_str(&out.stdout).unwrap();
     assert_eq!(all["usable"], true);
     let local = &all["backends"][0];
     assert_eq!(
@@ -43,7 +43,7 @@ fn the_doctor_finds_this_machine_fit() {
     let faults = local["faults"].as_array().unwrap().iter();
     let can = faults.filter(|fault| fault["works"] == true);
     let can: Vec<&str> = can.map(|fault| fault["name"].as_str().unwrap()).collect();
-    // The clock of this machine is never set.
+    // The local backend never sets the host's clock.
     let mut all_others = names("faults");
     all_others.retain(|name| name != "machine-clock" && name != "suspend");
     if std::fs::File::options()
@@ -63,12 +63,12 @@ fn the_doctor_finds_this_machine_fit() {
         assert!(works, "{capability}");
         assert_ne!(capability["found"], "", "{capability}");
     }
-    let told = schism(here(), &["doctor"]);
-    assert_eq!(told.code, 0);
+    let printed = schism(repository(), &["doctor"]);
+    assert_eq!(printed.code, 0);
     assert!(
-        told.stdout.starts_with("A cluster can run here.\n"),
+        printed.stdout.starts_with("A cluster can run here.\n"),
         "{}",
-        told.stdout
+        printed.stdout
     );
 }
 
@@ -77,30 +77,34 @@ fn every_list_can_be_printed() {
     for what in LISTS {
         let names = names(what);
         assert!(!names.is_empty(), "{what} is empty");
-        let ran = schism(here(), &["list", what]);
-        assert_eq!(ran.code, 0, "{}", ran.stderr);
-        assert!(!ran.stdout.contains('\u{1b}'), "colour without a terminal");
+        let out = schism(repository(), &["list", what]);
+        assert_eq!(out.code, 0, "{}", out.stderr);
+        assert!(!out.stdout.contains('\u{1b}'), "colour without a terminal");
         for name in names {
-            assert!(ran.stdout.contains(&name), "{name} is missing in {what}");
-            let told = schism(here(), &["list", what, &name]);
-            let more = told.stdout.lines().count() > 1;
-            assert!(told.code == 0 && more, "{what} {name}: {}", told.stdout);
+            assert!(out.stdout.contains(&name), "{name} is missing in {what}");
+            let printed = schism(repository(), &["list", what, &name]);
+            let more = printed.stdout.lines().count() > 1;
+            assert!(
+                printed.code == 0 && more,
+                "{what} {name}: {}",
+                printed.stdout
+            );
         }
     }
 }
 
 #[test]
-fn one_of_a_list_is_told_in_full() {
-    let ran = schism(here(), &["list", "faults", "freeze"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    assert!(ran.stdout.contains("SIGSTOP"), "{}", ran.stdout);
-    assert!(!ran.stdout.contains("\n## "), "{}", ran.stdout);
-    let ran = schism(here(), &["list", "faults", "freze"]);
-    assert_eq!(ran.code, 2);
+fn list_prints_one_entry_in_full() {
+    let out = schism(repository(), &["list", "faults", "freeze"]);
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    assert!(out.stdout.contains("SIGSTOP"), "{}", out.stdout);
+    assert!(!out.stdout.contains("\n## "), "{}", out.stdout);
+    let out = schism(repository(), &["list", "faults", "freze"]);
+    assert_eq!(out.code, 2);
     assert!(
-        ran.stderr.contains("did you mean `freeze`?"),
+        out.stderr.contains("did you mean `freeze`?"),
         "{}",
-        ran.stderr
+        out.stderr
     );
 }
 
@@ -108,9 +112,11 @@ fn one_of_a_list_is_told_in_full() {
 fn a_shell_can_complete_names_and_the_cells_of_the_suite_on_the_line() {
     let complete = |words: &[&str]| {
         let words = [&["--", "schism"], words].concat();
-        let ran = command(here(), &words).env("COMPLETE", "fish").output();
-        let ran = Ran::of(&ran.unwrap());
-        let names = ran
+        let out = command(repository(), &words)
+            .env("COMPLETE", "fish")
+            .output();
+        let out = Finished::of(&out.unwrap());
+        let names = out
             .stdout
             .lines()
             .filter_map(|line| line.split('\t').next());
@@ -127,14 +133,14 @@ fn a_shell_can_complete_names_and_the_cells_of_the_suite_on_the_line() {
 }
 
 #[test]
-fn every_checker_fault_workload_and_system_has_its_place_in_the_docs() {
+fn every_registry_entry_has_a_section_in_the_docs() {
     for what in ["checkers", "faults", "workloads", "systems"] {
         for name in names(what) {
             let path = match what {
                 "checkers" => format!("docs/checkers/{name}.md"),
                 _ => format!("docs/{what}.md"),
             };
-            let page = std::fs::read_to_string(here().join(&path)).unwrap();
+            let page = std::fs::read_to_string(repository().join(&path)).unwrap();
             let headed = page
                 .lines()
                 .any(|line| line.starts_with('#') && line.contains(&name));
@@ -144,9 +150,9 @@ fn every_checker_fault_workload_and_system_has_its_place_in_the_docs() {
 }
 
 #[test]
-fn the_readme_has_the_exit_codes_as_they_are() {
-    let readme = std::fs::read_to_string(here().join("README.md")).unwrap();
-    let table = schism(here(), &["list", "exit-codes", "--markdown"]).stdout;
+fn the_readme_lists_the_current_exit_codes() {
+    let readme = std::fs::read_to_string(repository().join("README.md")).unwrap();
+    let table = schism(repository(), &["list", "exit-codes", "--markdown"]).stdout;
     assert!(
         readme.contains(&table),
         "write this into README.md:\n{table}"
@@ -154,7 +160,7 @@ fn the_readme_has_the_exit_codes_as_they_are() {
 }
 
 #[test]
-fn steps_go_to_stderr_one_a_line_and_the_table_to_stdout() {
+fn progress_goes_to_stderr_and_the_table_to_stdout() {
     let dir = tempfile::tempdir().unwrap();
     let spec = r#"
 name = "t"
@@ -169,30 +175,30 @@ settle = "2s"
 checker-params = { max_terms = 3 }
 "#;
     std::fs::write(dir.path().join("s.toml"), spec).unwrap();
-    let ran = schism(dir.path(), &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "{}{}", ran.stdout, ran.stderr);
-    for text in [&ran.stdout, &ran.stderr] {
+    let out = schism(dir.path(), &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    for text in [&out.stdout, &out.stderr] {
         assert!(
             !text.contains(['\u{1b}', '\r']),
             "a terminal's codes:\n{text}"
         );
     }
-    let lines: Vec<&str> = ran.stderr.lines().collect();
+    let lines: Vec<&str> = out.stderr.lines().collect();
     let begins = [
         "suite t, nothing happens: 1 cell, 1 at once",
         "quiet: starting",
         "quiet: running workload",
         "quiet: passed in ",
     ];
-    assert_eq!(lines.len(), begins.len(), "{}", ran.stderr);
+    assert_eq!(lines.len(), begins.len(), "{}", out.stderr);
     for (line, begin) in lines.iter().zip(begins) {
         assert!(line.starts_with(begin), "{line} instead of {begin}");
     }
-    assert!(ran.stdout.contains("quiet") && ran.stdout.contains("passed"));
-    assert!(!ran.stdout.contains("running workload"), "{}", ran.stdout);
-    let last: Vec<&str> = ran.stdout.lines().rev().take(2).collect();
+    assert!(out.stdout.contains("quiet") && out.stdout.contains("passed"));
+    assert!(!out.stdout.contains("running workload"), "{}", out.stdout);
+    let last: Vec<&str> = out.stdout.lines().rev().take(2).collect();
     let [report, summary] = last[..] else {
-        panic!("{}", ran.stdout)
+        panic!("{}", out.stdout)
     };
     assert!(
         summary.starts_with("PASSED: 1 passed, 0 failed ("),

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::Random;
 
-/// Transactions one after the other in 50 sessions, five reads or writes each of one of 10,000
-/// keys: the load on which AWDIT was measured.
+/// Serial transactions in 50 sessions, each with five reads or writes over 10,000 keys: the load on
+/// which AWDIT was measured.
 pub fn plume(txns: u64) -> String {
     let mut random = Random(42);
     let mut state = vec![0u64; 10_000];
@@ -26,18 +26,18 @@ pub fn plume(txns: u64) -> String {
                 *value = written;
                 'w'
             };
-            writeln!(text, "{f}({key},{value},{session},{txn})").expect("a string takes all");
+            writeln!(text, "{f}({key},{value},{session},{txn})").expect("writing to a string");
         }
     }
     text
 }
 
-/// A transaction that is under way: what it asks, and its answer if it has taken effect.
-type Open = (Vec<(u64, Option<u64>)>, Option<Value>);
+/// A pending transaction: its micro-operations, and its result once it has taken effect.
+type Pending = (Vec<(u64, Option<u64>)>, Option<Value>);
 
-/// Ten clients of a strictly serializable store, each transaction of one to four reads and writes
-/// of ten keys that are renewed after 32 writes, as Elle's generator makes them.
-pub fn strict(txns: u64) -> History {
+/// Ten clients of a strictly serializable store. As in Elle's generator, a transaction has one to
+/// four reads and writes over ten keys, and a key is replaced after 32 writes.
+pub fn strict_serializable(txns: u64) -> History {
     let mut random = Random(7);
     let mut header = Header::new("wr", &["wr"]);
     header
@@ -46,7 +46,7 @@ pub fn strict(txns: u64) -> History {
     let mut builder = HistoryBuilder::new(header);
     let mut keys: Vec<(u64, u64)> = (0..10).map(|key| (key, 0)).collect();
     let mut state: Vec<Option<u64>> = vec![None; 10];
-    let mut open: Vec<Option<Open>> = vec![None; 10];
+    let mut open: Vec<Option<Pending>> = vec![None; 10];
     let (mut begun, mut time) = (0, 0);
     while begun < txns || open.iter().any(Option::is_some) {
         let client = random.below(10);
@@ -55,36 +55,36 @@ pub fn strict(txns: u64) -> History {
             let event = Event::new(time, Process::Number(client), kind, "txn", value);
             builder.push(&event).expect("a consistent history");
         };
-        if let Some((asked, answer)) = open[client as usize].take() {
+        if let Some((micro_ops, result)) = open[client as usize].take() {
             push(
                 Kind::Ok,
-                answer.unwrap_or_else(|| execute(&asked, &mut state)),
+                result.unwrap_or_else(|| execute(&micro_ops, &mut state)),
             );
         } else if begun < txns {
             begun += 1;
-            let asked: Vec<(u64, Option<u64>)> = (0..=random.below(4))
-                .map(|_| ask(&mut random, &mut keys, &mut state))
+            let micro_ops: Vec<(u64, Option<u64>)> = (0..=random.below(4))
+                .map(|_| random_micro_op(&mut random, &mut keys, &mut state))
                 .collect();
-            let value = asked.iter().map(|&(key, write)| match write {
+            let value = micro_ops.iter().map(|&(key, write)| match write {
                 Some(value) => json!(["w", key, value]),
                 None => json!(["r", key, null]),
             });
             push(Kind::Invoke, value.collect());
             let is_early = random.below(2) == 0;
-            let answer = is_early.then(|| execute(&asked, &mut state));
-            open[client as usize] = Some((asked, answer));
+            let result = is_early.then(|| execute(&micro_ops, &mut state));
+            open[client as usize] = Some((micro_ops, result));
         }
     }
     builder.finish()
 }
 
-fn ask(
+fn random_micro_op(
     random: &mut Random,
     keys: &mut [(u64, u64)],
     state: &mut Vec<Option<u64>>,
 ) -> (u64, Option<u64>) {
-    let place = random.below(keys.len() as u64) as usize;
-    let (key, writes) = &mut keys[place];
+    let index = random.below(keys.len() as u64) as usize;
+    let (key, writes) = &mut keys[index];
     if random.below(2) == 0 {
         return (*key, None);
     }
@@ -97,8 +97,8 @@ fn ask(
     write
 }
 
-fn execute(asked: &[(u64, Option<u64>)], state: &mut [Option<u64>]) -> Value {
-    let done = asked.iter().map(|&(key, write)| match write {
+fn execute(micro_ops: &[(u64, Option<u64>)], state: &mut [Option<u64>]) -> Value {
+    let done = micro_ops.iter().map(|&(key, write)| match write {
         Some(value) => {
             state[key as usize] = Some(value);
             json!(["w", key, value])
