@@ -13,7 +13,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::Error;
+use crate::error::Error;
 use crate::fressian::{BLOCK, DecodeError, Fressian};
 use crate::values::Values;
 

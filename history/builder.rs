@@ -6,8 +6,8 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::Error;
 use crate::columns::{Narrow, Sparse};
+use crate::error::Error;
 use crate::event::{Event, Kind, Process};
 use crate::header::Header;
 use crate::history::{History, NONE};

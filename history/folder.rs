@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::Error;
+use crate::error::Error;
 use crate::syntax::{Cursor, Dialect};
 
 /// The files that hold a history, in the folder of a run or of a Jepsen test. Those that say more

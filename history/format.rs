@@ -1,6 +1,6 @@
 //! The interface of a history format; [`crate::formats`] is the registry.
 
-use crate::Error;
+use crate::error::Error;
 use crate::history::History;
 use crate::source::Source;
 
@@ -32,4 +32,17 @@ pub struct Options {
     pub independent: Option<bool>,
     /// How many bytes may be held for it; as many as there are if it is not said.
     pub bytes_max: Option<u64>,
+}
+
+/// A history as read, with what the reader has to say about the file.
+#[derive(Debug)]
+pub struct Read {
+    /// The events.
+    pub history: History,
+    /// The name of the format that was found.
+    pub format: &'static str,
+    /// What was dropped, in words; empty for an undamaged file.
+    pub warnings: Vec<String>,
+    /// What else a reader should know of the file, in words.
+    pub notes: Vec<String>,
 }

@@ -11,9 +11,9 @@ mod schism;
 
 use std::path::Path;
 
-pub use crate::format::{Format, Options};
+pub use crate::format::{Format, Options, Read};
 
-use crate::Error;
+use crate::error::Error;
 use crate::folder::{Place, Results};
 use crate::format::Reader;
 use crate::history::History;
@@ -36,19 +36,6 @@ static READERS: &[&dyn Reader] = &[
 /// All formats, in the order in which they are tried.
 pub fn formats() -> impl Iterator<Item = &'static dyn Format> + Clone {
     READERS.iter().map(|&reader| reader as &dyn Format)
-}
-
-/// A history as read, with what the reader has to say about the file.
-#[derive(Debug)]
-pub struct Read {
-    /// The events.
-    pub history: History,
-    /// The name of the format that was found.
-    pub format: &'static str,
-    /// What was dropped, in words; empty for an undamaged file.
-    pub warnings: Vec<String>,
-    /// What else a reader should know of the file, in words.
-    pub notes: Vec<String>,
 }
 
 /// Reads a history file, or the history in the directory of a run or of a Jepsen test.

@@ -2,7 +2,7 @@
 //! and elle-cli write, and Porcupine's tests read. They appear in one list or as a sequence of
 //! top-level maps.
 
-use crate::Error;
+use crate::error::Error;
 use crate::event::Kind;
 use crate::format::Options;
 use crate::history::History;

@@ -7,8 +7,8 @@
 use std::io::Read;
 use std::path::Path;
 
-use crate::Error;
 use crate::damage::Damage;
+use crate::error::Error;
 use crate::packed;
 
 /// Small enough to stay in the cache of a core between being read and being parsed.

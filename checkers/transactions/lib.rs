@@ -41,6 +41,7 @@ mod cycles;
 mod dsg;
 mod explain;
 mod graph;
+mod id;
 mod input;
 mod levels;
 pub mod page;
@@ -53,8 +54,3 @@ mod wr;
 
 pub use append::Append;
 pub use wr::Wr;
-
-/// An index as one of the numbers of transactions, keys and versions.
-pub(crate) fn number(index: usize) -> u32 {
-    u32::try_from(index).expect("fewer than 2^32 micro-operations")
-}

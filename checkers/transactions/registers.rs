@@ -11,8 +11,8 @@ use rustc_hash::FxHashMap;
 use verdict::params::{INITIAL, NIL_READS};
 
 use super::anomalies::Base;
+use super::id::number;
 use super::input::{NEVER, Transactions};
-use super::number;
 use super::report::{Case, Cases};
 
 /// The writer of the value before the first write.

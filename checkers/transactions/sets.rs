@@ -11,7 +11,7 @@
 //! ```
 
 use crate::graph::{Dep, Edges};
-use crate::number;
+use crate::id::number;
 
 /// Products of more pairs than this, and than four times their parts, are written with sets.
 const PAIRS_MAX: usize = 64;

@@ -19,11 +19,12 @@ use history::{History, Outcome};
 use crate::anomalies::Needs;
 use crate::dsg::Dsg;
 use crate::graph::{Dep, Edges, Graph};
+use crate::id::number;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
 use crate::report::{Demand, Report, SESSION_ORDER};
 use crate::weak::{self, Visibility};
-use crate::{cycles, input, levels, number};
+use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
 use verdict::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,

@@ -3,8 +3,8 @@
 //!
 //! Sessions have no real-time order, so all events get the same timestamp.
 
-use crate::Error;
 use crate::builder::{HistoryBuilder, TXN};
+use crate::error::Error;
 use crate::event::{Kind, Process};
 use crate::format::{Format, Options, Reader};
 use crate::header::Header;

@@ -1,7 +1,7 @@
 //! Operations as EDN maps: `history.edn` of Jepsen, the test files of Knossos and Elle, the kv logs
 //! of Porcupine.
 
-use crate::Error;
+use crate::error::Error;
 use crate::format::{Format, Options, Reader};
 use crate::history::History;
 use crate::ops;

@@ -10,11 +10,10 @@ use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::Read;
-use crate::Error;
 use crate::builder::HistoryBuilder;
+use crate::error::Error;
 use crate::event::{Event, Kind, Process};
-use crate::format::{Format, Options, Reader};
+use crate::format::{Format, Options, Read, Reader};
 use crate::header::Header;
 use crate::history::History;
 use crate::source::Source;

@@ -6,9 +6,9 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::Error;
 use crate::blocks::{BlockKind, Blocks, MAGIC, binary, integer, wrong};
 use crate::damage::Damage;
+use crate::error::Error;
 use crate::event::Kind;
 use crate::format::{Format, Options, Reader};
 use crate::fressian::{DecodeError, Decoded, Fressian};

@@ -1,6 +1,6 @@
 //! Operations as JSON maps, as elle-cli takes them.
 
-use crate::Error;
+use crate::error::Error;
 use crate::format::{Format, Options, Reader};
 use crate::history::History;
 use crate::ops;

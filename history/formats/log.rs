@@ -1,7 +1,7 @@
 //! Operations as lines of text, `PROCESS :type :f value error`: Jepsen's `history.txt`, and the
 //! lines that `jepsen.util` writes to a log, interleaved with other output.
 
-use crate::Error;
+use crate::error::Error;
 use crate::event::Kind;
 use crate::format::{Format, Options, Reader};
 use crate::history::History;

@@ -5,8 +5,8 @@
 //! transaction writes is the initial value.
 
 use super::awdit::push;
-use crate::Error;
 use crate::builder::{HistoryBuilder, TXN};
+use crate::error::Error;
 use crate::event::{Kind, Process};
 use crate::format::{Format, Options, Reader};
 use crate::header::Header;

@@ -10,9 +10,9 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::Error;
 use crate::builder::HistoryBuilder;
 use crate::damage::Damage;
+use crate::error::Error;
 use crate::event::{Event, Kind, Process};
 use crate::format::{Format, Options, Reader};
 use crate::header::{END, FORMAT_VERSION, Header, MARKED};

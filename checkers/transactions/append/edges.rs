@@ -19,8 +19,9 @@ use rustc_hash::FxHashMap;
 use super::lists::Lists;
 use super::reads::Incompatible;
 use crate::graph::{Dep, Edges, Graph};
+use crate::id::number;
 use crate::input::{NEVER, Transactions};
-use crate::{number, sets};
+use crate::sets;
 
 /// The graph of the dependencies between these transactions.
 pub(crate) fn graph(

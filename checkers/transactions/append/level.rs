@@ -10,12 +10,13 @@ use super::{edges, orders, snapshots};
 use crate::anomalies::{Base, Needs};
 use crate::cycles::{self, Cycles};
 use crate::dsg::Dsg;
+use crate::explain;
 use crate::graph::{Dep, Deps};
+use crate::id::number;
 use crate::input::Transactions;
 use crate::report::{Demand, Report};
 use crate::walk::Class;
 use crate::weak::{self, Visibility};
-use crate::{explain, number};
 
 /// One requirement of an isolation level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 
 use verdict::{Budget, Exhausted};
 
+use super::query::{Before, Visibility, VisibilityQuery};
 use super::ready::SPEND_EVERY;
-use super::{Before, Visibility, VisibilityQuery};
 use crate::anomalies::Needs;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};

@@ -15,11 +15,11 @@
 
 use verdict::{Budget, Exhausted};
 
+use super::query::{Before, VisibilityQuery};
 use super::ready::{Ready, SPEND_EVERY};
-use super::{Before, VisibilityQuery};
 use crate::anomalies::Needs;
+use crate::id::number;
 use crate::input::NEVER;
-use crate::number;
 use crate::registers::{INIT, Registers};
 
 /// All consequences that are not already so by reads and orders, at least the last one of each

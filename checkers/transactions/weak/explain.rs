@@ -3,7 +3,7 @@
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::{Order, Step, StepReason, Visibility};
+use super::query::{Order, Step, StepReason, Visibility};
 use crate::anomalies::Needs;
 use crate::explain::Names;
 use crate::graph::Dep;

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 
 use super::moments::{Moments, OrderQuery, Pair};
 use crate::anomalies::Needs;
+use crate::id::number;
 use crate::input::NEVER;
-use crate::number;
 use crate::registers::INIT;
 
 /// What something follows from.

@@ -1,7 +1,7 @@
 //! The read and commit points (moments) of transactions, and their ordering constraints.
 
 use crate::anomalies::{Base, Needs};
-use crate::number;
+use crate::id::number;
 use crate::registers::{INIT, Read, Registers};
 
 /// A moment that has to be before another.

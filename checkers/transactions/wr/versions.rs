@@ -21,9 +21,10 @@ use history::Header;
 use verdict::params::{Param, Takes};
 
 use crate::graph::{Dep, Deps, Edges, Graph};
+use crate::id::number;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};
-use crate::{number, sets};
+use crate::sets;
 
 const fn flag(name: &'static str, about: &'static str) -> Param {
     Param {

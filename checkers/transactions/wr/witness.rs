@@ -6,8 +6,8 @@ use verdict::{Budget, shrink};
 use super::moments::{Moments, OrderQuery};
 use super::order::{self, OrderOutcome};
 use crate::anomalies::Needs;
+use crate::id::number;
 use crate::input::NEVER;
-use crate::number;
 use crate::registers::{INIT, Read, Registers};
 
 /// How far a transaction is in an order.
