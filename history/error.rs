@@ -61,3 +61,13 @@ pub enum Error {
         message: String,
     },
 }
+
+impl Error {
+    /// The message without an event index, for readers that report their own position.
+    pub(crate) fn into_message(self) -> String {
+        match self {
+            Error::Inconsistent { message, .. } => message,
+            other => other.to_string(),
+        }
+    }
+}

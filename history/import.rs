@@ -16,6 +16,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::builder::{HistoryBuilder, Row, TXN};
+use crate::error::Error;
 use crate::event::{Kind, Process};
 use crate::fields::Fields;
 use crate::header::Header;
@@ -207,7 +208,7 @@ impl Importer {
             error: draft.error,
             value: value.or((open.is_none()).then_some(Packed::NULL)),
         };
-        self.builder.append(row).map_err(in_words)
+        self.builder.append(row).map_err(Error::into_message)
     }
 
     /// The transaction, if it is one that is known by its completion alone.
@@ -242,7 +243,7 @@ impl Importer {
         if let (Some(who), Kind::Info) = (draft.process, kind) {
             self.leave(who);
         }
-        appended.map_err(in_words)
+        appended.map_err(Error::into_message)
     }
 
     fn is_nemesis(&self, who: Option<ProcessLabel>) -> bool {
@@ -450,13 +451,5 @@ impl Importer {
         history.header.workload = crate::classify::workload(&history).to_owned();
         history.is_imported = true;
         Ok(history)
-    }
-}
-
-/// What is wrong with an event, without its place.
-fn in_words(error: crate::Error) -> String {
-    match error {
-        crate::Error::Inconsistent { message, .. } => message,
-        other => other.to_string(),
     }
 }

@@ -182,10 +182,18 @@ impl Values {
     /// Packs a transaction; `None`, and nothing is kept, if the value is not a list of
     /// `[f, key, value]` with a known `f`.
     pub fn pack_txn(&mut self, value: &Value) -> Option<Packed> {
-        let items = value.as_array()?;
+        self.pack_mops(value.as_array()?, Values::mop_of)
+    }
+
+    /// Packs `items` as a transaction; rolls back and returns `None` if `parse` rejects one.
+    fn pack_mops<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        parse: impl Fn(&mut Values, T) -> Option<Mop>,
+    ) -> Option<Packed> {
         let (mops, elements) = (self.txns.mops.len(), self.txns.elements.len());
         for item in items {
-            match self.mop_of(item) {
+            match parse(self, item) {
                 Some(mop) => self.push_mop(mop),
                 None => {
                     self.txns.mops.truncate(mops);
@@ -220,18 +228,7 @@ impl Values {
         if !list.is_list() || self.items(list).is_empty() {
             return None;
         }
-        let (mops, elements) = (self.txns.mops.len(), self.txns.elements.len());
-        for item in self.items(list).to_vec() {
-            match self.mop_of_packed(item) {
-                Some(mop) => self.push_mop(mop),
-                None => {
-                    self.txns.mops.truncate(mops);
-                    self.txns.elements.truncate(elements);
-                    return None;
-                }
-            }
-        }
-        Some(self.end_txn(mops))
+        self.pack_mops(self.items(list).to_vec(), Values::mop_of_packed)
     }
 
     fn mop_of_packed(&mut self, item: Packed) -> Option<Mop> {

@@ -248,10 +248,7 @@ impl Values {
     /// Forgets what was packed since; strings and words keep their numbers, and words what they
     /// stand for.
     pub(crate) fn back_to(&mut self, mark: Mark) {
-        if self.txns.words_len() == mark.words {
-            self.arena.truncate(mark.arena);
-            self.numbers.truncate(mark.numbers);
-        }
+        self.forget_lists(mark);
         self.txns.mops.truncate(mark.mops);
         self.txns.elements.truncate(mark.elements);
     }

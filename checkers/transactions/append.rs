@@ -13,11 +13,11 @@ mod reads;
 mod sight;
 mod snapshots;
 
-use history::{History, Outcome};
+use history::History;
 
 use crate::dsg::Dsg;
 use crate::input::Transactions;
-use crate::report::{Demand, Report, SESSION_ORDER};
+use crate::report::{Demand, Report, SESSION_ORDER, with_counts};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
@@ -196,17 +196,6 @@ fn check(
     check.level()?;
     let violations = check.report.violations(check.demand);
     let checked = check.report.check(check.demand);
-    let outcomes = |wanted: Outcome| {
-        let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
-        same.count() as u64
-    };
-    let counted = checked
-        .count("transactions", outcomes(Outcome::Ok))
-        .count("failed", outcomes(Outcome::Fail))
-        .count("unanswered", outcomes(Outcome::Info))
-        .count("keys", txns.keys.len() as u64)
-        .count("reads", shown.reads)
-        .count("values_read", txns.values_read())
-        .count("dependencies", dsg.graph.edge_count() as u64);
-    Ok((counted, violations))
+    let edges = dsg.graph.edge_count() as u64;
+    Ok((with_counts(checked, txns, shown.reads, edges), violations))
 }

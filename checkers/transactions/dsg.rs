@@ -13,6 +13,7 @@
 use verdict::{Budget, Exhausted};
 
 use super::graph::{Dep, Edge, Edges, Graph};
+use super::id::number;
 
 /// Dependencies and real time.
 pub(crate) struct Dsg {
@@ -214,17 +215,11 @@ impl<'d> Kahn<'d> {
     }
 }
 
-fn number(index: usize) -> u32 {
-    u32::try_from(index).expect("fewer than 2^29 vertices")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::graph::Deps;
+    use crate::cycles::ALL;
     use proptest::prelude::*;
-
-    const ALL: Deps = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw, Dep::Session, Dep::Realtime]);
 
     fn dsg(after: Vec<u32>, sets: usize, edges: &[(u32, u32)]) -> Dsg {
         let graph = Graph::build(after.len() + sets, |graph| {

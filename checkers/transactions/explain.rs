@@ -103,17 +103,20 @@ pub(crate) fn cycle(
         );
         story.add(event, note);
     }
-    let mut order = order;
-    if order.len() > ROWS_MAX {
-        order.splice(ROWS_MAX - 1..order.len() - 1, ["...".to_owned()]);
-    }
-    let first = order[0].clone();
     story.finish(format!(
-        "{}: {}; {} < {first}",
+        "{}: {}; {}",
         found.anomaly,
         describe(found),
-        order.join(" < "),
+        cycle_text(order),
     ))
+}
+
+/// Formats a cycle as `T1 < T2 < T1`, eliding the middle of a long one.
+pub(crate) fn cycle_text(mut names: Vec<String>) -> String {
+    if names.len() > ROWS_MAX {
+        names.splice(ROWS_MAX - 1..names.len() - 1, ["...".to_owned()]);
+    }
+    format!("{} < {}", names.join(" < "), names[0])
 }
 
 /// What the cycle is, in words.

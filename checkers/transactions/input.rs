@@ -6,6 +6,7 @@ use std::ops::Range;
 use history::{EventRef, History, Kind, Mop, MopKind, MopValue, Outcome, Word};
 use rustc_hash::FxHashMap;
 
+use crate::id::number;
 pub(crate) use verdict::ties::{CLOCK_ERROR, TIES, Ties};
 
 /// The completion of a transaction that was never answered; no session, no key.
@@ -239,10 +240,6 @@ fn gallop<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) -> usize {
 
 fn malformed(index: usize, what: &str) -> String {
     format!("the operation of event {index} {what}")
-}
-
-fn number(index: usize) -> u32 {
-    u32::try_from(index).expect("fewer than 2^32 events and micro-operations")
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use history::{Header, Word};
+use history::{Header, Outcome, Word};
 use verdict::Counterexample;
 use verdict::params::{Param, Takes};
 use verdict::{Checked, Count, Exhausted, Reason};
 
 use super::anomalies::{Anomaly, Base, Needs};
 use super::cycles::Cycles;
+use super::input::Transactions;
 use super::levels::{self, LEVEL, Level};
 
 /// A case of an anomaly that reads show by themselves.
@@ -196,4 +197,25 @@ impl Report {
             None => Checked::valid(),
         }
     }
+}
+
+/// Adds the counts that both checkers report.
+pub(crate) fn with_counts(
+    checked: Checked,
+    txns: &Transactions<'_>,
+    reads: u64,
+    edges: u64,
+) -> Checked {
+    let outcomes = |wanted: Outcome| {
+        let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
+        same.count() as u64
+    };
+    checked
+        .count("transactions", outcomes(Outcome::Ok))
+        .count("failed", outcomes(Outcome::Fail))
+        .count("unanswered", outcomes(Outcome::Info))
+        .count("keys", txns.keys.len() as u64)
+        .count("reads", reads)
+        .count("values_read", txns.values_read())
+        .count("dependencies", edges)
 }

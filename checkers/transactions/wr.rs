@@ -14,7 +14,7 @@ mod proof;
 mod versions;
 mod witness;
 
-use history::{History, Outcome};
+use history::History;
 
 use crate::anomalies::Needs;
 use crate::dsg::Dsg;
@@ -22,7 +22,7 @@ use crate::graph::{Dep, Edges, Graph};
 use crate::id::number;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
-use crate::report::{Demand, Report, SESSION_ORDER};
+use crate::report::{Demand, Report, SESSION_ORDER, with_counts};
 use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
@@ -256,7 +256,10 @@ fn check(
     if let (Verdict::Valid, Some(reason)) = (&checked.verdict, open) {
         checked.verdict = Verdict::Unknown(reason);
     }
-    Ok((count(checked, txns, &registers, dependencies), violations))
+    Ok((
+        with_counts(checked, txns, registers.read_count, dependencies),
+        violations,
+    ))
 }
 
 /// What did not happen for certain is before nothing.
@@ -268,21 +271,6 @@ fn only_happened(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
         }
     }
     after
-}
-
-fn count(checked: Checked, txns: &Transactions<'_>, registers: &Registers, edges: u64) -> Checked {
-    let outcomes = |wanted: Outcome| {
-        let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
-        same.count() as u64
-    };
-    checked
-        .count("transactions", outcomes(Outcome::Ok))
-        .count("failed", outcomes(Outcome::Fail))
-        .count("unanswered", outcomes(Outcome::Info))
-        .count("keys", txns.keys.len() as u64)
-        .count("reads", registers.read_count)
-        .count("values_read", txns.values_read())
-        .count("dependencies", edges)
 }
 
 impl Check<'_, '_> {

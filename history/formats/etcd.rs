@@ -53,18 +53,9 @@ pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read,
         let mut source = Source::open(file)?;
         source.limit(options.bytes_max);
         operations.read(&mut source).map_err(|error| {
-            let mut parts = file
-                .components()
-                .rev()
-                .map(|part| part.as_os_str().display());
-            let name = parts
-                .next()
-                .map(|name| name.to_string())
-                .unwrap_or_default();
-            let folder = parts
-                .next()
-                .map(|folder| folder.to_string())
-                .unwrap_or_default();
+            let mut parts = file.iter().rev().map(|part| part.display().to_string());
+            let name = parts.next().unwrap_or_default();
+            let folder = parts.next().unwrap_or_default();
             Error::InFile {
                 file: format!("{folder}/{name}"),
                 error: Box::new(error),

@@ -109,7 +109,7 @@ fn read_usual(
     let mut result = Ok(());
     while let Some(scanned) = lines.read(&source.text()[taken..], builder) {
         result = check_index(Some(scanned.index), *index)
-            .and_then(|()| builder.append(scanned.row).map_err(message));
+            .and_then(|()| builder.append(scanned.row).map_err(Error::into_message));
         if result.is_err() {
             break;
         }
@@ -142,7 +142,11 @@ fn read_unusual(
         Err(error) => return Err(malformed(source.line_at(0), &error)),
     };
     check_index(parsed.i, index)
-        .and_then(|()| builder.push(&into_event(parsed)).map_err(message))
+        .and_then(|()| {
+            builder
+                .push(&into_event(parsed))
+                .map_err(Error::into_message)
+        })
         .map_err(|message| contradiction(source, message))?;
     Ok(true)
 }
@@ -151,13 +155,6 @@ fn check_index(given: Option<u64>, index: u64) -> Result<(), String> {
     match given {
         Some(i) if i != index => Err(format!("expected event {index}, found event {i}")),
         _ => Ok(()),
-    }
-}
-
-fn message(error: Error) -> String {
-    match error {
-        Error::Inconsistent { message, .. } => message,
-        other => other.to_string(),
     }
 }
 

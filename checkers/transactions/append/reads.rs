@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::lists::{Lists, Writer};
 use crate::anomalies::Base;
+use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::report::{Case, Cases};
 
@@ -410,8 +411,4 @@ impl<'h> Scan<'_, 'h> {
         }
         writers
     }
-}
-
-fn number(index: usize) -> u32 {
-    u32::try_from(index).expect("fewer than 2^32 elements")
 }

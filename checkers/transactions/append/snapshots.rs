@@ -21,6 +21,7 @@ use crate::anomalies::Needs;
 use crate::cycles::{self, Cycles};
 use crate::dsg::Dsg;
 use crate::graph::{Dep, Edges, Graph};
+use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::walk::{Class, Cycle};
 
@@ -176,8 +177,4 @@ impl<'a, 'h> Moments<'a, 'h> {
         let earliest = (0..cycle.steps.len()).min_by_key(|&at| cycle.steps[at].0);
         cycle.steps.rotate_left(earliest.unwrap_or(0));
     }
-}
-
-fn number(index: usize) -> u32 {
-    u32::try_from(index).expect("fewer than 2^29 vertices")
 }

@@ -5,7 +5,7 @@ use verdict::words::{self, ROWS_MAX, Story};
 
 use super::query::{Order, Step, StepReason, Visibility};
 use crate::anomalies::Needs;
-use crate::explain::Names;
+use crate::explain::{Names, cycle_text};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, Registers};
@@ -53,14 +53,9 @@ impl Explainer<'_, '_> {
                 self.row(&mut story, &mut names, txn, &said);
             }
         }
-        let first = order[0].clone();
-        let mut order = order;
-        if order.len() > ROWS_MAX {
-            order.splice(ROWS_MAX - 1..order.len() - 1, ["...".to_owned()]);
-        }
         story.finish(format!(
-            "{anomaly}: each would have to commit before the next: {} < {first}",
-            order.join(" < ")
+            "{anomaly}: each would have to commit before the next: {}",
+            cycle_text(order)
         ))
     }
 

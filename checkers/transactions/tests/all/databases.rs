@@ -6,16 +6,14 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Budget, Checked, Verdict};
 
-use crate::find;
 use crate::made::{build, cases, header};
+use crate::oracles::appends::at_level;
 use crate::simulator::{self, Database, Load};
+use crate::{events, find};
 
 fn check(history: &History, level: &str) -> Checked {
-    let mut history = history.clone();
-    let params = &mut history.header.params;
-    params.insert("level".to_owned(), level.into());
     let checker = find("append").expect("the checker");
-    verdict::run(checker, &history, &Budget::unlimited())
+    verdict::run(checker, &at_level(history, level), &Budget::unlimited())
 }
 
 /// Checks some thousand transactions of a database: a level that it keeps and one that it breaks,
@@ -131,10 +129,6 @@ fn load() -> impl Strategy<Value = Load> {
             seed,
         },
     )
-}
-
-fn events(history: &History) -> Vec<Event> {
-    history.events().map(|event| event.to_event()).collect()
 }
 
 fn rebuilt(events: Vec<Event>) -> History {

@@ -7,6 +7,7 @@ mod oracles;
 mod public_bugs;
 mod registers;
 
+use history::{Event, History};
 use testing::{made, script, simulator};
 use transactions::{Append, Wr};
 use verdict::Checker;
@@ -15,4 +16,8 @@ use verdict::Checker;
 fn find(name: &str) -> Option<&'static dyn Checker> {
     let checkers: [&dyn Checker; 2] = [&Append, &Wr];
     checkers.into_iter().find(|checker| checker.name() == name)
+}
+
+fn events(history: &History) -> Vec<Event> {
+    history.events().map(|event| event.to_event()).collect()
 }

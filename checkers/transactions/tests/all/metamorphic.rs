@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
+use crate::events;
 use crate::made::{build, cases, may_come_later};
 use crate::oracles::appends::{at_level, history_of, made};
 use crate::oracles::check;
@@ -30,10 +31,6 @@ fn verdict(history: &History, level: &str) -> Verdict {
 
 fn with(history: &History, events: Vec<Event>) -> History {
     build(history.header.clone(), events)
-}
-
-fn events(history: &History) -> Vec<Event> {
-    history.events().map(|event| event.to_event()).collect()
 }
 
 /// A transaction with every micro-operation changed; nothing of one whose answer has no value.

@@ -7,15 +7,13 @@ use verdict::{Budget, Checked, Reason, Verdict};
 
 use crate::find;
 use crate::made::cases;
+use crate::oracles::appends::at_level;
 use crate::script;
 use crate::simulator::{self, Database, Load};
 
 fn check(history: &History, level: &str) -> Checked {
-    let mut history = history.clone();
-    let params = &mut history.header.params;
-    params.insert("level".to_owned(), level.into());
     let checker = find("wr").expect("the checker");
-    verdict::run(checker, &history, &Budget::unlimited())
+    verdict::run(checker, &at_level(history, level), &Budget::unlimited())
 }
 
 const SERIALIZABLE: [&str; 4] = [

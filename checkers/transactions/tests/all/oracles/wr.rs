@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
+use super::appends::shown;
 use super::{answered, check};
 use crate::made::{Answer, Step, cases, header, history};
 
@@ -453,14 +454,6 @@ fn at_level(history: &History, level: &str) -> History {
         params.insert("session_order".to_owned(), Value::from("always"));
     }
     other
-}
-
-fn shown(history: &History) -> String {
-    let line = |event: history::EventRef<'_>| {
-        let (kind, value) = (event.kind(), event.value().to_json());
-        format!("\n{} {kind:?} {value}", event.process())
-    };
-    history.events().map(line).collect()
 }
 
 type MadeMop = (u64, bool, u32);
