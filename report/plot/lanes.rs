@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::{Axis, LEFT, RIGHT, WIDTH, draw, fixed, picture};
+use super::axis::{Axis, LEFT, RIGHT, WIDTH, draw, fixed, picture};
 use crate::text;
 use crate::timeline::{Lane, Segment, State, Timeline};
 

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use history::Outcome;
 use maud::{Markup, html};
 
-use super::{Axis, LEFT, RIGHT, draw, fixed, picture};
+use super::axis::{Axis, LEFT, RIGHT, draw, fixed, picture};
 use crate::samples::{OUTCOMES, STYLES, Samples};
 use crate::text;
 

@@ -3,8 +3,8 @@
 use history::Outcome;
 use maud::{Markup, html};
 
+use super::axis::{Axis, LEFT, RIGHT, draw, fixed, picture};
 use super::latency::class;
-use super::{Axis, LEFT, RIGHT, draw, fixed, picture};
 use crate::samples::{OUTCOMES, Samples};
 use crate::text;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Report;
 use super::document::{Block, Line, Span, bad, good, line, open};
+use super::report::{NO_RESULT, Report};
 use super::runs::system;
 use super::trials::Trial;
 use crate::text;
@@ -72,11 +72,7 @@ impl Report {
                 Span::Link(runs, "#limits".to_owned()),
             ]);
         }
-        let missing = self
-            .absent
-            .values()
-            .filter(|why| *why == super::NO_RESULT)
-            .count() as u64;
+        let missing = self.absent.values().filter(|why| *why == NO_RESULT).count() as u64;
         if missing > 0 {
             items.push(vec![
                 open("Did not finish:"),

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use checkers::Verdict;
 
 use super::document::{Block, Line, Span, bad, good, line, open, titles};
+use super::facts::Claim;
+use super::report::Report;
 use super::runs::{plan, rests_on};
 use super::trials::plan_key;
-use super::{Claim, Report};
 use crate::result::{Property, RunResult};
 use crate::text;
 

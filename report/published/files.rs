@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{MANIFEST, PACKED, PAGES, PublishedRun, RUNS, SUMS, history_of, replay};
+use super::layout::{ABOUT, PACKED, RUNS, SUMS, history_of};
+use super::manifest::{MANIFEST, Manifest, PAGES};
+use super::replay;
+use super::report::PublishedRun;
 use crate::night::RESULT;
 use crate::result::RunResult;
 use crate::results::{Error, digest, read_result, write_whole};
@@ -17,7 +20,7 @@ fn own_files(report: &Path) -> BTreeSet<String> {
         fs::read_to_string(report.join(page)).is_ok_and(|text| text.contains("schism verify"))
     };
     let files = compare_sums(report).unwrap_or_default();
-    if !PAGES.iter().any(is_ours) && !matches!(super::Manifest::read(report), Ok(Some(_))) {
+    if !PAGES.iter().any(is_ours) && !matches!(Manifest::read(report), Ok(Some(_))) {
         return BTreeSet::new();
     }
     let same = files
@@ -32,7 +35,7 @@ fn own_files(report: &Path) -> BTreeSet<String> {
 pub fn foreign_file(report: &Path, runs: &[PublishedRun]) -> Option<PathBuf> {
     let mut own = own_files(report);
     // An earlier release wrote no manifest, and listed the user's files with its own.
-    if super::Manifest::read(report).is_err() {
+    if Manifest::read(report).is_err() {
         own.remove(MANIFEST);
     }
     let of_runs = runs
@@ -123,7 +126,7 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
 pub fn write_sums(report: &Path) -> Result<(), Error> {
     let mut files = Vec::new();
     list(report, "", &mut files)?;
-    let own = [super::ABOUT, MANIFEST, RUNS, replay::SYSTEMS]
+    let own = [ABOUT, MANIFEST, RUNS, replay::SYSTEMS]
         .into_iter()
         .chain(PAGES);
     files.retain(|name| own.clone().any(|own| Path::new(name).starts_with(own)));

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{Block, Line, Span, bad, good, line, titles};
+use super::facts::Finding;
+use super::report::{PublishedRun, Report};
 use super::runs::{plan, system};
 use super::trials::plan_key;
-use super::{Finding, PublishedRun, Report};
 use crate::night::rates::Rate;
 use crate::result::{Property, RunResult};
 use crate::text;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::document::{Block, Line, Span, line, open, titles};
+use super::report::{NO_RESULT, OTHER_SHARD, Report};
 use super::runs::{faults, system};
 use super::trials::Trial;
-use super::{NO_RESULT, Report};
 use crate::text;
 
 /// The first part of an id.
@@ -22,7 +22,7 @@ fn distinct<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 
 /// Whether a cell is absent because its suite excludes it.
 fn is_exclusion(why: &str) -> bool {
-    ![NO_RESULT, super::OTHER_SHARD].contains(&why)
+    ![NO_RESULT, OTHER_SHARD].contains(&why)
 }
 
 impl Report {

@@ -7,7 +7,9 @@ use std::path::Path;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
-use super::{About, Facts, PublishedRun, RUNS, Report, history_of};
+use super::facts::{About, Facts};
+use super::layout::{RUNS, history_of};
+use super::report::{PublishedRun, Report};
 use crate::results::{Error, write_whole};
 
 /// The name of the file.

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use super::files::list;
+use super::layout::CLAIMS;
 use crate::night::folders;
 use crate::results::{Error, digest, digest_of};
 
@@ -123,7 +124,7 @@ fn files(dir: &Path) -> Result<Vec<String>, Error> {
     let mut files = Vec::new();
     list(dir, "", &mut files)?;
     files.retain(|file| {
-        file != super::CLAIMS
+        file != CLAIMS
             && !file
                 .split('/')
                 .any(|part| part.starts_with('.') || part == "__pycache__")

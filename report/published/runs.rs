@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use checkers::Checked;
 
 use super::document::Span;
+use super::layout::RUNS;
 use crate::result::RunResult;
 use crate::text;
 
@@ -12,7 +13,7 @@ use crate::text;
 pub(super) fn plan(run: &RunResult) -> Span {
     Span::Link(
         format!("plan {}", run.id),
-        format!("{}/{}/plan.toml", super::RUNS, run.id),
+        format!("{RUNS}/{}/plan.toml", run.id),
     )
 }
 

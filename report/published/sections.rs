@@ -1,8 +1,8 @@
 //! Assembles the sections of a published report, with the conclusions first.
 
 use super::document::{Block, Line, Span, fold, line, titles};
+use super::report::{PublishedRun, Report};
 use super::trials::Trial;
-use super::{PublishedRun, Report};
 use crate::text;
 
 impl Report {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Report;
 use super::document::{Block, Line, Span, line, titles};
+use super::report::Report;
 use super::runs::system;
 use crate::result::RunResult;
 

@@ -1,5 +1,6 @@
 use super::*;
 use crate::fixtures;
+use crate::result::Outcome;
 
 fn finding(fingerprint: &str) -> Finding {
     let text = |text: &str| text.to_owned();

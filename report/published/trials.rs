@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::Verdict;
 
 use super::document::{Block, Line, Span, bad, fold, good, line, open, titles};
+use super::layout::RUNS;
+use super::report::{PublishedRun, Report};
 use super::runs::{faults, plan, rests_on, system};
-use super::{PublishedRun, RUNS, Report};
 use crate::night::RESULT;
 use crate::result::{HOST, Property, RunResult};
 use crate::{settings, text};
