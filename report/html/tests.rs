@@ -322,11 +322,9 @@ fn looks_right(browser: &Path, name: &str, run: &RunResult, page: &str) {
 }
 
 #[test]
+#[ignore = "needs chromium"]
 fn a_real_browser_draws_the_pages() {
-    let Some(browser) = chromium() else {
-        eprintln!("skipped: no chromium is installed");
-        return;
-    };
+    let browser = chromium().expect("chromium is installed");
     let (run, history) = fixtures::frozen_holder();
     draws(&browser, &render(&run, &history, None));
     for (name, (run, history)) in ["violation", "passed", "inconclusive", "failed"]
@@ -365,11 +363,9 @@ addEventListener('load', () => {
 "#;
 
 #[test]
+#[ignore = "needs chromium"]
 fn pages_fit_and_zoom_in_a_real_browser() {
-    let Some(browser) = chromium() else {
-        eprintln!("skipped: no chromium is installed");
-        return;
-    };
+    let browser = chromium().expect("chromium is installed");
     let (run, history) = fixtures::frozen_holder();
     let night = fixtures::night(fixtures::all().into_iter().map(|(run, _)| run).collect());
     let mut other = night.clone();
