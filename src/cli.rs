@@ -13,7 +13,7 @@ pub use self::cluster::{BackendArgs, CellArgs, ExecArgs, UpArgs};
 use crate::check::custom::Permission;
 use crate::completion;
 
-/// The hidden command that the harness measures itself against.
+/// The hidden command that serves as the client in harness benchmarks.
 pub const ECHO_CLIENT: &str = "echo-client";
 
 /// A Jepsen-style fault-injection harness for coordination services. It partitions, pauses and
@@ -25,7 +25,7 @@ pub const ECHO_CLIENT: &str = "echo-client";
     after_help = "Begin with `schism doctor`, then `schism run first`. `schism docs jepsen` has a glossary."
 )]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
     /// Log the progress and faults of each run, and show details for passing cells too.
@@ -33,7 +33,7 @@ pub struct Cli {
     pub verbose: bool,
 }
 
-/// What schism does.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a suite: start clusters, run workloads, inject faults, check the histories.
@@ -91,7 +91,7 @@ pub enum Command {
     EnvFile {
         /// The variable.
         name: String,
-        /// The file, after those whose variables it may refer to.
+        /// The environment file, preceded by any files whose variables it refers to.
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
@@ -111,8 +111,8 @@ pub enum Command {
     },
 }
 
-/// Once at least.
-fn times() -> impl TypedValueParser<Value = usize> {
+/// Parses a repeat count of at least 1.
+fn repeat_count_parser() -> impl TypedValueParser<Value = usize> {
     clap::value_parser!(u16).range(1..).map(usize::from)
 }
 
@@ -155,7 +155,7 @@ pub struct RunArgs {
     #[arg(long)]
     pub seed: Option<u64>,
     /// Run each cell this many times and report how often each violation reproduces.
-    #[arg(long, default_value = "1", value_name = "TIMES", value_parser = times())]
+    #[arg(long, default_value = "1", value_name = "TIMES", value_parser = repeat_count_parser())]
     pub repeat: usize,
     /// The time limit for the whole suite, after which running cells are healed and stopped;
     /// overrides the suite.
@@ -234,7 +234,7 @@ pub struct RenderArgs {
     pub shards: usize,
 }
 
-/// A scheduler that files are made for.
+/// A scheduler that `schism render` supports.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum Scheduler {
     /// A shell script that submits the jobs and waits for the verdict.
@@ -335,7 +335,7 @@ pub struct PowerArgs {
     #[arg(long, value_name = "DURATION", conflicts_with = "repeat")]
     pub within: Option<String>,
     /// The number of runs per seeded bug.
-    #[arg(long, default_value = "1", value_name = "TIMES", value_parser = times())]
+    #[arg(long, default_value = "1", value_name = "TIMES", value_parser = repeat_count_parser())]
     pub repeat: usize,
     /// The directory for results.
     #[arg(long, default_value = "results", value_name = "DIR")]
@@ -353,7 +353,7 @@ pub struct ShrinkArgs {
     #[command(flatten)]
     pub custom: CustomCheckerArgs,
     /// How many times to run the minimized plan.
-    #[arg(long, default_value = "10", value_name = "TIMES", value_parser = times())]
+    #[arg(long, default_value = "10", value_name = "TIMES", value_parser = repeat_count_parser())]
     pub repeat: usize,
     /// How many runs execute at once.
     #[arg(long, short)]
@@ -426,7 +426,7 @@ pub struct DoctorArgs {
 /// Arguments of `schism list`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// What to list.
+    /// The kind of item to list.
     #[arg(value_enum)]
     pub what: ListWhat,
     /// Show details for this item.
@@ -448,7 +448,7 @@ pub struct DocsArgs {
     pub write: Option<PathBuf>,
 }
 
-/// What can be listed.
+/// The kinds of items that `schism list` prints.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum ListWhat {
     /// Client workloads.
@@ -468,12 +468,12 @@ pub enum ListWhat {
 /// Arguments of `schism bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// What to measure.
+    /// The benchmark to run.
     #[command(subcommand)]
     pub what: BenchWhat,
 }
 
-/// What can be measured.
+/// The benchmarks.
 #[derive(Debug, Subcommand)]
 pub enum BenchWhat {
     /// Cluster startup and teardown time, added latency, throughput, and time to partition.
@@ -509,12 +509,12 @@ pub struct InitArgs {
 /// Arguments of `schism image`.
 #[derive(Debug, Args)]
 pub struct ImageArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub what: ImageWhat,
 }
 
-/// What `schism image` does.
+/// The subcommands of `schism image`.
 #[derive(Debug, Subcommand)]
 pub enum ImageWhat {
     /// Build a system's image from Debian packages, without a registry.

@@ -12,26 +12,27 @@ use report::result::Exit;
 use crate::suite::{self, built_in::SUITES};
 use crate::{backend, docs, output};
 
-/// The variable by which a shell asks.
-const ASKED: &str = "COMPLETE";
+/// The environment variable with which a shell requests completions.
+const COMPLETE_VARIABLE: &str = "COMPLETE";
 
-/// Answers a shell and ends, if it was one that executed this program. Call it before there are
-/// threads.
+/// Prints completions and exits if a shell requested them. Call it before starting any threads.
 pub fn answer(command: fn() -> Command) {
-    if std::env::var_os(ASKED).is_some() {
-        CompleteEnv::with_factory(command).var(ASKED).complete();
+    if std::env::var_os(COMPLETE_VARIABLE).is_some() {
+        CompleteEnv::with_factory(command)
+            .var(COMPLETE_VARIABLE)
+            .complete();
     }
 }
 
-/// Prints what tells a shell to ask this program.
+/// Prints the script that registers completions with a shell.
 pub fn register(shell: clap_complete::Shell) -> Exit {
     let own = cluster::own_program().unwrap_or_else(|_| "schism".into());
     let own = own.to_string_lossy();
     let mut script = Vec::new();
     let shells = Shells::builtins();
-    let written = shells
-        .completer(&shell.to_string())
-        .map(|shell| shell.write_registration(ASKED, "schism", "schism", &own, &mut script));
+    let written = shells.completer(&shell.to_string()).map(|shell| {
+        shell.write_registration(COMPLETE_VARIABLE, "schism", "schism", &own, &mut script)
+    });
     match written {
         Some(Ok(())) => {
             output::print(String::from_utf8_lossy(&script));
@@ -44,7 +45,7 @@ pub fn register(shell: clap_complete::Shell) -> Exit {
     }
 }
 
-fn named<'a>(rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<CompletionCandidate> {
+fn candidates<'a>(rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<CompletionCandidate> {
     let candidate = |(name, about): (&str, &str)| {
         CompletionCandidate::new(name).help((!about.is_empty()).then(|| about.to_owned().into()))
     };
@@ -53,30 +54,34 @@ fn named<'a>(rows: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Completi
 
 /// All checkers.
 pub fn checkers() -> Vec<CompletionCandidate> {
-    named(
+    candidates(
         checkers::CHECKERS
             .iter()
-            .map(|one| (one.name(), one.promise())),
+            .map(|item| (item.name(), item.promise())),
     )
 }
 
 /// All workloads.
 pub fn workloads() -> Vec<CompletionCandidate> {
-    named(
+    candidates(
         workloads::WORKLOADS
             .iter()
-            .map(|one| (one.name(), one.about())),
+            .map(|item| (item.name(), item.about())),
     )
 }
 
 /// All faults.
 pub fn faults() -> Vec<CompletionCandidate> {
-    named(nemeses::FAULTS.iter().map(|one| (one.name(), one.about())))
+    candidates(
+        nemeses::FAULTS
+            .iter()
+            .map(|item| (item.name(), item.about())),
+    )
 }
 
 /// The systems that come with schism.
 pub fn systems() -> Vec<CompletionCandidate> {
-    named(systems::SYSTEMS.iter().map(|one| (one.name(), "")))
+    candidates(systems::SYSTEMS.iter().map(|item| (item.name(), "")))
 }
 
 /// Built-in systems and files, for `init --from`.
@@ -94,28 +99,28 @@ pub fn init_sources(current: &OsStr) -> Vec<CompletionCandidate> {
 
 /// All backends.
 pub fn backends() -> Vec<CompletionCandidate> {
-    named(backend::BACKENDS.iter().map(|&name| (name, "")))
+    candidates(backend::BACKENDS.iter().map(|&name| (name, "")))
 }
 
 /// All pages of the documentation.
 pub fn topics() -> Vec<CompletionCandidate> {
-    named(docs::topics())
+    candidates(docs::topics())
 }
 
 /// Files, and the names of the suites that come with schism.
 pub fn suites(current: &OsStr) -> Vec<CompletionCandidate> {
-    let begun = current.to_string_lossy();
+    let prefix = current.to_string_lossy();
     let names = SUITES.iter().map(|(name, _)| (*name, ""));
-    let names = names.filter(|(name, _)| name.starts_with(&*begun));
+    let names = names.filter(|(name, _)| name.starts_with(&*prefix));
     let is_spec = |path: &Path| path.extension() == Some(OsStr::new("toml"));
     let mut all = PathCompleter::file().filter(is_spec).complete(current);
-    all.extend(named(names));
+    all.extend(candidates(names));
     all
 }
 
-/// What `schism list` lists of the kind that is on the line.
+/// The items of the kind that `schism list` was given on the command line.
 pub fn listed() -> Vec<CompletionCandidate> {
-    let words = words();
+    let words = command_line();
     let after = words.iter().position(|word| word == "list");
     let what = after.and_then(|list| words.get(list + 1));
     match what.map(String::as_str) {
@@ -123,28 +128,28 @@ pub fn listed() -> Vec<CompletionCandidate> {
         Some("faults") => faults(),
         Some("workloads") => workloads(),
         Some("systems") => systems(),
-        Some("suites") => named(SUITES.iter().map(|(name, _)| (*name, ""))),
+        Some("suites") => candidates(SUITES.iter().map(|(name, _)| (*name, ""))),
         _ => Vec::new(),
     }
 }
 
-/// The cells of the suite that is on the line.
+/// The cells of the suite on the command line.
 pub fn cells() -> Vec<CompletionCandidate> {
-    let mut suites = words().into_iter().filter_map(|word| {
+    let mut suites = command_line().into_iter().filter_map(|word| {
         let path = PathBuf::from(word);
-        let may_be = path.is_file() || suite::built_in::find(&path).is_some();
-        may_be.then(|| suite::load(&path).ok())?
+        let is_suite = path.is_file() || suite::built_in::find(&path).is_some();
+        is_suite.then(|| suite::load(&path).ok())?
     });
     let cells = suites.next().map(|suite| suite.cells).unwrap_or_default();
-    named(
+    candidates(
         cells
             .iter()
             .map(|cell| (cell.id.as_str(), cell.system.name())),
     )
 }
 
-/// The line to be completed, which follows this program's own arguments.
-fn words() -> Vec<String> {
+/// The words of the command line being completed, without the program name.
+fn command_line() -> Vec<String> {
     let words = std::env::args().skip_while(|word| word != "--");
     words.skip(2).collect()
 }

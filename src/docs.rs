@@ -7,7 +7,7 @@ use crate::suite;
 
 /// A page of the documentation.
 pub struct Page {
-    /// Its name, and that of its file in `docs/`.
+    /// The page's name, and the stem of its file in `docs/`.
     pub topic: &'static str,
     pub about: &'static str,
     text: Text,
@@ -168,7 +168,7 @@ pub fn all() -> BTreeMap<String, String> {
     written.chain(generated()).collect()
 }
 
-/// The pages with what they tell.
+/// The name and description of each page.
 pub fn topics() -> impl Iterator<Item = (&'static str, &'static str)> {
     PAGES.iter().map(|page| (page.topic, page.about))
 }

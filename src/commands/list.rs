@@ -10,11 +10,11 @@ use crate::cli::{ListArgs, ListWhat};
 use crate::output;
 use crate::suite::{self, built_in::SUITES};
 
-/// Prints a registry, or what it holds of this name.
+/// Prints a registry, or the details of the named item.
 pub fn list(args: &ListArgs) -> Exit {
-    // The rows of suites are slow to make, because each suite is resolved.
+    // Skip building the rows, which resolves every suite and is slow.
     if let (ListWhat::Suites, Some(name)) = (args.what, &args.name)
-        && let Some(text) = about(args.what, name)
+        && let Some(text) = details(args.what, name)
     {
         output::line(text);
         return Exit::Passed;
@@ -30,11 +30,11 @@ pub fn list(args: &ListArgs) -> Exit {
             output::error(params::Error::unknown(head[0], name, known));
             return Exit::Usage;
         };
-        output::line(about(args.what, name).unwrap_or_else(|| row.join("\n")));
+        output::line(details(args.what, name).unwrap_or_else(|| row.join("\n")));
         return Exit::Passed;
     }
     if args.markdown {
-        output::print(markdown(head, &rows));
+        output::print(markdown_table(head, &rows));
         return Exit::Passed;
     }
     let width = std::io::stdout().is_terminal().then(terminal::width);
@@ -49,8 +49,8 @@ pub fn list(args: &ListArgs) -> Exit {
     Exit::Passed
 }
 
-/// What there is to say of one besides its row.
-fn about(what: ListWhat, name: &str) -> Option<String> {
+/// The reference text of an item, or the source of a suite.
+fn details(what: ListWhat, name: &str) -> Option<String> {
     let page = match what {
         ListWhat::Workloads => workloads::docs::markdown(),
         ListWhat::Faults => nemeses::markdown(),
@@ -65,7 +65,7 @@ fn about(what: ListWhat, name: &str) -> Option<String> {
     section(&page, name).map(|text| text.trim().to_owned())
 }
 
-/// What stands below a heading, up to the next of its rank.
+/// The text below a second-level heading, up to the next heading of the same or a higher level.
 fn section<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     let heading = format!("\n## {name}\n");
     let (_, rest) = page.split_once(&heading)?;
@@ -134,13 +134,13 @@ fn rows(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>) {
     }
 }
 
-/// A suite's name, and what it says of itself.
+/// A suite's name and description.
 fn suite_row(name: &str) -> Vec<String> {
     let about = suite::load(Path::new(name)).map(|suite| suite.about);
     vec![name.to_owned(), about.unwrap_or_default()]
 }
 
-fn markdown(head: &[&str], rows: &[Vec<String>]) -> String {
+fn markdown_table(head: &[&str], rows: &[Vec<String>]) -> String {
     let line = |cells: &[String]| {
         let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
         format!("| {} |\n", cells.join(" | "))
