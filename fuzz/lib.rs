@@ -3,7 +3,7 @@
 
 use history::{Error, Event, History, Options, Read};
 
-/// Reads a text in a format, or in the one that it is found to be in.
+/// Parses input in the given format, or in the detected one.
 pub fn read(format: Option<&str>, text: &[u8]) -> Option<Read> {
     let options = Options {
         format: format.map(str::to_owned),
@@ -22,7 +22,7 @@ pub fn read(format: Option<&str>, text: &[u8]) -> Option<Read> {
     }
 }
 
-/// An error has a place that is in the text, unless the text was compressed.
+/// Asserts that an error's position is within the input, unless the input was compressed.
 fn place(error: &Error, text: &[u8]) {
     match error {
         Error::Malformed { line, column, .. } => {
@@ -42,13 +42,12 @@ fn place(error: &Error, text: &[u8]) {
     }
 }
 
-/// A binary file of Jepsen, of a run that was killed after it wrote these operations: there is no
-/// checksum over them.
+/// Wraps operations in the binary file of a killed Jepsen run, which has no checksum over them.
 pub fn jepsen_file(operations: &[u8]) -> Vec<u8> {
     [include_bytes!("corpus/jepsen/killed"), operations].concat()
 }
 
-/// Looks at everything that a history shows.
+/// Reads every event and operation of a history, and asserts that they are consistent.
 fn use_all(history: &History) {
     let events: Vec<Event> = history.events().map(|event| event.to_event()).collect();
     assert!(events.is_sorted_by_key(|event| event.time));

@@ -26,7 +26,8 @@ pub(crate) struct Injection<'h> {
 }
 
 impl<'h> Evidence<'h> {
-    /// `None` for a history without obligations: an imported one, or one from an earlier release.
+    /// Reads the evidence; `None` for a history without obligations, such as an imported one or one
+    /// from an earlier release.
     pub(crate) fn read(history: &'h History) -> Result<Option<Evidence<'h>>, serde_json::Error> {
         let Some(obligations) = Obligations::read(history)?.pop() else {
             return Ok(None);
@@ -40,13 +41,13 @@ impl<'h> Evidence<'h> {
             missed: MissedFault::read(history)?,
             recovery: Recovery::read(history)?.pop(),
             stopped_ns: asked
-                .and_then(|event| number(event, "until_ns"))
+                .and_then(|event| u64_field(event, "until_ns"))
                 .unwrap_or(0),
             faults: history.faults(),
         }))
     }
 
-    /// What happened to a planned fault; `None` if it never began.
+    /// The recorded injection of a planned fault; `None` if it never began.
     pub(crate) fn injection(&self, fault: &FaultObligation) -> Option<Injection<'h>> {
         let mut faults = self.faults.iter();
         let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
@@ -75,6 +76,6 @@ impl<'h> Evidence<'h> {
     }
 }
 
-fn number(event: EventRef<'_>, field: &str) -> Option<u64> {
+fn u64_field(event: EventRef<'_>, field: &str) -> Option<u64> {
     event.value().get(field)?.as_u64()
 }

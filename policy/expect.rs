@@ -6,7 +6,7 @@ use checkers::{Checked, Verdict};
 
 use crate::Property;
 
-/// What must come out of a cell: a negative control says which properties must be violated.
+/// The verdict that a cell must produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expect {
     /// Every asserted property passes.
@@ -15,22 +15,22 @@ pub enum Expect {
     Invalid(Vec<String>),
 }
 
-/// Why an expectation cannot be read.
+/// An invalid `expect` value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExpectError {
-    /// It has another form.
+    /// The value is neither `valid` nor `invalid:` with a list of properties.
     #[error("invalid `expect` value `{0}`")]
     Form(String),
-    /// It names a property that does not exist.
+    /// The value names an unknown property.
     #[error(transparent)]
     Property(#[from] params::Error),
 }
 
 impl Expect {
-    /// Reads `valid` or `invalid:stale-writes,split-brain`.
+    /// Parses `valid` or `invalid:stale-writes,split-brain`.
     ///
     /// # Errors
-    /// If it is neither, or names a property that does not exist.
+    /// If the text has neither form, or names an unknown property.
     pub fn parse(text: &str) -> Result<Expect, ExpectError> {
         Expect::parse_with(text, std::iter::empty())
     }
@@ -75,19 +75,18 @@ impl Expect {
         }
     }
 
-    /// Whether a violation is neither expected nor known.
-    pub(crate) fn is_surprised_by(&self, properties: &[Property]) -> bool {
-        let mut red = properties.iter().filter(|property| property.is_red());
-        red.any(|property| !self.violations().contains(&property.name))
+    /// Whether any violation is neither expected nor known.
+    pub(crate) fn has_unexpected_violation(&self, properties: &[Property]) -> bool {
+        let mut failing = properties.iter().filter(|property| property.is_red());
+        failing.any(|property| !self.violations().contains(&property.name))
     }
 
-    /// Whether the asserted properties came out so; `None` if that is not known, because one of them
-    /// could not be decided, or too little happened. Violations that are known are neither expected
-    /// nor surprising.
+    /// Whether the asserted properties meet the expectation; `None` if one of them is undecided or
+    /// coverage is insufficient. Known violations count as neither expected nor unexpected.
     pub fn met(&self, properties: &[Property], coverage: &Checked) -> Option<bool> {
         let expected = self.violations();
         let asserted = || properties.iter().filter(|property| property.asserted);
-        if self.is_surprised_by(properties) {
+        if self.has_unexpected_violation(properties) {
             return Some(false);
         }
         let is_covered = coverage.verdict == Verdict::Valid;

@@ -12,7 +12,7 @@ use crate::evidence::Evidence;
 const TOLERANCE_NS: u64 = 100_000_000;
 
 /// Faults that were not injected or did not hold, and a workload that stopped early.
-pub(crate) fn missed(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let mut unmet = Vec::new();
     let planned_ns = evidence.obligations.workload_ns;
     if evidence.stopped_ns < planned_ns {
@@ -38,7 +38,7 @@ pub(crate) fn missed(evidence: &Evidence<'_>) -> Vec<String> {
 
 /// Faults that the end of the workload stopped before they could take effect, or that did not touch
 /// the system.
-pub(crate) fn too_short(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let describe = |fault: &FaultObligation| {
         let lasted = lasted_until_stop(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
         Some(format!(
@@ -59,7 +59,7 @@ pub(crate) fn too_short(evidence: &Evidence<'_>) -> Vec<String> {
 }
 
 /// A note for each fault that the end of the workload cut short, and the faults' blind spots.
-pub(crate) fn cut_short(evidence: &Evidence<'_>) -> Vec<String> {
+pub(crate) fn coverage_notes(evidence: &Evidence<'_>) -> Vec<String> {
     let blind_spots = contact::gaps(evidence).blind_spots.into_iter();
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {

@@ -5,19 +5,19 @@ use serde::{Deserialize, Serialize};
 use crate::Observation;
 use crate::evidence::Evidence;
 
-/// A fault that remains because the system under test refused to have it healed, for example a
-/// removed member that it does not take back.
+/// A fault that the system under test refused to heal, for example by not readmitting a removed
+/// member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RefusedHeal {
     /// The fault's number in the plan.
     pub id: u64,
-    /// What the nemesis saw.
+    /// The error that the nemesis reported.
     pub reason: String,
 }
 
 impl RefusedHeal {
-    /// The refusal to heal the fault with this number.
+    /// Creates the record for the fault with this number.
     pub fn new(id: u64, reason: String) -> RefusedHeal {
         RefusedHeal { id, reason }
     }

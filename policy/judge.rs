@@ -10,12 +10,12 @@ use crate::{Expect, Known, Outcome, Property, Stage, faults, progress, recovery,
 /// The header parameter that is `true` when the cell lists no `asserts` of its own.
 pub const ASSERTS_ALL: &str = "asserts_all";
 
-/// What is known about a run besides its history.
+/// The inputs of a verdict besides the history and the checker results.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunStatus<'a> {
     /// The stages of the harness.
     pub harness: &'a [Stage],
-    /// Whether a signal or the suite's deadline ended it.
+    /// Whether a signal or the suite's deadline ended the run.
     pub interrupted: bool,
     /// The cell's `expect`.
     pub expect: Option<&'a Expect>,
@@ -32,7 +32,7 @@ pub struct Judgement {
     pub properties: Vec<Property>,
     /// The result of `coverage`; unknown, with the reasons, if an obligation is unmet.
     pub coverage: Checked,
-    /// The stages of the harness, and any failure of it that the history shows.
+    /// The stages of the harness, including any harness failure that the history shows.
     pub harness: Vec<Stage>,
     /// The outcome.
     pub outcome: Outcome,
@@ -69,7 +69,7 @@ pub fn judge(
     let mut harness = run.harness.to_vec();
     if let Some(history) = history {
         let evidence = Evidence::read(history).unwrap_or_else(|error| {
-            leave_open(
+            mark_insufficient(
                 &mut coverage,
                 vec![format!("the recorded obligations are malformed: {error}")],
             );
@@ -77,17 +77,17 @@ pub fn judge(
         });
         waive_inapplicable(history, evidence.as_ref(), &mut properties, &mut coverage);
         if let Some(evidence) = &evidence {
-            coverage.notes.extend(faults::cut_short(evidence));
+            coverage.notes.extend(faults::coverage_notes(evidence));
             coverage = crate::member_reads::with_blind_spots(history, coverage);
             let idle = progress::blind_spots(evidence).into_iter();
             coverage = idle.fold(coverage, Checked::blind_spot);
-            leave_open(&mut coverage, unmet(evidence, &properties));
+            mark_insufficient(&mut coverage, unmet_obligations(evidence, &properties));
         }
         if harness.iter().all(|stage| stage.error.is_none()) {
             harness.extend(client_failure(history, &properties));
         }
     }
-    // Checking nothing but `coverage` is a question of its own, which may pass.
+    // A check of `coverage` alone may pass.
     let judged = match properties.is_empty() {
         true => coverage_property.as_slice(),
         false => &properties,
@@ -143,22 +143,22 @@ fn waive_inapplicable(
     }
 }
 
-fn unmet(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
-    let mut unmet = faults::missed(evidence);
+fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
+    let mut unmet_obligations = faults::missed_faults(evidence);
     // A run that found a violation was strong enough to find one.
     if !properties.iter().any(Property::is_red) {
-        unmet.extend(faults::too_short(evidence));
-        unmet.extend(scenario::unmet(evidence));
-        unmet.extend(progress::idle_faults(evidence));
-        unmet.extend(crate::member_reads::unmet(evidence));
+        unmet_obligations.extend(faults::ineffective_faults(evidence));
+        unmet_obligations.extend(scenario::unmet(evidence));
+        unmet_obligations.extend(progress::idle_faults(evidence));
+        unmet_obligations.extend(crate::member_reads::unmet(evidence));
     }
-    // What crashed stays down, and the crash is already reported.
+    // A crashed process cannot recover, and its crash is already reported.
     if !reports_crash(properties) {
-        unmet.extend(crate::healing::unmet(evidence));
-        unmet.extend(recovery::unmet(evidence));
-        unmet.extend(progress::stalled(evidence, properties));
+        unmet_obligations.extend(crate::healing::unmet(evidence));
+        unmet_obligations.extend(recovery::unmet(evidence));
+        unmet_obligations.extend(progress::stalled_units(evidence, properties));
     }
-    unmet
+    unmet_obligations
 }
 
 fn reports_crash(properties: &[Property]) -> bool {
@@ -167,7 +167,7 @@ fn reports_crash(properties: &[Property]) -> bool {
         .any(|property| property.name == "crash" && property.is_violated())
 }
 
-fn leave_open(coverage: &mut Checked, mut reasons: Vec<String>) {
+fn mark_insufficient(coverage: &mut Checked, mut reasons: Vec<String>) {
     if reasons.is_empty() {
         return;
     }
@@ -202,7 +202,7 @@ fn conclude(
     // An expected violation excuses nothing else.
     if run
         .expect
-        .is_some_and(|expect| !expect.is_surprised_by(properties))
+        .is_some_and(|expect| !expect.has_unexpected_violation(properties))
     {
         if run.interrupted || run.harness.iter().any(|stage| stage.error.is_some()) {
             as_expected = None;
@@ -221,7 +221,7 @@ fn conclude(
 mod tests {
     use super::*;
 
-    fn concluded(
+    fn outcome_for(
         expect: &str,
         verdicts: [Verdict; 2],
         coverage: Verdict,
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_neither_expected_nor_a_surprise() {
+    fn an_unknown_verdict_neither_meets_nor_contradicts_the_expectation() {
         use Outcome::{Inconclusive, Passed, Violation};
         use Verdict::{Invalid, Valid};
         let unknown = || Verdict::Unknown(Reason::Budget(String::new()));
@@ -286,8 +286,8 @@ mod tests {
                 (Violation, Some(false)),
             ),
         ] {
-            let told = format!("{expect}: {verdicts:?}, coverage {coverage:?}");
-            assert_eq!(concluded(expect, verdicts, coverage), wanted, "{told}");
+            let case = format!("{expect}: {verdicts:?}, coverage {coverage:?}");
+            assert_eq!(outcome_for(expect, verdicts, coverage), wanted, "{case}");
         }
         // Nothing was asserted.
         let nothing = conclude(

@@ -8,26 +8,29 @@ use crate::evidence::Evidence;
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
     let history = evidence.history;
-    let missed = missed(history).filter(|read| excuse(history, read).is_none());
+    let missed =
+        missed_reads(history).filter(|read| excuse_for_missed_read(history, read).is_none());
     missed
         .map(|read| format!("{}: see its logs, or raise `settle`", describe(&read)))
         .collect()
 }
 
-/// Adds the servers that could not be expected to answer as blind spots.
+/// Adds a blind spot for each server that could not be expected to respond.
 pub(crate) fn with_blind_spots(history: &History, coverage: Checked) -> Checked {
-    missed(history).fold(coverage, |coverage, read| match excuse(history, &read) {
-        Some(why) => coverage.blind_spot(format!("{}, because {why}", describe(&read))),
-        None => coverage,
+    missed_reads(history).fold(coverage, |coverage, read| {
+        match excuse_for_missed_read(history, &read) {
+            Some(why) => coverage.blind_spot(format!("{}, because {why}", describe(&read))),
+            None => coverage,
+        }
     })
 }
 
-fn missed(history: &History) -> impl Iterator<Item = MemberRead<'_>> {
+fn missed_reads(history: &History) -> impl Iterator<Item = MemberRead<'_>> {
     let all = MemberRead::all(history).into_iter();
     all.filter(|read| !read.is_complete || read.ops().last().is_none_or(|op| !op.is_ok()))
 }
 
-fn excuse(history: &History, read: &MemberRead<'_>) -> Option<&'static str> {
+fn excuse_for_missed_read(history: &History, read: &MemberRead<'_>) -> Option<&'static str> {
     if read.is_disturbed {
         return Some("another fault was under way");
     }
@@ -35,10 +38,10 @@ fn excuse(history: &History, read: &MemberRead<'_>) -> Option<&'static str> {
         .ops()
         .last()
         .filter(|op| read.is_complete && !op.is_ok())?;
-    // Such a system serves only on its leader, which all servers may have been at some time.
+    // Such a system serves reads only on its leader, and every server may have led at some time.
     let is_refused_at_the_end = |node: &String| {
-        let mut asked = history.ops().filter(|op| op.f() == refused.f());
-        let last = asked.rfind(|op| op.node() == Some(node.as_str()));
+        let mut reads = history.ops().filter(|op| op.f() == refused.f());
+        let last = reads.rfind(|op| op.node() == Some(node.as_str()));
         last.is_none_or(|op| !op.is_ok())
     };
     let mut servers = history.header.nodes.iter();

@@ -58,26 +58,26 @@ impl Observation for Obligations {
 pub struct FaultObligation {
     /// The `id` of its nemesis events.
     pub id: u64,
-    /// Its description for messages: `freeze holder at 3s`.
+    /// The description for messages: `freeze holder at 3s`.
     pub label: String,
-    /// Its planned duration; `None` until the workload stops.
+    /// The planned duration; `None` if the fault lasts until the workload stops.
     pub for_ns: Option<u64>,
-    /// How long it must last to take effect if the end of the workload cuts it short.
+    /// How long the fault must last to take effect if the end of the workload cuts it short.
     pub effective_ns: u64,
-    /// Whether its victims stay down for the rest of the run.
+    /// Whether the fault's targets stay down for the rest of the run.
     pub permanent: bool,
-    /// The situation that it is planned to create.
+    /// The scenario that the fault is meant to create.
     pub scenario: Option<Scenario>,
 }
 
-/// A situation without which a violation cannot show. One of the faults that aim for it must
-/// create it.
+/// A situation that is necessary to expose a violation. At least one of the faults that aim for it
+/// must create it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
     /// Another client takes over the victim's lock and uses it while the fault lasts.
     Takeover,
-    /// The isolated server is read after the others had time to move on.
+    /// The isolated server is read after the other servers have had time to make progress.
     IsolatedRead,
 }
 
@@ -86,7 +86,7 @@ pub enum Scenario {
 pub struct MissedFault {
     /// The fault's number in the plan.
     pub id: u64,
-    /// What the nemesis saw.
+    /// The error that the nemesis reported.
     pub reason: String,
 }
 

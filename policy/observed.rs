@@ -17,9 +17,9 @@ pub(crate) fn applies(history: &History) -> bool {
 }
 
 pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
-    let work = work(evidence.history);
+    let work = work_events(evidence.history);
     let author = |event| (evidence.thread(event), token(event));
-    let reason = if is_missed(evidence, Scenario::Takeover, taken_over) {
+    let reason = if is_missed(evidence, Scenario::Takeover, was_taken_over) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
     } else if evidence.obligations.handover
@@ -37,7 +37,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
              missing: flush each line, report `lost`, or observe the resource; if it exits instead, \
              name its `service` in `[events]`"
         )];
-    } else if is_window_missed(evidence) {
+    } else if is_write_window_missed(evidence) {
         "no pause fell between a renewal of the holder and its next write: print each event at once, \
          add more pauses, use a less busy host, or make the application sleep for a few milliseconds \
          before it writes"
@@ -56,7 +56,7 @@ fn node_of<'h>(evidence: &Evidence<'h>, event: EventRef<'_>) -> Option<&'h str> 
 }
 
 /// The event that begins a fault, if it has this effect on programs.
-fn begin_of<'h>(
+fn begin_event_with_effect<'h>(
     evidence: &Evidence<'h>,
     fault: &FaultObligation,
     programs: &str,
@@ -66,8 +66,8 @@ fn begin_of<'h>(
     (recorded.text("programs") == Some(programs)).then_some(recorded.begin)
 }
 
-/// A deposed holder whose own log ends in the middle of its hold. A source elsewhere would have seen
-/// its writes.
+/// Finds a deposed holder whose own log ends while it holds the lock. An event source on another
+/// node would have recorded its writes.
 fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let sources = evidence
         .history
@@ -76,10 +76,11 @@ fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
         .get(EVENT_SOURCES)?
         .as_array()?;
     let faults = evidence.obligations.faults.iter();
-    let mut survived = faults.filter(|fault| begin_of(evidence, fault, "ended").is_none());
+    let mut survived =
+        faults.filter(|fault| begin_event_with_effect(evidence, fault, "ended").is_none());
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
-        let last_work = deposed(evidence, &injection)?;
+        let last_work = deposed_holders_last_work(evidence, &injection)?;
         let node = node_of(evidence, last_work)?;
         let mut own = evidence
             .history
@@ -91,7 +92,8 @@ fn silent_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     })
 }
 
-/// Whether an event shows that a holder stopped after its last work, or went on after a fault.
+/// Whether an event shows that a holder stopped after its last work, or continued after the fault
+/// was healed.
 fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
     let until_ns = event.value().get("until_ns").and_then(ValueRef::as_u64);
     let has_stopped = matches!(event.meaning(), Meaning::Lost | Meaning::Release)
@@ -99,13 +101,13 @@ fn shows_reaction(event: EventRef<'_>, worked_ns: u64, healed_ns: u64) -> bool {
     // The exit of a service that may not be the holder shows nothing.
     let is_doubtful = event.value().get("service").is_some();
     // An operation that succeeded before a pause may be the first line after it.
-    let went_on = event.time() >= healed_ns && event.kind() != Kind::Ok;
-    !is_doubtful && (went_on || has_stopped && until_ns.unwrap_or(event.time()) >= worked_ns)
+    let continued = event.time() >= healed_ns && event.kind() != Kind::Ok;
+    !is_doubtful && (continued || has_stopped && until_ns.unwrap_or(event.time()) >= worked_ns)
 }
 
-/// Whether the application renews and writes, its holder was paused until it was deposed, and no
-/// such pause was followed by a write without a renewal, or could have been.
-fn is_window_missed(evidence: &Evidence<'_>) -> bool {
+/// Whether no pause fell between a renewal and the next write. Applies only if the application
+/// renews and writes, and its holder was paused until it was deposed.
+fn is_write_window_missed(evidence: &Evidence<'_>) -> bool {
     let history = evidence.history;
     let has = |is: fn(EventRef<'_>) -> bool| {
         history
@@ -121,8 +123,11 @@ fn is_window_missed(evidence: &Evidence<'_>) -> bool {
     let faults = evidence.obligations.faults.iter();
     let takeovers = faults.filter(|fault| fault.scenario == Some(Scenario::Takeover));
     let in_window = takeovers.filter_map(|fault| {
-        let paused = begin_of(evidence, fault, "frozen")?;
-        let node = node_of(evidence, deposed(evidence, &evidence.injection(fault)?)?)?;
+        let paused = begin_event_with_effect(evidence, fault, "frozen")?;
+        let node = node_of(
+            evidence,
+            deposed_holders_last_work(evidence, &evidence.injection(fault)?)?,
+        )?;
         let own = history
             .ops()
             .filter(|op| node_of(evidence, op.invoke) == Some(node));
@@ -131,8 +136,8 @@ fn is_window_missed(evidence: &Evidence<'_>) -> bool {
     in_window.max() == Some(false)
 }
 
-/// Whether a pause at this time came before a write of the hold, given the holder's operations: it
-/// tried one afterwards, or had renewed as often as it does before a write.
+/// Whether a pause at `paused_ns` came before a write, given the holder's operations: the holder
+/// attempted a write afterwards, or had renewed as often as it usually does before a write.
 fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool {
     let (mut renewals, mut per_write) = (0, None::<u64>);
     for op in ops {
@@ -161,7 +166,7 @@ fn precedes_write<'h>(ops: impl Iterator<Item = Op<'h>>, paused_ns: u64) -> bool
 }
 
 /// The successful writes and job runs; the grants, if the application reports nothing else.
-fn work(history: &History) -> Vec<EventRef<'_>> {
+fn work_events(history: &History) -> Vec<EventRef<'_>> {
     let ok = || history.events().filter(|event| event.kind() == Kind::Ok);
     let work: Vec<_> = ok().filter(|&event| is_work(event)).collect();
     if work.is_empty() {
@@ -187,12 +192,15 @@ fn writes_are_disjoint(work: &[EventRef<'_>]) -> bool {
         && writes.all(|&write| *first.entry(write.key_id()).or_insert(token(write)) == token(write))
 }
 
-fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
-    deposed(evidence, injection).is_some()
+fn was_taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+    deposed_holders_last_work(evidence, injection).is_some()
 }
 
-/// The last work of a fault's victim before it, if another node took over while the fault lasted.
-fn deposed<'h>(evidence: &Evidence<'h>, injection: &Injection<'_>) -> Option<EventRef<'h>> {
+/// The victim's last work before a fault, if another node took over while the fault lasted.
+fn deposed_holders_last_work<'h>(
+    evidence: &Evidence<'h>,
+    injection: &Injection<'_>,
+) -> Option<EventRef<'h>> {
     // A partitioned holder is an end of every link that was cut.
     let is_victim = |node: &str| {
         injection
@@ -200,7 +208,7 @@ fn deposed<'h>(evidence: &Evidence<'h>, injection: &Injection<'_>) -> Option<Eve
             .split(',')
             .all(|link| link.split('-').any(|end| end == node))
     };
-    let (before, after): (Vec<_>, Vec<_>) = work(evidence.history)
+    let (before, after): (Vec<_>, Vec<_>) = work_events(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);
     let node = |event: &EventRef<'_>| node_of(evidence, *event);
@@ -217,7 +225,7 @@ fn deposed<'h>(evidence: &Evidence<'h>, injection: &Injection<'_>) -> Option<Eve
 
 /// Whether the application worked at or after this time.
 pub(crate) fn worked_since(history: &History, since_ns: u64) -> bool {
-    work(history)
+    work_events(history)
         .last()
         .is_some_and(|last| last.time() >= since_ns || last.meaning() == Meaning::Acquire)
 }

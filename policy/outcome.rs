@@ -5,21 +5,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Property, Stage};
 
-/// What came out of a run.
+/// The outcome of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// No asserted property was violated, and enough happened.
+    /// No asserted property was violated, and coverage was sufficient.
     Passed,
     /// An asserted property was violated.
     Violation,
-    /// Asserted properties were violated, each as is known.
+    /// Asserted properties were violated, but every violation is known.
     KnownViolation,
-    /// An asserted property could not be decided, or too little happened.
+    /// An asserted property could not be decided, or coverage was insufficient.
     Inconclusive,
     /// A stage of the harness failed.
     HarnessFailed,
-    /// Somebody ended it.
+    /// A signal or the suite's deadline ended the run.
     Interrupted,
 }
 
@@ -34,7 +34,7 @@ impl Outcome {
         Outcome::Interrupted,
     ];
 
-    /// As files for machines write it: `harness-failed`.
+    /// The name in machine-readable files: `harness-failed`.
     pub fn id(self) -> &'static str {
         match self {
             Outcome::Passed => "passed",
@@ -46,7 +46,7 @@ impl Outcome {
         }
     }
 
-    /// In a word.
+    /// The name in reports: `harness failed`.
     pub fn word(self) -> &'static str {
         match self {
             Outcome::Passed => "passed",
@@ -58,7 +58,7 @@ impl Outcome {
         }
     }
 
-    /// How soon somebody should look at it: a violation is 4, a pass 0.
+    /// The sort rank by need of attention, from 0 for a pass to 4 for a violation.
     pub fn urgency(self) -> u8 {
         match self {
             Outcome::Violation => 4,
@@ -69,7 +69,7 @@ impl Outcome {
         }
     }
 
-    /// How it counts for its suite, given whether the cell's `expect` was met.
+    /// The outcome that counts for the suite, given whether the cell's `expect` was met.
     #[must_use]
     pub fn against(self, as_expected: Option<bool>) -> Outcome {
         match (self, as_expected) {
@@ -80,9 +80,9 @@ impl Outcome {
         }
     }
 
-    /// Folds the three answers: a violation outranks a harness failure, which outranks an undecided
-    /// property, or that there was none to decide, which outranks a pass. A violation that is known
-    /// is none where everything else passed.
+    /// Combines properties, coverage and harness stages. A violation outranks a harness failure,
+    /// which outranks an undecided property or the lack of any assertion, which outranks a pass. A
+    /// known violation is the outcome only if everything else passed.
     pub fn of(properties: &[Property], coverage: &Checked, harness: &[Stage]) -> Outcome {
         let mut asserted = properties.iter().filter(|property| property.asserted);
         if asserted.any(Property::is_red) {
@@ -91,7 +91,7 @@ impl Outcome {
         Outcome::without_violation(properties, coverage, harness)
     }
 
-    /// The same, violations that are not known left aside.
+    /// Like [`Outcome::of`], but never returns [`Outcome::Violation`].
     pub fn without_violation(
         properties: &[Property],
         coverage: &Checked,
@@ -113,17 +113,17 @@ impl Outcome {
     }
 }
 
-/// The exit code of `run`, `check` and what will follow them. Part of the public interface.
+/// The exit code of schism's commands. Part of the public interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Exit {
     /// No asserted property was violated, and coverage was sufficient.
     Passed = 0,
-    /// A violation, somewhere.
+    /// At least one violation was found.
     Violation = 1,
-    /// The command line or the spec is wrong.
+    /// The command line or an input file is invalid.
     Usage = 2,
-    /// A checker gave up within its budget, or coverage was not sufficient.
+    /// A checker could not decide within its budget, or coverage was insufficient.
     Inconclusive = 3,
     /// The harness or its environment failed.
     Harness = 4,
@@ -136,7 +136,7 @@ pub enum Exit {
 }
 
 impl Exit {
-    /// All codes with what they mean and what CI should do, for the docs.
+    /// Every code with its meaning and the recommended CI action, for the docs.
     pub const ALL: &'static [(Exit, &'static str, &'static str)] = &[
         (
             Exit::Passed,
@@ -176,7 +176,7 @@ impl Exit {
         ),
     ];
 
-    /// In a word, as files for machines write it.
+    /// The name in machine-readable files: `harness-failed`.
     pub fn word(self) -> &'static str {
         match self {
             Exit::Passed => "passed",
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_violation_is_not_red_until_its_day_has_passed() {
+    fn a_known_violation_is_tolerated_until_it_expires() {
         let known = Known {
             fingerprint: "p:x".to_owned(),
             issue: "https://example.org/1".to_owned(),
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_control_without_its_violation_is_red() {
+    fn a_missed_expected_violation_counts_as_a_violation() {
         assert_eq!(Outcome::Violation.against(Some(true)), Outcome::Passed);
         assert_eq!(Outcome::Passed.against(Some(false)), Outcome::Violation);
         assert_eq!(

@@ -10,11 +10,11 @@ use crate::evidence::Evidence;
 
 /// A system that declares no election timeout is assumed to need this long to react to a fault.
 const REACTION_NS: u64 = 1_000_000_000;
-/// More stalled units than this are only counted.
+/// At most this many stalled units are named; the rest are counted.
 const NAMED_MAX: usize = 2;
 
-/// The units that did not recover, unless a violation reports or explains them.
-pub(crate) fn stalled(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
+/// Describes the units that did not recover, unless a violation reports or explains them.
+pub(crate) fn stalled_units(evidence: &Evidence<'_>, properties: &[Property]) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
     let violated = || properties.iter().filter(|property| property.is_violated());
@@ -34,8 +34,8 @@ pub(crate) fn stalled(evidence: &Evidence<'_>, properties: &[Property]) -> Optio
     ))
 }
 
-/// The faults that the system had time to react to and could serve through, each with whether a
-/// request was sent in its second half.
+/// The faults that lasted long enough for the system to react and left it a majority, each with
+/// whether a request was sent in its second half.
 fn late_requests<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> {
     let history = evidence.history;
     if Operations::of(&history.header).is_none_or(|declared| declared.functions.is_empty()) {
@@ -65,7 +65,7 @@ fn late_requests<'h>(evidence: &Evidence<'h>) -> Vec<(RecordedFault<'h>, bool)> 
     evidence.faults.iter().filter_map(judge).collect()
 }
 
-/// Why no fault was tested, if none had a late request.
+/// Describes the unmet obligation if no fault had a request in its second half.
 pub(crate) fn idle_faults(evidence: &Evidence<'_>) -> Option<String> {
     let faults = late_requests(evidence);
     let (first, _) = faults
@@ -149,7 +149,7 @@ mod tests {
         }
         let history = builder.finish();
         let evidence = Evidence::read(&history).unwrap().unwrap();
-        [idle_faults(&evidence), stalled(&evidence, &[])]
+        [idle_faults(&evidence), stalled_units(&evidence, &[])]
     }
 
     #[test]

@@ -4,22 +4,22 @@ use checkers::{Checked, Reason, Verdict};
 use chrono::NaiveDate;
 use serde::{Deserialize, Serialize};
 
-/// A violation that somebody knows of and takes care of: it is shown and counted, and not red.
+/// A tracked violation, which is reported and counted but does not fail the run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Known {
-    /// Which violation: its fingerprint, as reports print it.
+    /// The violation's fingerprint, as reports print it.
     pub fingerprint: String,
-    /// Where it is told, as an address.
+    /// The URL of the issue that tracks the violation.
     pub issue: String,
-    /// Who takes care of it.
+    /// The person or team that is responsible for it.
     pub owner: String,
-    /// The last day on which it is not red.
+    /// The last day on which the violation is tolerated.
     pub expires: NaiveDate,
 }
 
 impl Known {
-    /// Whether it names the violation of this property. That of a custom checker must match
-    /// exactly, because the first words of a message do not identify a bug.
+    /// Whether this entry matches the property's violation. A custom checker's fingerprint must
+    /// match exactly, because the first words of a message do not identify a bug.
     pub fn covers(&self, property: &Property) -> bool {
         let is_custom = checkers::find(&property.name).is_none();
         property
@@ -42,7 +42,7 @@ impl Known {
             property.known = found.cloned();
             for warning in known
                 .iter()
-                .filter_map(|known| known.too_coarse(property))
+                .filter_map(|known| known.coarse_fingerprint_warning(property))
                 .collect::<Vec<_>>()
             {
                 if !property.checked.notes.contains(&warning) {
@@ -52,8 +52,8 @@ impl Known {
         }
     }
 
-    /// The warning for a violation that it names only by the first words of its message.
-    fn too_coarse(&self, property: &Property) -> Option<String> {
+    /// The warning for a violation that this entry matches only by the first words of its message.
+    fn coarse_fingerprint_warning(&self, property: &Property) -> Option<String> {
         let (written, found) = (&self.fingerprint, property.fingerprint.as_ref()?);
         let is_prefix = found.strip_prefix(written)?.starts_with(':');
         let is_custom = checkers::find(&property.name).is_none();
@@ -66,19 +66,20 @@ impl Known {
     }
 }
 
-/// One property and what its checker said.
+/// One property and its checker's result.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Property {
     /// The name of the checker.
     pub name: String,
-    /// Whether this cell asserts it; if not, a violation is shown but does not turn the run red.
+    /// Whether the cell asserts the property; if not, a violation is reported but does not fail the
+    /// run.
     pub asserted: bool,
     /// How long the check took.
     pub took_ms: u64,
-    /// Which violation it is, the same in every run that shows it.
+    /// Identifies the violation across runs.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub fingerprint: Option<String>,
-    /// Who knows of it, if it was violated as is known.
+    /// The known violation that this one matches, if any.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub known: Option<Known>,
     /// The verdict, its counts and its counterexample.
@@ -95,12 +96,13 @@ impl Property {
         }
     }
 
-    /// Whether it turns the run red.
+    /// Whether the property fails the run: it is asserted and violated, and the violation is not
+    /// known.
     pub fn is_red(&self) -> bool {
         self.is_violated() && self.known.is_none()
     }
 
-    /// Whether it is asserted and was violated.
+    /// Whether the property is asserted and was violated.
     pub fn is_violated(&self) -> bool {
         self.asserted && self.checked.verdict == Verdict::Invalid
     }
@@ -109,12 +111,12 @@ impl Property {
 /// One stage of a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Stage {
-    /// Its name: `cluster`, `system`, `clients`, `drive`, `heal`, `settle`, `final-reads`, `logs`,
-    /// `teardown`, `check`.
+    /// The name: `cluster`, `system`, `clients`, `drive`, `heal`, `settle`, `final-reads`, `logs`,
+    /// `teardown` or `check`.
     pub name: String,
-    /// How long it took.
+    /// How long the stage took.
     pub took_ms: u64,
-    /// Why it failed, with the node and what was seen; `None` if it did its work.
+    /// The error, with the node and the symptom; `None` if the stage succeeded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub error: Option<String>,
 }

@@ -59,7 +59,7 @@ fn last_change_ns(evidence: &Evidence<'_>) -> u64 {
     changes.max().unwrap_or(0)
 }
 
-/// From when the system must be seen working.
+/// The start of the period in which the system must be seen working.
 fn recent_since_ns(evidence: &Evidence<'_>) -> u64 {
     last_change_ns(evidence).max(evidence.stopped_ns.saturating_sub(RECENT_NS))
 }
@@ -71,7 +71,7 @@ fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
     }
     let has_locks = evidence.history.meanings().contains(&Meaning::Acquire);
     // In a lock workload, reads and writes go to the protected resource.
-    let asks_system = |op: Op<'_>| {
+    let targets_system = |op: Op<'_>| {
         let meaning = op.invoke.meaning();
         !has_locks
             || matches!(
@@ -85,11 +85,11 @@ fn served_at_the_end(evidence: &Evidence<'_>) -> bool {
         .ops()
         .rev()
         .take_while(|op| op.start() >= since_ns);
-    recent.any(|op| asks_system(op) && (op.is_ok() || is_held(op)))
+    recent.any(|op| targets_system(op) && (op.is_ok() || is_held(op)))
 }
 
-/// A system or resource that answers reads, but has stopped accepting updates. It is the rule for
-/// runs of schism 0.1, which did not record their units of progress.
+/// Detects a system or resource that serves reads but no longer accepts updates. The rule applies
+/// to runs of schism 0.1, which did not record their units of progress.
 fn updates_stopped(evidence: &Evidence<'_>) -> Option<String> {
     let since_ns = last_change_ns(evidence);
     let is_update = |op: &Op<'_>| {

@@ -18,7 +18,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
              longer `time-limit`",
         );
     }
-    if is_missed(evidence, Scenario::Takeover, taken_over) {
+    if is_missed(evidence, Scenario::Takeover, was_taken_over) {
         unmet.push(
             "no other client took over and used the lock during the fault on its holder: make \
              `for` outlast the granted lease while the servers are healthy, and use at least two \
@@ -31,7 +31,7 @@ pub(crate) fn unmet(evidence: &Evidence<'_>) -> Vec<String> {
              `write-every`, a longer `ttl` or a less busy host",
         );
     }
-    if is_missed(evidence, Scenario::IsolatedRead, isolated_server_read) {
+    if is_missed(evidence, Scenario::IsolatedRead, was_isolated_server_read) {
         unmet.push(
             "the isolated server was not read after the others had time to make progress: use \
              `route = \"fixed\"`, more `processes`, a higher `rate` or a longer `for`",
@@ -77,7 +77,7 @@ pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
         && history::is_grant(event.value())
 }
 
-fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+fn was_taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     let victims: Vec<&str> = injection.target.split([',', '-', '>']).collect();
     let is_victim = |event| {
         let client = evidence
@@ -106,7 +106,7 @@ fn taken_over(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     false
 }
 
-fn isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+fn was_isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
     let isolated = isolated_servers(&checkers::servers(evidence.history), injection.target);
     let half_ns = injection.end_ns.saturating_sub(injection.begin_ns) / 2;
     let failover_ns = evidence

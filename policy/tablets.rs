@@ -6,7 +6,8 @@ use history::History;
 
 use crate::scenario::is_grant;
 
-/// Why the obligation is unmet. Handovers of tablets do not count as one of the master's lock.
+/// Describes the unmet obligation. A tablet's handover does not count as a handover of the master's
+/// lock.
 pub(crate) fn unmet(history: &History, needs_handover: bool) -> Option<String> {
     let tablets = history.header.param_u64("tablets")?;
     let master = history.header.param_str("holder_key")?;

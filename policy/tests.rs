@@ -136,7 +136,7 @@ impl Run {
         self.obligations.faults[0].effective_ns = effective_ms * MS;
     }
 
-    /// Makes it a register test that isolates n1 and reads it at this time.
+    /// Turns the run into a register test that isolates n1 and reads it at this time.
     fn isolate(&mut self, read_ms: u64) {
         self.target = "n1-n2,n1-n3";
         self.obligations.handover = false;
@@ -150,7 +150,7 @@ impl Run {
 }
 
 #[track_caller]
-fn passes(change: impl FnOnce(&mut Run)) -> Vec<String> {
+fn assert_passes(change: impl FnOnce(&mut Run)) -> Vec<String> {
     let mut run = Run::new();
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
@@ -159,7 +159,7 @@ fn passes(change: impl FnOnce(&mut Run)) -> Vec<String> {
 }
 
 #[track_caller]
-fn inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
+fn assert_inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
     let mut run = Run::new();
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
@@ -173,56 +173,56 @@ fn inconclusive(reason: &str, change: impl FnOnce(&mut Run)) {
 
 #[test]
 fn every_fault_must_be_injected_and_hold() {
-    assert_eq!(passes(|_| ()), [""; 0]);
-    inconclusive("fault 1 (freeze holder at 2s) did not take effect", |run| {
+    assert_eq!(assert_passes(|_| ()), [""; 0]);
+    assert_inconclusive("fault 1 (freeze holder at 2s) did not take effect", |run| {
         run.verified[0] = false
     });
-    inconclusive("did not take effect", |run| run.verified[1] = false);
-    inconclusive("fault 2", |run| {
+    assert_inconclusive("did not take effect", |run| run.verified[1] = false);
+    assert_inconclusive("fault 2", |run| {
         run.obligations.faults.push(FaultObligation {
             id: 2,
             ..FaultObligation::default()
         })
     });
-    inconclusive("the workload stopped after 8s of 10s", |run| {
+    assert_inconclusive("the workload stopped after 8s of 10s", |run| {
         run.stopped_ms = 8000
     });
 }
 
 #[test]
 fn a_fault_that_is_cut_short_is_reported_and_must_have_taken_effect() {
-    assert!(passes(|run| run.cut_short(2000))[0].contains("lasted 8s of 40s"));
-    inconclusive("needs 30s to take effect", |run| run.cut_short(30_000));
+    assert!(assert_passes(|run| run.cut_short(2000))[0].contains("lasted 8s of 40s"));
+    assert_inconclusive("needs 30s to take effect", |run| run.cut_short(30_000));
 }
 
 #[test]
 fn the_scenario_must_be_created() {
-    inconclusive("no lock changed hands", |run| run.ops[1].1 = 0);
-    inconclusive("no other client took over", |run| run.ops[2].0 = 6100);
-    inconclusive("no other client took over", |run| run.target = "c3");
-    passes(|run| run.isolate(5000));
-    inconclusive("isolated server was not read", |run| run.isolate(2100));
+    assert_inconclusive("no lock changed hands", |run| run.ops[1].1 = 0);
+    assert_inconclusive("no other client took over", |run| run.ops[2].0 = 6100);
+    assert_inconclusive("no other client took over", |run| run.target = "c3");
+    assert_passes(|run| run.isolate(5000));
+    assert_inconclusive("isolated server was not read", |run| run.isolate(2100));
 }
 
 #[test]
 fn servers_and_clients_must_recover() {
-    inconclusive("did not recover (n2)", |run| {
+    assert_inconclusive("did not recover (n2)", |run| {
         run.recovery = Recovery::Failed("n2".to_owned())
     });
-    inconclusive("served no request", |run| {
+    assert_inconclusive("served no request", |run| {
         run.ops[3].3 = Some("unavailable")
     });
-    inconclusive("served no request", |run| {
+    assert_inconclusive("served no request", |run| {
         run.ops[3] = (10_500, 1, "put", None)
     });
-    inconclusive("client c2 stopped replying", |run| {
+    assert_inconclusive("client c2 stopped replying", |run| {
         run.ops.push((7000, 1, "put", Some("no answer")))
     });
-    inconclusive("none of the last 39 updates", |run| {
+    assert_inconclusive("none of the last 39 updates", |run| {
         run.ops
             .extend((61..100).map(|at| (at * 100, 1, "put", Some("read-only"))))
     });
-    passes(|run| (run.recovery, run.ops[3].3) = (Recovery::NoQuorum, Some("unavailable")));
+    assert_passes(|run| (run.recovery, run.ops[3].3) = (Recovery::NoQuorum, Some("unavailable")));
 }
 
 #[test]
@@ -233,8 +233,8 @@ fn only_optional_assertions_may_be_inapplicable_and_they_are_listed() {
             Checked::unknown(Reason::NotApplicable("no leaders".to_owned())),
         )
     };
-    inconclusive("", |run| run.properties.push(absent()));
-    let notes = passes(|run| {
+    assert_inconclusive("", |run| run.properties.push(absent()));
+    let notes = assert_passes(|run| {
         run.properties.push(absent());
         run.obligations.optional.push("split-brain".to_owned());
     });

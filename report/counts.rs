@@ -4,12 +4,12 @@ use checkers::{Checked, Count, Unit};
 
 use crate::text::{span_ms, thousands};
 
-/// How many operations happened, as the coverage counted them.
+/// The number of successful operations, as counted by `coverage`.
 pub fn operations_ok(coverage: &Checked) -> Option<u64> {
     coverage.counted("ok")
 }
 
-/// How often the leader changed, as the coverage counted it.
+/// The number of leader changes, as counted by `coverage`.
 pub fn leader_changes(coverage: &Checked) -> Option<u64> {
     coverage.counted("leader_changes")
 }
@@ -22,23 +22,23 @@ pub(crate) fn run_leader_changes(run: &crate::result::RunResult) -> Option<u64> 
     }
 }
 
-/// What a count of a property means, as its checker says it.
+/// The checker's description of a count.
 pub fn about(property: &str, count: &Count) -> Option<&'static str> {
     let mut declared = checkers::find(property)?.counts().iter();
     let metric = declared.find(|metric| metric.is_of(count));
     metric.map(|metric| metric.about)
 }
 
-/// What a count is called.
-pub trait InWords {
-    /// What was counted, in words: `overlap max`, `write ok, n1`.
+/// Formats a count for reports.
+pub trait FormatCount {
+    /// The count's title: `overlap max`, `write ok, n1`.
     fn title(&self) -> String;
 
     /// The number with its unit: `1.24 s`, `97 %`, `48,210`.
-    fn shown(&self) -> String;
+    fn formatted(&self) -> String;
 }
 
-impl InWords for Count {
+impl FormatCount for Count {
     fn title(&self) -> String {
         let name = label(&self.name);
         match &self.of {
@@ -47,7 +47,7 @@ impl InWords for Count {
         }
     }
 
-    fn shown(&self) -> String {
+    fn formatted(&self) -> String {
         match self.unit {
             Unit::Number => thousands(self.number),
             Unit::Ms => span_ms(self.number),
@@ -72,29 +72,29 @@ fn label(name: &str) -> String {
     plain.replace('_', " ")
 }
 
-/// Whether both count the same, in two runs.
-pub fn is_same(one: &Count, other: &Count) -> bool {
+/// Whether two counts have the same name and subject.
+pub fn is_same_metric(one: &Count, other: &Count) -> bool {
     (&one.name, &one.of) == (&other.name, &other.of)
 }
 
-/// Whether the first is how many stretches the time of the second was made of.
+/// Whether `count` is the number of episodes that make up the duration `time`.
 fn is_episodes_of(count: &Count, time: &Count) -> bool {
     time.unit == Unit::Ms && count.name.strip_suffix("_episodes") == Some(&time.name)
 }
 
-/// All counts in one line, what belongs together as one: `keys 2, ops (read 26, write 17),
+/// Formats all counts in one line, with related counts grouped: `keys 2, ops (read 26, write 17),
 /// overlapping holders: 7.82 s in 2 episodes`.
 pub fn in_words(counts: &[Count]) -> String {
     let mut parts: Vec<String> = Vec::new();
     for (at, count) in counts.iter().enumerate() {
         let before = &counts[..at];
-        let is_said = match &count.of {
-            Some(_) => of_each(&count.name, before).next().is_some(),
+        let is_listed = match &count.of {
+            Some(_) => per_subject(&count.name, before).next().is_some(),
             None => before
                 .last()
                 .is_some_and(|last| is_episodes_of(count, last)),
         };
-        if is_said {
+        if is_listed {
             continue;
         }
         let episodes = counts
@@ -102,28 +102,28 @@ pub fn in_words(counts: &[Count]) -> String {
             .filter(|next| is_episodes_of(next, count));
         parts.push(match (&count.of, episodes) {
             (Some(_), _) => {
-                let each = of_each(&count.name, counts);
+                let each = per_subject(&count.name, counts);
                 let each: Vec<String> = each.collect();
                 format!("{} ({})", label(&count.name), each.join(", "))
             }
             (None, Some(episodes)) => match episodes.number {
                 0 => format!("{}: none", count.title()),
-                1 => format!("{}: {} in 1 episode", count.title(), count.shown()),
+                1 => format!("{}: {} in 1 episode", count.title(), count.formatted()),
                 _ => {
-                    let (time, episodes) = (count.shown(), episodes.shown());
+                    let (time, episodes) = (count.formatted(), episodes.formatted());
                     format!("{}: {time} in {episodes} episodes", count.title())
                 }
             },
-            (None, None) => format!("{} {}", count.title(), count.shown()),
+            (None, None) => format!("{} {}", count.title(), count.formatted()),
         });
     }
     parts.join(", ")
 }
 
-/// The counts of this name of each node or function: `read 26`.
-fn of_each<'a>(name: &'a str, counts: &'a [Count]) -> impl Iterator<Item = String> + 'a {
+/// Formats the counts of this name for each node or function: `read 26`.
+fn per_subject<'a>(name: &'a str, counts: &'a [Count]) -> impl Iterator<Item = String> + 'a {
     let named = counts.iter().filter(move |count| count.name == name);
-    named.filter_map(|count| Some(format!("{} {}", count.of.as_ref()?, count.shown())))
+    named.filter_map(|count| Some(format!("{} {}", count.of.as_ref()?, count.formatted())))
 }
 
 #[cfg(test)]
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_count_is_shown_with_its_unit() {
-        for (count, title, shown) in [
+        for (count, title, formatted) in [
             (Count::ms("overlap", 1240), "overlap", "1.24 s"),
             (
                 Count::number("stale_accepted", 3000),
@@ -146,14 +146,14 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                (count.title().as_str(), count.shown().as_str()),
-                (title, shown)
+                (count.title().as_str(), count.formatted().as_str()),
+                (title, formatted)
             );
         }
     }
 
     #[test]
-    fn what_belongs_together_stands_together() {
+    fn related_counts_are_grouped() {
         let line = in_words(&[
             Count::number("keys", 2),
             Count::number("ops", 26).of("read"),

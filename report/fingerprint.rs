@@ -10,41 +10,48 @@ use std::collections::BTreeSet;
 use checkers::{Counterexample, log_pattern};
 use history::{History, Process};
 
-/// Words that say nothing at the end of a kind.
-const TAILS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
-/// Words before what differs from run to run.
+/// Filler words that are dropped from the end of a kind.
+const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
+/// Words that introduce a name or number, which varies between runs.
 const BEFORE_NAMES: &[&str] = &["key", "process"];
 
 /// The fingerprint of a violation of this property.
-pub fn fingerprint(property: &str, told: &Counterexample, history: &History) -> String {
-    let kind = kind(&told.summary, history);
-    let said = if kind.is_empty() {
-        functions(told, history)
+pub fn fingerprint(property: &str, counterexample: &Counterexample, history: &History) -> String {
+    let kind = kind(&counterexample.summary, history);
+    let suffix = if kind.is_empty() {
+        named_functions(counterexample, history)
             .into_iter()
             .collect::<Vec<_>>()
             .join("+")
     } else {
         kind
     };
-    match said.as_str() {
+    match suffix.as_str() {
         "" => property.to_owned(),
-        said => format!("{property}:{said}"),
+        suffix => format!("{property}:{suffix}"),
     }
 }
 
 /// The [`fingerprint`], refined by the normalized log line, the exit status, or the rest of a custom
 /// checker's message.
-pub fn precise_fingerprint(property: &str, told: &Counterexample, history: &History) -> String {
+pub fn precise_fingerprint(
+    property: &str,
+    counterexample: &Counterexample,
+    history: &History,
+) -> String {
     const SHOWN_CHARS: usize = 80;
     let detail = match property {
-        "log-pattern" => log_pattern::matched_line(told).map(log_pattern::normalize),
-        "crash" => told.summary.rsplit_once(": ").map(|(_, how)| slug(how)),
+        "log-pattern" => log_pattern::matched_line(counterexample).map(log_pattern::normalize),
+        "crash" => counterexample
+            .summary
+            .rsplit_once(": ")
+            .map(|(_, how)| slug(how)),
         _ if checkers::find(property).is_none() && history.header.rules() >= 2 => {
-            Some(custom_detail(&told.summary, history))
+            Some(custom_detail(&counterexample.summary, history))
         }
         _ => None,
     };
-    let coarse = fingerprint(property, told, history);
+    let coarse = fingerprint(property, counterexample, history);
     match detail.filter(|detail| !detail.is_empty()) {
         None => coarse,
         Some(detail) if detail.chars().count() <= SHOWN_CHARS => format!("{coarse}:{detail}"),
@@ -74,9 +81,9 @@ fn custom_detail(message: &str, history: &History) -> String {
     slug(rest.unwrap_or(&whole))
 }
 
-/// The words before what differs from run to run.
+/// The kind of violation: the summary's words before the first one that varies between runs.
 fn kind(summary: &str, history: &History) -> String {
-    // A pattern was written by somebody, and is the same in every run.
+    // A quoted pattern comes from the configuration, so it is the same in every run.
     if let Some((title, rest)) = summary.split_once(" `")
         && let Some((pattern, _)) = rest.split_once('`')
     {
@@ -91,13 +98,13 @@ fn kind(summary: &str, history: &History) -> String {
             && !is_name(word, history)
     });
     let mut words: Vec<&str> = words.collect();
-    while words.last().is_some_and(|word| TAILS.contains(word)) {
+    while words.last().is_some_and(|word| FILLER_WORDS.contains(word)) {
         words.pop();
     }
     slug(&words.join(" "))
 }
 
-/// Whether a node, a client or a key is called so.
+/// Whether the word is the name of a node, client or key.
 fn is_name(word: &str, history: &History) -> bool {
     let clients = history.header.params.get("clients");
     let mut clients = clients
@@ -112,16 +119,24 @@ fn is_name(word: &str, history: &History) -> bool {
         || ids(history.key_count()).any(|id| history.key_value(id).as_str() == Some(word))
 }
 
-/// The functions of clients whose operations the counterexample shows and its summary names.
-fn functions<'h>(told: &Counterexample, history: &'h History) -> BTreeSet<&'h str> {
-    let events = told.rows.iter().filter(|row| row.event < history.len());
+/// The client functions that occur in both the counterexample's rows and its summary.
+fn named_functions<'h>(counterexample: &Counterexample, history: &'h History) -> BTreeSet<&'h str> {
+    let events = counterexample
+        .rows
+        .iter()
+        .filter(|row| row.event < history.len());
     let events = events.map(|row| history.event(row.event));
     let of_clients = events.filter(|event| !event.is_nemesis() && !event.is_observer());
-    let is_named = |f: &&str| told.summary.split_whitespace().any(|word| word == *f);
+    let is_named = |f: &&str| {
+        counterexample
+            .summary
+            .split_whitespace()
+            .any(|word| word == *f)
+    };
     of_clients.map(|event| event.f()).filter(is_named).collect()
 }
 
-/// Small letters and digits with single dashes between them.
+/// Converts text to lowercase words joined by single dashes.
 fn slug(text: &str) -> String {
     let words = text.split(|c: char| !c.is_alphanumeric());
     let words: Vec<String> = words
@@ -162,17 +177,20 @@ mod tests {
                 .header
                 .extra
                 .insert("rules".to_owned(), rules.into());
-            let told = Counterexample {
+            let counterexample = Counterexample {
                 summary: message.to_owned(),
                 rows: Vec::new(),
             };
-            assert_eq!(precise_fingerprint("ours", &told, &history), expected);
+            assert_eq!(
+                precise_fingerprint("ours", &counterexample, &history),
+                expected
+            );
         }
     }
 
-    /// The summaries of each row are those of one mistake, as different runs told it.
+    /// Each row has the summaries that different runs gave for one bug.
     #[test]
-    fn runs_of_one_mistake_have_one_fingerprint() {
+    fn runs_of_one_bug_have_one_fingerprint() {
         let (_, history) = fixtures::frozen_holder();
         let rows: Vec<Row> = (0..history.len().min(9))
             .map(|event| Row {
@@ -181,11 +199,11 @@ mod tests {
             })
             .collect();
         let of = |summary: &str| {
-            let told = Counterexample {
+            let counterexample = Counterexample {
                 summary: summary.to_owned(),
                 rows: rows.clone(),
             };
-            fingerprint("p", &told, &history)
+            fingerprint("p", &counterexample, &history)
         };
         for (summaries, expected) in [
             (

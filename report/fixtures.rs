@@ -26,7 +26,7 @@ pub fn all() -> Vec<(RunResult, History)> {
     ]
 }
 
-/// A night of these runs, and nothing else planned.
+/// A suite run that consists of exactly these runs.
 pub fn night(runs: Vec<RunResult>) -> Night {
     let planned = SuitePlan {
         suite: "first".to_owned(),
@@ -49,7 +49,7 @@ pub fn night(runs: Vec<RunResult>) -> Night {
     )
 }
 
-/// Events in any order, sorted at the end; ties keep the order in which they were added.
+/// Builds a history from events in any order. Events with equal times keep their insertion order.
 struct Script {
     header: Header,
     events: Vec<Event>,
@@ -68,7 +68,7 @@ impl Script {
         }
     }
 
-    /// A number below `below`, the same on every machine.
+    /// A deterministic pseudo-random number below `below`.
     fn random(&mut self, below: u64) -> u64 {
         self.random = self
             .random
@@ -81,39 +81,49 @@ impl Script {
         self.events.push(event);
     }
 
-    fn op(&mut self, who: &str, time: Range<u64>, kind: Kind, f: &str, key: &str, io: [Value; 2]) {
-        let process = who
+    fn op(
+        &mut self,
+        actor: &str,
+        time: Range<u64>,
+        kind: Kind,
+        f: &str,
+        key: &str,
+        io: [Value; 2],
+    ) {
+        let process = actor
             .parse()
-            .map_or(Process::Name(who.to_owned()), Process::Number);
+            .map_or(Process::Name(actor.to_owned()), Process::Number);
         let [input, output] = io;
         let node = format!("n{}", self.random(3) + 1);
         let error = (kind != Kind::Ok).then_some(match kind {
             Kind::Fail => "stale-token",
             _ => "timeout",
         });
-        let ask = Event::new(time.start, process.clone(), Kind::Invoke, f, input).with_key(key);
-        let mut answer = Event::new(time.end, process, kind, f, output)
+        let invocation =
+            Event::new(time.start, process.clone(), Kind::Invoke, f, input).with_key(key);
+        let mut completion = Event::new(time.end, process, kind, f, output)
             .with_key(key)
             .with_node(node);
-        answer.error = error.map(str::to_owned);
-        self.push(ask);
-        self.push(answer);
+        completion.error = error.map(str::to_owned);
+        self.push(invocation);
+        self.push(completion);
     }
 
     fn fault(&mut self, at: u64, f: &str, value: Value) {
         self.push(Event::new(at, Process::nemesis(), Kind::Info, f, value));
     }
 
-    /// Every server is asked every 100 ms; `says` gives leader and term, or no answer.
-    fn observe(
+    /// Polls every server every 100 ms. `status` returns its leader and term, or `None` for no
+    /// response.
+    fn poll_leaders(
         &mut self,
         until: u64,
-        says: impl Fn(&str, u64) -> Option<(Option<&'static str>, u64)>,
+        status: impl Fn(&str, u64) -> Option<(Option<&'static str>, u64)>,
     ) {
         for node in self.header.nodes.clone() {
             let mut at = 50 * MS;
             while at < until {
-                let (value, error) = match says(&node, at) {
+                let (value, error) = match status(&node, at) {
                     Some((leader, term)) => (json!({"leader": leader, "term": term}), None),
                     None => (Value::Null, Some("timed out after 100 ms".to_owned())),
                 };
@@ -130,29 +140,32 @@ impl Script {
         self.events.sort_by_key(|event| event.time);
         let mut builder = HistoryBuilder::new(self.header);
         for event in &self.events {
-            builder.push(event).expect("the story is consistent");
+            builder
+                .push(event)
+                .expect("the events form a valid history");
         }
         builder.finish()
     }
 }
 
-/// A holder and the leader are frozen, another takes over, and the first one's write is accepted.
+/// A run in which a holder and the leader are paused, another client takes over, and the former
+/// holder's write is accepted.
 pub fn frozen_holder() -> (RunResult, History) {
-    lock("frozen-holder/naive", false)
+    lock_run("frozen-holder/naive", false)
 }
 
-/// The same, but the resource looks at fencing tokens and refuses the late writes.
+/// Like [`frozen_holder`], but the resource checks fencing tokens and rejects the stale writes.
 pub fn fenced_holder() -> (RunResult, History) {
-    lock("frozen-holder/fenced", true)
+    lock_run("frozen-holder/fenced", true)
 }
 
-fn lock(cell: &str, fenced: bool) -> (RunResult, History) {
+fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
     let mut script = Script::new("lock", 3);
     let clients = json!({"7": "c3"});
     script.header.params.insert("clients".to_owned(), clients);
-    let acquire = |script: &mut Script, who: &str, time: Range<u64>, token: u64| {
+    let acquire = |script: &mut Script, actor: &str, time: Range<u64>, token: u64| {
         let io = [json!({"ttl_ms": 3000}), json!({"token": token})];
-        script.op(who, time, Kind::Ok, "acquire", "L", io);
+        script.op(actor, time, Kind::Ok, "acquire", "L", io);
     };
     acquire(&mut script, "c1", S / 5..S / 5 + 40 * MS, 33);
     acquire(&mut script, "c2", 4 * S..8 * S + 900 * MS, 34);
@@ -169,11 +182,11 @@ fn lock(cell: &str, fenced: bool) -> (RunResult, History) {
     puts.push(("c1", late..late + 6 * MS, 57, 33));
     puts.push(("c1", late + 85 * MS..late + 92 * MS, 58, 33));
     let is_refused = |time: &Range<u64>, token| fenced && token == 33 && time.start >= late;
-    for (who, time, v, token) in &puts {
+    for (actor, time, v, token) in &puts {
         let io = json!({"v": v, "token": token});
         let refused = is_refused(time, *token);
         let kind = if refused { Kind::Fail } else { Kind::Ok };
-        script.op(who, time.clone(), kind, "put", "r", [io.clone(), io]);
+        script.op(actor, time.clone(), kind, "put", "r", [io.clone(), io]);
     }
     let c1 = Process::Name("c1".to_owned());
     script.push(Event::new(12 * S, c1, Kind::Info, "lost", Value::Null).with_key("L"));
@@ -184,8 +197,8 @@ fn lock(cell: &str, fenced: bool) -> (RunResult, History) {
             .filter(|(_, put, _, token)| put.end < time.start && !is_refused(put, *token));
         let last = accepted.max_by_key(|(_, put, ..)| put.end);
         let output = json!(last.map(|(_, _, v, token)| json!({"v": v, "token": token})));
-        let hurt = (6..14).contains(&n);
-        let kind = if hurt { Kind::Info } else { Kind::Ok };
+        let is_timed_out = (6..14).contains(&n);
+        let kind = if is_timed_out { Kind::Info } else { Kind::Ok };
         script.op("7", time, kind, "get", "r", [Value::Null, output]);
     }
     let event = |phase| {
@@ -194,7 +207,7 @@ fn lock(cell: &str, fenced: bool) -> (RunResult, History) {
     };
     script.fault(4 * S, "freeze", event("begin"));
     script.fault(11 * S + 300 * MS, "freeze", event("end"));
-    script.observe(20 * S, |node, at| {
+    script.poll_leaders(20 * S, |node, at| {
         let frozen = (4 * S..11 * S + 300 * MS).contains(&at);
         match node {
             "n1" if frozen => None,
@@ -221,22 +234,22 @@ fn lock(cell: &str, fenced: bool) -> (RunResult, History) {
         "c1 does not look at its clock before it writes: that is what `naive` means".to_owned(),
     ];
     let names = ["stale-writes", "mutual-exclusion"];
-    check(&mut run, &history, &names, &["split-brain", "bank"]);
+    run_checkers(&mut run, &history, &names, &["split-brain", "bank"]);
     (run, history)
 }
 
-/// A register under three faults, with two elections, in which nothing is wrong.
+/// A passing register run with three faults and two elections.
 pub fn register() -> (RunResult, History) {
     register_with("register/faults", &["linearizable"])
 }
 
-/// The same with a property that speaks of something else, and a fault that did not land.
+/// Like [`register`], but with an inapplicable property and an unverified fault.
 pub fn inconclusive() -> (RunResult, History) {
     let names = ["linearizable", "mutual-exclusion"];
     let (mut run, history) = register_with("register/partition", &names);
     run.faults[1].landed = false;
     run.faults[1].evidence = "the probe still went through: 5 of 5 packets".to_owned();
-    conclude(&mut run);
+    set_outcome(&mut run);
     (run, history)
 }
 
@@ -254,7 +267,7 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
             _ => Kind::Ok,
         };
         let (f, io) = if n % 2 == 0 {
-            // The last write that was over before: one of the answers that a register may give.
+            // The last completed write is a valid result for the read.
             let last = writes.iter().rfind(|(_, done)| *done < from);
             (
                 "read",
@@ -284,7 +297,7 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
             script.fault(at, f, value);
         }
     }
-    script.observe(60 * S, |node, at| match (node, at / MS) {
+    script.poll_leaders(60 * S, |node, at| match (node, at / MS) {
         ("n3", 44_000..47_400) => None,
         ("n2", 27_000..30_000) => Some((Some("n2"), 7)),
         ("n2", 30_000..38_500) => Some((None, 7)),
@@ -310,11 +323,11 @@ fn register_with(cell: &str, asserted: &[&str]) -> (RunResult, History) {
             evidence: "41 packets dropped by the policy while probing; none after".to_owned(),
         })
         .collect();
-    check(&mut run, &history, asserted, &["election-churn"]);
+    run_checkers(&mut run, &history, asserted, &["election-churn"]);
     (run, history)
 }
 
-/// A server did not come up.
+/// A run in which a server did not start.
 pub fn harness_failed() -> (RunResult, History) {
     let history = HistoryBuilder::new(Header::new("register", &[])).finish();
     let mut run = run("register/kill", "register", &history);
@@ -330,12 +343,12 @@ pub fn harness_failed() -> (RunResult, History) {
         stage("system", 10_000, Some(why)),
         stage("teardown", 35, None),
     ];
-    check(&mut run, &history, &[], &[]);
+    run_checkers(&mut run, &history, &[], &[]);
     (run, history)
 }
 
-/// Checks the history of a run by these names, as `schism run` does.
-fn check(run: &mut RunResult, history: &History, asserted: &[&str], others: &[&str]) {
+/// Runs the named checkers on a run's history, as `schism run` does.
+fn run_checkers(run: &mut RunResult, history: &History, asserted: &[&str], others: &[&str]) {
     let checked = |name: &str| {
         let checker = checkers::find(name).expect("a checker of this name");
         checkers::run(checker, history, &Budget::unlimited())
@@ -353,22 +366,22 @@ fn check(run: &mut RunResult, history: &History, asserted: &[&str], others: &[&s
         })
         .collect();
     run.coverage = checked("coverage");
-    conclude(run);
+    set_outcome(run);
 }
 
-fn conclude(run: &mut RunResult) {
+fn set_outcome(run: &mut RunResult) {
     run.outcome = Outcome::of(&run.properties, &run.coverage, &run.harness);
     run.sentence = crate::sentence(run);
 }
 
-/// `ops` operations on 25 servers, with an election every second and 400 faults: more than a
-/// picture can show.
-pub fn huge(ops: u64) -> (RunResult, History) {
+/// A run too large to chart in detail: `ops` operations on 25 servers, an election every second and
+/// 400 faults.
+pub fn huge_run(ops: u64) -> (RunResult, History) {
     let mut script = Script::new("register", 25);
     let end = 600 * S;
     let mut builder = HistoryBuilder::new(script.header.clone());
     let mut faults = Vec::new();
-    script.observe(end, |node, at| {
+    script.poll_leaders(end, |node, at| {
         let term = at / S;
         let leader = ["n1", "n2", "n3", "n4"][(term % 4) as usize];
         (!(node.len() as u64 + at / MS).is_multiple_of(13)).then_some((Some(leader), term))
@@ -406,7 +419,9 @@ pub fn huge(ops: u64) -> (RunResult, History) {
     }
     script.events.sort_by_key(|event| event.time);
     for event in &script.events {
-        builder.push(event).expect("the story is consistent");
+        builder
+            .push(event)
+            .expect("the events form a valid history");
     }
     let history = builder.finish();
     let mut run = run("big/one", "register", &history);
@@ -414,7 +429,7 @@ pub fn huge(ops: u64) -> (RunResult, History) {
     (run, history)
 }
 
-/// Everything that the stories share.
+/// A result with the fields that all fixtures share.
 fn run(cell: &str, workload: &str, history: &History) -> RunResult {
     let node = |name: &str, role: &str, host: usize| NodeInfo {
         name: name.to_owned(),

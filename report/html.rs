@@ -4,10 +4,10 @@
 //! The outcome and its evidence come first, with the trend, injected faults and replay command.
 //! Counterexamples, charts, logs and details follow. `maud` escapes all text from the run.
 
-mod around;
 mod cards;
+mod charts;
 mod evidence;
-mod pictures;
+mod logs_and_files;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -30,38 +30,41 @@ use crate::trends::{NIGHTS_SHOWN, Trends};
 pub const STYLE: &str = include_str!("html/style.css");
 const SCRIPT: &str = include_str!("html/page.js");
 
-/// Nothing may be loaded from anywhere.
+/// The content security policy, which forbids loading external resources.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'";
 
-/// Everything that the sections of the page draw from.
+/// The data that the sections of the page are rendered from.
 struct Page<'a> {
     run: &'a RunResult,
     history: &'a History,
     timeline: Timeline,
     samples: Samples,
     stories: Vec<(&'a Property, Story)>,
-    /// When asserted properties were violated, ns, in order.
+    /// The times at which asserted properties were violated, in ns and in order.
     violations: Vec<u64>,
-    /// Where the run lies, if its files are there.
+    /// The run's directory, if its files are available.
     dir: Option<&'a Path>,
     logs: Logs,
     trends: Trends,
 }
 
-/// Renders the report of a run. Time and size do not grow with more than one pass over the history.
-/// Where the folder of the run is known, its logs and its earlier nights are told, too.
+/// Renders the report of a run, in time linear in the history and with bounded size. With the run's
+/// directory, the report includes its logs and the trend of earlier suite runs.
 pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String {
     let timeline = Timeline::of(run, history);
     let mut stories: Vec<(&Property, Story)> = run
         .properties
         .iter()
         .filter_map(|property| {
-            let told = property.checked.counterexample.as_ref()?;
-            Some((property, Story::of(told, history, Some(&timeline))))
+            let counterexample = property.checked.counterexample.as_ref()?;
+            Some((
+                property,
+                Story::of(counterexample, history, Some(&timeline)),
+            ))
         })
         .collect();
     stories.sort_by_key(|(property, _)| !property.asserted);
-    let violations = violations(run, history, &stories);
+    let violations = violation_times(run, history, &stories);
     let moment = violations.first().copied();
     let samples = Samples::of(history, timeline.end, moment);
     let logs = dir.map(|dir| Logs::read(dir, run.clock_zero, moment));
@@ -83,28 +86,28 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
 }
 
 /// Times at which asserted properties were violated.
-fn violations(run: &RunResult, history: &History, stories: &[(&Property, Story)]) -> Vec<u64> {
+fn violation_times(run: &RunResult, history: &History, stories: &[(&Property, Story)]) -> Vec<u64> {
     let asserted = stories.iter().filter(|(property, _)| property.asserted);
-    let moments = asserted.filter_map(|(_, story)| moment(run, history, story));
+    let moments = asserted.filter_map(|(_, story)| violation_time(run, history, story));
     let mut times: Vec<u64> = moments.collect();
     times.sort_unstable();
     times.dedup();
     times
 }
 
-/// When a promise was broken. Logs are looked through at the end of a run; what was found in one
-/// happened when its line was written.
-fn moment(run: &RunResult, history: &History, story: &Story) -> Option<u64> {
-    let breaking = story.rows.iter().find(|row| row.breaks)?;
+/// The time of a violation. Logs are scanned at the end of a run, so a log match is dated by its
+/// line's timestamp.
+fn violation_time(run: &RunResult, history: &History, story: &Story) -> Option<u64> {
+    let breaking = story.rows.iter().find(|row| row.is_violation)?;
     let event = history.event(breaking.event?);
     if !event.is_observer() || event.f() != "log" {
-        return story.broken_at;
+        return story.violated_at;
     }
     let found = event.value().get("found")?.as_list()?.next()?;
     logs::time_of(run.clock_zero?, found.get("text")?.as_str()?)
 }
 
-/// A whole page around a body.
+/// Wraps a body in a complete HTML document.
 pub fn document(title: &str, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
@@ -128,11 +131,11 @@ impl Page<'_> {
     fn body(&self) -> Markup {
         html! {
             (self.banner())
-            (self.contents())
+            (self.table_of_contents())
             main {
                 (self.cards())
                 (self.counterexamples())
-                (self.pictures())
+                (self.charts())
                 (self.logs())
                 (self.properties())
                 (self.elections())
@@ -158,19 +161,19 @@ impl Page<'_> {
             header class=(label.style) {
                 div {
                     h1 { (label) }
-                    span.what { a href=[self.up_to_night()] { (run.suite) } " / " (run.cell) " · " (run.workload) " on "
+                    span.what { a href=[self.suite_run_link()] { (run.suite) } " / " (run.cell) " · " (run.workload) " on "
                         (run.system.name) " " (run.system.version)
-                        @if let Some(since) = self.since() { " · " b { (since) } } }
+                        @if let Some(violation_age) = self.violation_age() { " · " b { (violation_age) } } }
                     p { (text::clip(&run.sentence)) }
                     @for spot in run.blind_spot_lines() { p { (spot) } }
-                    @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.other_troubles()) }
+                    @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.verdict_caveats()) }
                 }
             }
         }
     }
 
-    /// A verdict never hides that the harness had trouble too.
-    fn other_troubles(&self) -> Markup {
+    /// Reports harness failures, missing assertions and unverified faults beside the verdict.
+    fn verdict_caveats(&self) -> Markup {
         let failed: Vec<&str> = self
             .run
             .harness
@@ -192,7 +195,7 @@ impl Page<'_> {
         }
     }
 
-    fn contents(&self) -> Markup {
+    fn table_of_contents(&self) -> Markup {
         html! {
             nav aria-label="contents" {
                 @if !self.stories.is_empty() { a href="#happened" { "What happened" } }

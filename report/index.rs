@@ -18,13 +18,13 @@ use crate::result::{Exit, Known, Outcome, RunResult};
 use crate::trends::{self, Trends};
 use crate::{Cell, link, markdown, sentence, text};
 
-/// A step of GitHub's shows 1 MiB of Markdown or nothing; some of it is left to others.
+/// GitHub drops a step summary above 1 MiB; this leaves room for other content.
 const MARKDOWN_BYTES_MAX: usize = 1_000_000;
-/// So many files that could not be read are named.
+/// At most this many unreadable files are named.
 const SKIPPED_MAX: usize = 50;
 
-/// Renders the page of a night beside others of its suite. `exit` is the exit code that it ends
-/// with; `unfinished` is there where it has not ended.
+/// Renders the page of a suite run, with its suite's trends. `exit` is its exit code, and
+/// `unfinished` its progress if it has not ended.
 pub fn render(
     night: &Night,
     exit: Exit,
@@ -33,17 +33,17 @@ pub fn render(
 ) -> String {
     let cells = night.cells();
     let suite = &night.planned.suite;
-    let (headline, style) = state(&cells, exit, unfinished);
+    let (headline, style) = status_headline(&cells, exit, unfinished);
     let body = html! {
         header class=(style) {
             div {
                 h1 { (headline) }
-                span.what { a href="../" { (suite) } " · " (when(night)) }
-                p { (tally(night, unfinished))
+                span.what { a href="../" { (suite) } " · " (describe_timing(night)) }
+                p { (describe_outcomes(night, unfinished))
                     @if let Some(unfinished) = unfinished {
                         "; last activity at " (unfinished.last_sign.format("%H:%M:%S UTC"))
                     } }
-                p { (controls(night)) }
+                p { (describe_expected_violations(night)) }
             }
         }
         main {
@@ -58,23 +58,23 @@ pub fn render(
                     th scope="col" { "evidence" } th.n scope="col" { "took" }
                 } }
                 tbody {
-                    @let (red, rest): (Vec<_>, Vec<_>) = red_first(&cells).into_iter().partition(|cell| is_red(cell));
-                    @for cell in red { (cell_row(cell, night)) }
+                    @let (failed, rest): (Vec<_>, Vec<_>) = sorted_by_urgency(&cells).into_iter().partition(|cell| is_violation(cell));
+                    @for cell in failed { (cell_row(cell, night)) }
                     @for cell in night.absent() { (absent_row(cell, night, unfinished)) }
                     @for cell in rest { (cell_row(cell, night)) }
                 }
             } }
             (trends::grid(trends, "../", &night.name))
             @for comparison in numbers::compare(&cells) { (numbers::table(&comparison)) }
-            (skipped(&night.skipped))
+            (unreadable_section(&night.skipped))
             footer { "schism; each cell has its own report, history and ledger in its directory." }
         }
     };
     document(&format!("{headline} · {suite} · schism"), &body).into_string()
 }
 
-/// What could not be read, and why.
-pub(crate) fn skipped(skipped: &[String]) -> Markup {
+/// The section that lists unreadable files with their errors.
+pub(crate) fn unreadable_section(skipped: &[String]) -> Markup {
     html! {
         @if !skipped.is_empty() {
             h2 { "Unreadable results" }
@@ -84,14 +84,14 @@ pub(crate) fn skipped(skipped: &[String]) -> Markup {
     }
 }
 
-/// A cell that was planned and has no result.
+/// The row of a planned cell without a result.
 fn absent_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgress>) -> Markup {
-    let going_on = unfinished.filter(|unfinished| unfinished.is_going_on);
+    let running = unfinished.filter(|unfinished| unfinished.is_going_on);
     let mut begun = unfinished.iter().flat_map(|unfinished| &unfinished.begun);
     let since = begun
         .find(|(begun, _)| begun == cell)
         .map(|(_, since)| since.format("%H:%M:%S UTC"));
-    let (label, style, words) = match (going_on, &since) {
+    let (label, style, words) = match (running, &since) {
         (Some(_), Some(since)) => ("▶ running", "expected", format!("since {since}")),
         (Some(_), None) => ("· waiting", "dull", "not started yet".to_owned()),
         (None, Some(since)) => (
@@ -114,13 +114,19 @@ fn absent_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgress>) -> 
     }
 }
 
-/// Renders the same as Markdown, what is red first, and no more than GitHub shows.
+/// Renders the page as Markdown, with failures first and within GitHub's size limit.
 pub fn markdown(night: &Night, exit: Exit) -> String {
     let cells = night.cells();
     let suite = markdown::text(&night.planned.suite);
     let mut out = format!("## {} {suite}\n\n", headline(&cells, exit).0);
-    let (tally, controls) = (tally(night, None), controls(night));
-    out.push_str(&format!("{tally}\n\n{controls}\n\n{}\n", when(night)));
+    let (outcomes, controls) = (
+        describe_outcomes(night, None),
+        describe_expected_violations(night),
+    );
+    out.push_str(&format!(
+        "{outcomes}\n\n{controls}\n\n{}\n",
+        describe_timing(night)
+    ));
     let unreadable =
         |why: &String| format!("\n- **Unreadable**: {}", markdown::text(&text::clip(why)));
     let mut sections: Vec<String> = night.skipped.iter().map(unreadable).collect();
@@ -128,10 +134,10 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let (why, cell) = (night.why_absent(cell), markdown::text(cell));
         sections.push(format!("\n- **{cell}**: {why}"));
     }
-    let cells_by_colour = red_first(&cells);
-    let (told, passed): (Vec<&Cell<'_>>, Vec<&Cell<'_>>) =
-        (cells_by_colour.iter()).partition(|cell| cell.run.outcome != Outcome::Passed);
-    sections.extend(told.iter().map(|cell| {
+    let sorted = sorted_by_urgency(&cells);
+    let (not_passed, passed): (Vec<&Cell<'_>>, Vec<&Cell<'_>>) =
+        (sorted.iter()).partition(|cell| cell.run.outcome != Outcome::Passed);
+    sections.extend(not_passed.iter().map(|cell| {
         let sentence = markdown::text(&text::clip(&cell.run.sentence));
         format!("\n- **{}**: {sentence}", markdown::text(&cell.run.cell))
     }));
@@ -144,14 +150,14 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let known = cell
             .run
             .not_seen()
-            .map(not_seen)
+            .map(not_seen_message)
             .chain(cell.run.warnings().cloned())
             .chain(cell.run.blind_spot_lines());
         let name = markdown::text(&cell.run.cell);
         sections.extend(known.map(|known| format!("\n- **{name}**: {}", markdown::text(&known))));
     }
     sections.push("\n\n| cell | result | evidence | took |\n|---|---|---|--:|\n".to_owned());
-    sections.extend(told.iter().chain(&passed).map(|cell| {
+    sections.extend(not_passed.iter().chain(&passed).map(|cell| {
         let power = cell.run.power.iter();
         let power: String = power
             .map(|power| format!("; {}", markdown::text(power)))
@@ -175,20 +181,20 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     out
 }
 
-/// Whether it is to be looked at before what is missing.
-fn is_red(cell: &Cell<'_>) -> bool {
+/// Whether the cell counts as a violation, and so is listed before absent cells.
+fn is_violation(cell: &Cell<'_>) -> bool {
     cell.run.counts_as() == Outcome::Violation
 }
 
-/// The cells with those first that somebody should look at.
-fn red_first<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
+/// The cells, sorted by descending urgency.
+fn sorted_by_urgency<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
     let mut sorted: Vec<&Cell<'_>> = cells.iter().collect();
     sorted.sort_by_key(|cell| Reverse(cell.run.counts_as().urgency()));
     sorted
 }
 
-/// Whether the night finds what is there to be found.
-fn controls(night: &Night) -> String {
+/// Describes how many expected violations the suite run detected.
+fn describe_expected_violations(night: &Night) -> String {
     match night.controls() {
         (_, 0) => "No expected violations: this suite run does not test its ability to detect one."
             .to_owned(),
@@ -203,7 +209,7 @@ fn controls(night: &Night) -> String {
 }
 
 /// `2026-12-18 03:00 UTC, 341 s, shard 2/3`.
-fn when(night: &Night) -> String {
+fn describe_timing(night: &Night) -> String {
     let began = night.planned.started.format("%Y-%m-%d %H:%M UTC");
     let took = text::span_ms(night.duration_ms());
     let shard = night.planned.shard;
@@ -238,7 +244,7 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
                 (text::clip(&run.sentence))
                 @for fingerprint in fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
                 @for spot in run.blind_spot_lines() { br; small { (spot) } }
-                @for known in run.not_seen() { br; b { (not_seen(known)) } }
+                @for known in run.not_seen() { br; b { (not_seen_message(known)) } }
             }
             td { (sentence::evidence(run)) br; small { "seed " (run.seed) }
                 @if let Some(power) = &run.power { br; small { (power) } } }
@@ -247,7 +253,7 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
     }
 }
 
-/// What is said of the night as a whole, and in which style.
+/// The headline of a finished suite run, and its CSS class.
 fn headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
     let is_surprise = |cell: &Cell<'_>| cell.run.as_expected == Some(false);
     match exit {
@@ -261,8 +267,8 @@ fn headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
     }
 }
 
-/// The same, also of a night without a summary.
-pub(crate) fn state(
+/// Like [`headline`], but also for an unfinished suite run.
+pub(crate) fn status_headline(
     cells: &[Cell<'_>],
     exit: Exit,
     unfinished: Option<&SuiteProgress>,
@@ -270,7 +276,7 @@ pub(crate) fn state(
     let Some(unfinished) = unfinished else {
         return headline(cells, exit);
     };
-    match (unfinished.is_going_on, cells.iter().any(is_red)) {
+    match (unfinished.is_going_on, cells.iter().any(is_violation)) {
         (true, false) => ("▶ RUNNING", "expected"),
         (true, true) => ("▶ RUNNING, ✗ VIOLATION", "bad"),
         (false, true) => headline(cells, Exit::Violation),
@@ -278,7 +284,7 @@ pub(crate) fn state(
     }
 }
 
-/// What is asserted and was violated, as a suite may name it under `known`.
+/// The fingerprints of the violated assertions, which a suite can list under `known`.
 fn fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
     let violated = run
         .properties
@@ -287,8 +293,8 @@ fn fingerprints(run: &RunResult) -> impl Iterator<Item = &str> {
     violated.filter_map(|property| property.fingerprint.as_deref())
 }
 
-/// Announces an unexpected pass.
-fn not_seen(known: &Known) -> String {
+/// The message for a known violation that did not occur.
+fn not_seen_message(known: &Known) -> String {
     let Known {
         fingerprint,
         issue,
@@ -298,8 +304,8 @@ fn not_seen(known: &Known) -> String {
     format!("Not seen this time: {fingerprint}, known as {issue} ({owner}). It may be fixed.")
 }
 
-/// How many cells came out how, in words.
-pub(crate) fn tally(night: &Night, unfinished: Option<&SuiteProgress>) -> String {
+/// Describes the number of cells with each outcome.
+pub(crate) fn describe_outcomes(night: &Night, unfinished: Option<&SuiteProgress>) -> String {
     let missing = match unfinished {
         Some(unfinished) if unfinished.is_going_on => "to come",
         _ => "! ABSENT",
@@ -359,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_control_with_its_violation_does_not_make_a_night_red() {
+    fn an_expected_violation_does_not_fail_the_suite_run() {
         let (mut run, _) = fixtures::frozen_holder();
         let headline_of = |runs: Vec<RunResult>| {
             let night = fixtures::night(runs);
@@ -374,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_huge_night_github_shows_what_is_red() {
+    fn truncated_markdown_lists_failures_first() {
         let passed = fixtures::register().0;
         let named = |run: &RunResult, cell: String| RunResult {
             cell,
@@ -387,7 +393,10 @@ mod tests {
         let night = fixtures::night(runs);
         let page = markdown(&night, night.exit());
         assert!(page.len() <= 1 << 20, "{}", page.len());
-        let place = |words: &str| page.find(words).expect(words);
-        assert!(place("**red**") < place("cell-0") && place("cell-0") < place("There is more"));
+        let position = |words: &str| page.find(words).expect(words);
+        assert!(
+            position("**red**") < position("cell-0")
+                && position("cell-0") < position("There is more")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Records the files of a run, and tells them from files that somebody added later.
+//! Records the files of a run, to distinguish them from files that a user added later.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +21,7 @@ const COPY_SLACK: Duration = Duration::from_secs(2);
 /// Records the files in the directory of a run that has ended.
 ///
 /// # Errors
-/// The file or directory and what went wrong.
+/// If the directory cannot be listed or the record cannot be written.
 pub fn record(run: &Path) -> Result<(), Error> {
     let files = files_below(run).map_err(Error::of(run))?;
     let names: BTreeSet<_> = files.iter().map(|file| file.to_string_lossy()).collect();
@@ -49,7 +49,7 @@ pub(crate) fn has_only_own_files(dir: &Path, night: &Night) -> bool {
             .skip(1)
             .find(|parent| runs.contains(*parent))
         else {
-            return is_among(file, SUITE_RUN_FILES);
+            return is_listed_in(file, SUITE_RUN_FILES);
         };
         current.take_if(|(other, _)| *other != run);
         let (_, own) = current.get_or_insert_with(|| (run, RunFiles::of(dir.join(run))));
@@ -57,10 +57,10 @@ pub(crate) fn has_only_own_files(dir: &Path, night: &Night) -> bool {
     })
 }
 
-/// What is known about the files of one run.
+/// Decides which files belong to one run.
 struct RunFiles {
     dir: PathBuf,
-    /// `None` for a run that was killed, or is of release 0.1.
+    /// The recorded file list; `None` for a run that was killed or made by schism 0.1.
     recorded: Option<BTreeSet<PathBuf>>,
 }
 
@@ -72,16 +72,17 @@ impl RunFiles {
     }
 
     fn contains(&self, file: &Path) -> bool {
-        is_among(file, RUN_FILES)
+        is_listed_in(file, RUN_FILES)
             || match &self.recorded {
                 Some(recorded) => recorded.contains(file),
-                None => self.looks_own(file),
+                None => self.is_probably_own(file),
             }
     }
 
-    /// Without a record, a run owns the logs of its nodes and its copies of systems, unless they are
-    /// newer than its end. Kept data cannot be told from a user's files.
-    fn looks_own(&self, file: &Path) -> bool {
+    /// Guesses whether a run without a record wrote this file. It owns its nodes' logs and its
+    /// copies of systems, unless they are newer than its end. Kept node data is indistinguishable
+    /// from a user's files.
+    fn is_probably_own(&self, file: &Path) -> bool {
         let is_expected = match file.starts_with("nodes") {
             true => file.extension().is_some_and(|extension| extension == "log"),
             false => {
@@ -106,11 +107,11 @@ impl RunFiles {
     }
 }
 
-fn is_among(file: &Path, names: &str) -> bool {
+fn is_listed_in(file: &Path, names: &str) -> bool {
     names.split_whitespace().any(|name| file == Path::new(name))
 }
 
-/// Everything but directories below a directory, relative to it and sorted. Links are not followed.
+/// Lists all non-directories below a directory, as sorted relative paths. Links are not followed.
 fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut pending) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(parent) = pending.pop() {

@@ -4,20 +4,19 @@ use std::fmt;
 
 use crate::result::{Outcome, RunResult};
 
-/// A sign, so that colour is never the only one, with words and a style.
+/// An outcome as a symbol, text and style, so that colour is never the only cue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Label {
-    /// `✓`, `✗`, `~` for what is known, `?` or `!`.
+    /// The symbol: `✓`, `✗`, `?`, `!`, or `~` for a known violation.
     pub sign: &'static str,
-    /// `passed`, `expected violation`, `VIOLATION`: loud where somebody should look.
+    /// The text, in capitals if it needs attention: `passed`, `expected violation`, `VIOLATION`.
     pub words: String,
     /// The class in the style sheet.
     pub(crate) style: &'static str,
 }
 
 impl Label {
-    /// The label of a run. Where an expectation was declared, a violation may be what was wanted,
-    /// and a pass may be alarming.
+    /// The label of a run. With `expect`, a violation may be a success and a pass may be a failure.
     pub fn of(run: &RunResult) -> Label {
         let loud = || run.outcome.word().to_uppercase();
         let (sign, words, style) = match (run.outcome, run.as_expected) {

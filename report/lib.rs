@@ -66,11 +66,12 @@ pub use text::{plural, printable};
 
 use crate::result::RunResult;
 
-/// A run of a suite and where it lies.
+/// A run of a suite and its directory.
 #[derive(Clone, Copy)]
 pub struct Cell<'a> {
-    /// What it left.
+    /// The run's result.
     pub run: &'a RunResult,
-    /// Its directory: for an index page relative to that page, for a terminal as a user types it.
+    /// The run's directory: relative to the page in HTML, and as a user would type it in a
+    /// terminal.
     pub dir: &'a str,
 }

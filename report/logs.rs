@@ -14,23 +14,23 @@ use chrono::{DateTime, Utc};
 
 use crate::night::folders;
 
-/// So much before the moment is told, ns.
+/// How far the excerpt reaches back from the point of interest, in ns.
 const BEFORE: u64 = 10_000_000_000;
-/// And so much after it.
+/// How far the excerpt reaches past the point of interest, in ns.
 const AFTER: u64 = 2_000_000_000;
-/// So many lines are told before the moment, those next to it, and so many after it.
+/// The excerpt has at most this many lines before and after the point of interest.
 const LINES_BEFORE: usize = 24;
 const LINES_AFTER: usize = 8;
-/// Of a log no more than this is looked through.
+/// At most this much of each log is scanned.
 const BYTES_MAX: u64 = 256 << 20;
-/// A longer line is one of another kind.
+/// A longer line is split.
 const LINE_BYTES_MAX: u64 = 1 << 20;
-/// So many logs are looked through.
+/// At most this many logs are scanned.
 const LOGS_MAX: usize = 200;
-/// So deep below the folder of a node.
+/// How deep below a node's directory logs are searched for.
 const DEPTH_MAX: usize = 6;
 
-/// The folder of the nodes in that of a run.
+/// The subdirectory of a run that holds the nodes' directories.
 const NODES: &str = "nodes";
 
 /// A log of a node.
@@ -38,43 +38,43 @@ const NODES: &str = "nodes";
 pub struct Log {
     /// The node.
     pub node: String,
-    /// Its name in the folder of the node: `etcd.log`.
+    /// The path within the node's directory: `etcd.log`.
     pub name: String,
-    /// Where it is, relative to the run.
+    /// The path relative to the run's directory.
     pub path: String,
-    /// Its size.
+    /// The file size.
     pub bytes: u64,
-    /// Why none of its lines has a place in time, or what else there is to say.
-    pub trouble: Option<String>,
+    /// Why the log could not be read in full or aligned to the run's clock.
+    pub warning: Option<String>,
 }
 
 /// A line of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// When it was written, ns since the run began.
+    /// When the line was written, in ns since the run began.
     pub at: u64,
-    /// In which of the logs.
+    /// The index of its log in [`Logs::logs`].
     pub log: usize,
-    /// Which line of it, from 1.
+    /// The line number, from 1.
     pub number: u64,
-    /// What it says, without its end.
+    /// The text, without trailing whitespace.
     pub text: String,
 }
 
-/// The logs of a run, and what they say around a moment.
+/// The logs of a run, and an excerpt around a point in time.
 #[derive(Debug, Default)]
 pub struct Logs {
     /// Every log.
     pub logs: Vec<Log>,
-    /// The lines around the moment, in order of time.
+    /// The lines of the excerpt, in time order.
     pub lines: Vec<Line>,
 }
 
 impl Logs {
-    /// Lists the logs below the folder of a run, and tells what they say around a time in ns, if
-    /// there is one. `zero` is the wall clock when the run's clock read 0.
+    /// Lists the logs of a run, and extracts the lines near the time `around`, in ns, if it is
+    /// given. `zero` is the wall-clock time at which the run's clock read 0.
     pub fn read(run: &Path, zero: Option<DateTime<Utc>>, around: Option<u64>) -> Logs {
-        let mut logs = list(run);
+        let mut logs = list_logs(run);
         let (Some(zero), Some(around)) = (zero, around) else {
             return Logs {
                 logs,
@@ -87,9 +87,9 @@ impl Logs {
             before: Vec::new(),
             after: Vec::new(),
         };
-        for (place, log) in logs.iter_mut().enumerate() {
-            log.trouble = match window.look(place, &run.join(&log.path)) {
-                Ok(said) => said,
+        for (index, log) in logs.iter_mut().enumerate() {
+            log.warning = match window.scan(index, &run.join(&log.path)) {
+                Ok(warning) => warning,
                 Err(error) => Some(error.to_string()),
             };
         }
@@ -100,22 +100,22 @@ impl Logs {
     }
 }
 
-/// When a line was written, ns since the run's clock read 0, if it says so.
+/// The timestamp of a log line in ns on the run's clock, if it has one.
 pub fn time_of(zero: DateTime<Utc>, line: &str) -> Option<u64> {
-    since(zero, time::of(line.as_bytes())?)
+    elapsed_ns(zero, time::parse_timestamp(line.as_bytes())?)
 }
 
-fn since(zero: DateTime<Utc>, time: DateTime<Utc>) -> Option<u64> {
-    let since = time.signed_duration_since(zero).num_nanoseconds()?;
-    u64::try_from(since).ok()
+fn elapsed_ns(zero: DateTime<Utc>, time: DateTime<Utc>) -> Option<u64> {
+    let elapsed_ns = time.signed_duration_since(zero).num_nanoseconds()?;
+    u64::try_from(elapsed_ns).ok()
 }
 
-/// The logs below the folder of a run, by node.
-fn list(run: &Path) -> Vec<Log> {
-    fn below(dir: &Path, inside: &str, logs: &mut Vec<(String, u64)>, depth: usize) {
+/// Lists the logs in a run's directory, ordered by node.
+fn list_logs(run: &Path) -> Vec<Log> {
+    fn collect_logs(dir: &Path, inside: &str, logs: &mut Vec<(String, u64)>, depth: usize) {
         let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
         for entry in entries {
-            // Of a link this is the link itself.
+            // `DirEntry::metadata` does not follow symlinks.
             let (Ok(name), Ok(file)) = (entry.file_name().into_string(), entry.metadata()) else {
                 continue;
             };
@@ -123,33 +123,33 @@ fn list(run: &Path) -> Vec<Log> {
                 logs.push((format!("{inside}{name}"), file.len()));
             } else if file.is_dir() && depth > 0 {
                 let inside = format!("{inside}{name}/");
-                below(&entry.path(), &inside, logs, depth - 1);
+                collect_logs(&entry.path(), &inside, logs, depth - 1);
             }
         }
     }
     let mut all = Vec::new();
     let nodes = run.join(NODES);
-    // A link may lead anywhere.
+    // A symlink could lead out of the run's directory.
     if !nodes.symlink_metadata().is_ok_and(|nodes| nodes.is_dir()) {
         return all;
     }
     for node in folders(&nodes) {
         let mut logs = Vec::new();
-        below(&nodes.join(&node), "", &mut logs, DEPTH_MAX);
+        collect_logs(&nodes.join(&node), "", &mut logs, DEPTH_MAX);
         logs.sort();
         all.extend(logs.into_iter().map(|(name, bytes)| Log {
             path: format!("{NODES}/{node}/{name}"),
             node: node.clone(),
             name,
             bytes,
-            trouble: None,
+            warning: None,
         }));
     }
     all.truncate(LOGS_MAX);
     all
 }
 
-/// The lines next to a moment, as far as logs were looked through.
+/// Collects the log lines nearest to a point in time.
 struct Window {
     zero: DateTime<Utc>,
     around: u64,
@@ -158,14 +158,14 @@ struct Window {
 }
 
 impl Window {
-    /// Looks through a log, and says what there is to say of it.
-    fn look(&mut self, log: usize, path: &Path) -> io::Result<Option<String>> {
+    /// Scans a log, and returns a warning if it has no timestamps or is too large.
+    fn scan(&mut self, log: usize, path: &Path) -> io::Result<Option<String>> {
         let file = File::open(path)?;
         let bytes = file.metadata()?.len();
         let mut reader = BufReader::new(file.take(BYTES_MAX));
         let (mut before, mut after) = (VecDeque::new(), Vec::new());
         let (mut number, mut timed) = (0, false);
-        // What has no time of its own belongs to what was said before.
+        // A line without a timestamp takes that of the previous line.
         let mut last = None;
         let mut line = Vec::new();
         loop {
@@ -178,9 +178,9 @@ impl Window {
                 break;
             }
             number += 1;
-            if let Some(time) = time::of(&line) {
+            if let Some(time) = time::parse_timestamp(&line) {
                 timed = true;
-                last = since(self.zero, time);
+                last = elapsed_ns(self.zero, time);
             }
             let Some(at) = last.filter(|at| self.is_near(*at)) else {
                 continue;
@@ -218,11 +218,11 @@ impl Window {
         at + BEFORE >= self.around && at <= self.around.saturating_add(AFTER)
     }
 
-    /// The lines next to the moment, of all logs.
+    /// The nearest lines of all logs, in time order.
     fn lines(mut self) -> Vec<Line> {
-        let place = |line: &Line| (line.at, line.log, line.number);
-        self.before.sort_by_key(place);
-        self.after.sort_by_key(place);
+        let sort_key = |line: &Line| (line.at, line.log, line.number);
+        self.before.sort_by_key(sort_key);
+        self.after.sort_by_key(sort_key);
         let far = self.before.len().saturating_sub(LINES_BEFORE);
         self.before.drain(..far);
         self.after.truncate(LINES_AFTER);
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_are_told_together_on_the_clock_of_the_run() {
+    fn logs_are_merged_on_the_clock_of_the_run() {
         let dir = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = dir.path().join(path);
@@ -267,7 +267,7 @@ mod tests {
             paths,
             ["nodes/n1/db/x.log", "nodes/n2/y.log", "nodes/n3/z.log"]
         );
-        assert!(logs.logs[2].trouble.is_some() && logs.logs[1].trouble.is_none());
+        assert!(logs.logs[2].warning.is_some() && logs.logs[1].warning.is_none());
         let mut before = logs.lines[..LINES_BEFORE].iter();
         assert!(before.clone().all(|line| line.at <= 2_000_500_000));
         let last = before.next_back().unwrap();
@@ -281,8 +281,8 @@ mod tests {
             ["12:M 17 Dec 2026 06:00:02.001 * two", "  and why"]
         );
 
-        let untold = Logs::read(dir.path(), None, Some(0));
-        assert_eq!((untold.logs.len(), untold.lines.len()), (3, 0));
+        let unaligned = Logs::read(dir.path(), None, Some(0));
+        assert_eq!((unaligned.logs.len(), unaligned.lines.len()), (3, 0));
         assert!(
             Logs::read(Path::new("/nowhere"), None, None)
                 .logs

@@ -8,13 +8,13 @@ use crate::label::Label;
 use crate::result::{FaultOutcome, HOST, Property, RunResult};
 use crate::{counts, sentence, text};
 
-/// A pull request does not want more rows than this.
+/// Tables and lists are truncated to this many rows, to fit a pull request.
 const ROWS_MAX: usize = 30;
 
 /// Renders a run.
 pub fn render(run: &RunResult) -> String {
     let mut out = String::new();
-    line(
+    push_line(
         &mut out,
         format_args!(
             "## {}: {} / {}\n",
@@ -23,40 +23,44 @@ pub fn render(run: &RunResult) -> String {
             text(&run.cell)
         ),
     );
-    line(
+    push_line(
         &mut out,
         format_args!("{}\n", text(&text::clip(&run.sentence))),
     );
     for spot in run.blind_spot_lines().take(ROWS_MAX) {
-        line(&mut out, format_args!("> {}\n", text(&spot)));
+        push_line(&mut out, format_args!("> {}\n", text(&spot)));
     }
-    facts(&mut out, run);
-    properties(&mut out, &run.properties);
+    write_facts(&mut out, run);
+    write_properties(&mut out, &run.properties);
     for property in run
         .properties
         .iter()
         .filter(|p| p.checked.verdict == Verdict::Invalid)
     {
-        counterexample(&mut out, property);
+        write_counterexample(&mut out, property);
     }
-    ledger(&mut out, &run.faults);
-    coverage(&mut out, &run.coverage);
+    write_ledger(&mut out, &run.faults);
+    write_coverage(&mut out, &run.coverage);
     for stage in &run.harness {
         if let Some(error) = &stage.error {
             let error = text::clip(error);
-            line(
+            push_line(
                 &mut out,
-                format_args!("### Stage {} failed\n\n{}\n", stage.name, fenced(&error)),
+                format_args!(
+                    "### Stage {} failed\n\n{}\n",
+                    stage.name,
+                    code_block(&error)
+                ),
             );
         }
     }
     for note in run.remarks().take(ROWS_MAX) {
-        line(&mut out, format_args!("> {}\n", text(&text::clip(note))));
+        push_line(&mut out, format_args!("> {}\n", text(&text::clip(note))));
     }
     out
 }
 
-fn facts(out: &mut String, run: &RunResult) {
+fn write_facts(out: &mut String, run: &RunResult) {
     let rows = [
         ("evidence", sentence::evidence(run)),
         (
@@ -81,43 +85,43 @@ fn facts(out: &mut String, run: &RunResult) {
     ];
     let facts = ["image", "image-id", HOST].into_iter();
     let facts = facts.filter_map(|name| Some((name, run.environment.get(name)?.clone())));
-    line(out, format_args!("| | |\n|---|---|"));
+    push_line(out, format_args!("| | |\n|---|---|"));
     for (name, value) in rows.into_iter().chain(facts) {
-        line(out, format_args!("| {name} | {} |", cell(&value)));
+        push_line(out, format_args!("| {name} | {} |", cell(&value)));
     }
     if let Some(expect) = &run.expect {
         let label = Label::of(run);
-        line(
+        push_line(
             out,
             format_args!("| expected | {}: {label} |", cell(expect)),
         );
     }
-    line(
+    push_line(
         out,
-        format_args!("\nRun it again:\n\n{}\n", fenced(&run.replay)),
+        format_args!("\nRun it again:\n\n{}\n", code_block(&run.replay)),
     );
     if !run.plan.is_empty() {
-        let plan = fenced(run.plan.trim_end());
-        line(
+        let plan = code_block(run.plan.trim_end());
+        push_line(
             out,
             format_args!("<details><summary>plan.toml</summary>\n\n{plan}\n\n</details>\n"),
         );
     }
 }
 
-fn properties(out: &mut String, properties: &[Property]) {
-    line(out, format_args!("### Properties\n"));
+fn write_properties(out: &mut String, properties: &[Property]) {
+    push_line(out, format_args!("### Properties\n"));
     if properties.is_empty() {
-        line(out, format_args!("No property was checked.\n"));
+        push_line(out, format_args!("No property was checked.\n"));
         return;
     }
-    line(
+    push_line(
         out,
         format_args!("| property | asserted | verdict | counts |\n|---|---|---|---|"),
     );
     for property in properties {
         let asserted = if property.asserted { "yes" } else { "no" };
-        line(
+        push_line(
             out,
             format_args!(
                 "| {} | {asserted} | {} {} | {} |",
@@ -128,7 +132,7 @@ fn properties(out: &mut String, properties: &[Property]) {
             ),
         );
     }
-    line(out, format_args!(""));
+    push_line(out, format_args!(""));
 }
 
 fn verdict(checked: &Checked) -> String {
@@ -139,34 +143,37 @@ fn verdict(checked: &Checked) -> String {
     }
 }
 
-fn counterexample(out: &mut String, property: &Property) {
-    let Some(told) = &property.checked.counterexample else {
+fn write_counterexample(out: &mut String, property: &Property) {
+    let Some(counterexample) = &property.checked.counterexample else {
         return;
     };
-    line(out, format_args!("### What happened: {}\n", property.name));
-    line(out, format_args!("{}\n", text(&text::clip(&told.summary))));
-    for row in told.rows.iter().take(10) {
-        line(
+    push_line(out, format_args!("### What happened: {}\n", property.name));
+    push_line(
+        out,
+        format_args!("{}\n", text(&text::clip(&counterexample.summary))),
+    );
+    for row in counterexample.rows.iter().take(10) {
+        push_line(
             out,
             format_args!("- event {}: {}", row.event, text(&text::clip(&row.note))),
         );
     }
-    line(out, format_args!(""));
+    push_line(out, format_args!(""));
 }
 
-fn ledger(out: &mut String, faults: &[FaultOutcome]) {
-    line(
+fn write_ledger(out: &mut String, faults: &[FaultOutcome]) {
+    push_line(
         out,
-        format_args!("### Faults: {}\n", sentence::faults_landed(faults)),
+        format_args!("### Faults: {}\n", sentence::faults_verified(faults)),
     );
     if faults.is_empty() {
         return;
     }
-    line(
+    push_line(
         out,
         format_args!("| # | fault | target | begin | end | verified | healed |"),
     );
-    line(out, format_args!("|--:|---|---|--:|--:|---|---|"));
+    push_line(out, format_args!("|--:|---|---|--:|--:|---|---|"));
     let time = |ms: Option<u64>| {
         ms.map_or_else(
             || "–".to_owned(),
@@ -175,7 +182,7 @@ fn ledger(out: &mut String, faults: &[FaultOutcome]) {
     };
     let yes = |yes: bool| if yes { "yes" } else { "**no**" };
     for fault in faults.iter().take(ROWS_MAX) {
-        line(
+        push_line(
             out,
             format_args!(
                 "| {} | {} | {} | {} | {} | {} | {} |",
@@ -194,16 +201,16 @@ fn ledger(out: &mut String, faults: &[FaultOutcome]) {
         );
     }
     if faults.len() > ROWS_MAX {
-        line(
+        push_line(
             out,
             format_args!("\n{} more in `faults.jsonl`.", faults.len() - ROWS_MAX),
         );
     }
-    line(out, format_args!(""));
+    push_line(out, format_args!(""));
 }
 
-fn coverage(out: &mut String, coverage: &Checked) {
-    let said = match &coverage.verdict {
+fn write_coverage(out: &mut String, coverage: &Checked) {
+    let summary = match &coverage.verdict {
         Verdict::Valid => "sufficient".to_owned(),
         Verdict::Invalid => "**insufficient**".to_owned(),
         Verdict::Unknown(reason) => {
@@ -213,19 +220,19 @@ fn coverage(out: &mut String, coverage: &Checked) {
             )
         }
     };
-    line(out, format_args!("### Coverage: {said}\n"));
+    push_line(out, format_args!("### Coverage: {summary}\n"));
     let mut counts = coverage.counts.clone();
     counts.retain(|count| count.of.is_none());
     if !counts.is_empty() {
-        line(out, format_args!("{}\n", text(&counts::in_words(&counts))));
+        push_line(out, format_args!("{}\n", text(&counts::in_words(&counts))));
     }
 }
 
-fn line(out: &mut String, content: std::fmt::Arguments<'_>) {
-    writeln!(out, "{content}").expect("a string takes all that is written to it");
+fn push_line(out: &mut String, content: std::fmt::Arguments<'_>) {
+    writeln!(out, "{content}").expect("writing to a String cannot fail");
 }
 
-/// Text in which nothing is markup: what Markdown or HTML would take for it is escaped.
+/// Escapes Markdown and HTML syntax in text.
 pub fn text(raw: &str) -> String {
     let mut out = String::with_capacity(raw.len());
     for c in raw.chars() {
@@ -244,7 +251,7 @@ pub fn text(raw: &str) -> String {
     out
 }
 
-/// Text in a cell of a table; bold that a caller wrote stays.
+/// Escapes text for a table cell, but keeps `**` around the whole text.
 fn cell(raw: &str) -> String {
     match raw
         .strip_prefix("**")
@@ -255,8 +262,8 @@ fn cell(raw: &str) -> String {
     }
 }
 
-/// A block of code that its content cannot end.
-pub(crate) fn fenced(raw: &str) -> String {
+/// A code block whose fence is longer than any run of backticks in its content.
+pub(crate) fn code_block(raw: &str) -> String {
     let longest = raw.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
     format!("{fence}text\n{raw}\n{fence}")
@@ -268,7 +275,7 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn a_violation_is_told_with_its_rows_and_its_command() {
+    fn a_violation_report_has_its_events_and_replay_command() {
         let (run, _) = fixtures::frozen_holder();
         let page = render(&run);
         for part in [
@@ -285,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_the_run_are_not_markup() {
+    fn text_from_the_run_is_escaped() {
         let (mut run, _) = fixtures::harness_failed();
         run.sentence = "<script>alert(1)</script> | **x**".to_owned();
         run.harness[0].error = Some("```\n# not a heading".to_owned());

@@ -35,20 +35,20 @@ use crate::result::{Exit, Outcome, RunResult};
 use crate::results::{Error, wall_clock};
 use identity::Identity;
 
-/// What was planned, beside the folders of the cells.
+/// The file with the plan of a suite run, beside the cells' directories.
 pub const NIGHT: &str = "night.json";
-/// Where the runs of cells lie that were run again.
+/// The directory for repeated runs of cells.
 pub const ATTEMPTS: &str = "attempts";
-/// The result of a run.
+/// The file with the result of a run.
 pub const RESULT: &str = "result.json";
-/// What `merge` could not read in its inputs, as a JSON list.
+/// The file that lists the inputs that `merge` could not read, in JSON.
 pub(crate) const SKIPPED: &str = "skipped.json";
-/// A result that is larger is no result.
+/// Larger files are rejected.
 const BYTES_MAX: u64 = 64 << 20;
-/// An id has at most so many parts.
+/// The most path components that a cell id can have.
 const DEPTH_MAX: usize = 64;
 
-/// A part of a night that runs somewhere by itself: `2/3`.
+/// A part of a suite run that runs independently: `2/3`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Shard {
@@ -56,16 +56,16 @@ pub struct Shard {
     of: usize,
 }
 
-/// Text that names no shard.
+/// An invalid shard specification.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid shard `{0}`: use 2/3 for the second of three")]
 pub struct NoShard(String);
 
 impl Shard {
-    /// Whether the cell at this place of the suite is its own. Neighbours, which often take equally
-    /// long, go to different shards, and a cell that is added at the end moves no other.
-    pub fn has(self, place: usize) -> bool {
-        place % self.of == self.number - 1
+    /// Whether the suite's cell at this index belongs to the shard. Adjacent cells, which often
+    /// take equally long, go to different shards, and appending a cell moves no other.
+    pub fn has(self, index: usize) -> bool {
+        index % self.of == self.number - 1
     }
 }
 
@@ -105,19 +105,19 @@ impl fmt::Display for Shard {
 /// The plan of a suite run, stored in `night.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuitePlan {
-    /// The suite.
+    /// The suite's name.
     pub suite: String,
-    /// When it began.
+    /// When the suite run started.
     pub started: DateTime<Utc>,
-    /// The cells of the whole night, those of other shards included.
+    /// The ids of all cells, including those of other shards.
     pub cells: Vec<String>,
-    /// What ids begin with of which there are no cells, and why.
+    /// The id prefixes of excluded matrix combinations, with the reasons.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub without: BTreeMap<String, String>,
-    /// Which part of them ran here, if not all.
+    /// The shard that ran here, if the suite run was sharded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub shard: Option<Shard>,
-    /// When it was to be over at the latest.
+    /// The deadline of the suite run, if it has one.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deadline: Option<DateTime<Utc>>,
 }
@@ -127,7 +127,7 @@ pub struct SuitePlan {
 pub type Planned = SuitePlan;
 
 impl SuitePlan {
-    /// A plan that begins now.
+    /// Creates a plan that starts now.
     pub fn now(suite: &str, cells: Vec<String>, shard: Option<Shard>) -> SuitePlan {
         SuitePlan {
             suite: suite.to_owned(),
@@ -139,34 +139,34 @@ impl SuitePlan {
         }
     }
 
-    /// Writes it into the folder of the night.
+    /// Writes the plan into the suite run's directory.
     ///
     /// # Errors
-    /// The file and what went wrong.
+    /// If the file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), Error> {
         Identity::default().write(self, dir)
     }
 
     /// The cells that belong to other shards.
     pub fn of_other_shards(&self) -> impl Iterator<Item = &String> {
-        let is_other = |place| self.shard.is_some_and(|shard| !shard.has(place));
+        let is_other = |index| self.shard.is_some_and(|shard| !shard.has(index));
         let cells = self.cells.iter().enumerate();
         cells
-            .filter(move |(place, _)| is_other(*place))
+            .filter(move |(index, _)| is_other(*index))
             .map(|(_, cell)| cell)
     }
 
-    /// The cells that were to run here.
-    fn own(&self) -> impl Iterator<Item = &String> {
-        let is_own = |place| self.shard.is_none_or(|shard| shard.has(place));
+    /// The cells of this shard; all cells if there are no shards.
+    fn own_cells(&self) -> impl Iterator<Item = &String> {
+        let is_own = |index| self.shard.is_none_or(|shard| shard.has(index));
         let cells = self.cells.iter().enumerate();
         cells
-            .filter(move |(place, _)| is_own(*place))
+            .filter(move |(index, _)| is_own(*index))
             .map(|(_, cell)| cell)
     }
 }
 
-/// Where a run of a cell lies in its night, by whether it is the first, the second or a later one.
+/// The directory of an attempt at a cell, relative to the suite run. Attempts count from 1.
 pub fn place(cell: &str, attempt: usize) -> String {
     match attempt {
         ..=1 => cell.to_owned(),
@@ -177,18 +177,18 @@ pub fn place(cell: &str, attempt: usize) -> String {
 /// One run of a cell.
 #[derive(Debug, Clone)]
 pub struct Run {
-    /// Where it lies, relative to the night.
+    /// The run's directory, relative to the suite run.
     pub dir: String,
-    /// What it left.
+    /// The run's result.
     pub result: RunResult,
 }
 
 impl Run {
-    /// What decides between several runs of a cell. A violation is never retried away; what was not
-    /// decided, or broke, says nothing beside a run that was, and a negative control needs to show
-    /// its violation once. Of equal ones the first counts.
-    fn weight(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
-        let weight = match self.result.counts_as() {
+    /// The sort key that selects the deciding run of a cell; the greatest wins. A retry never hides
+    /// a violation. A conclusive run outranks an inconclusive or failed one, and an expected
+    /// violation needs to occur only once. Ties go to the earliest run.
+    fn precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
+        let precedence = match self.result.counts_as() {
             Outcome::Violation if self.result.missed_its_violation() => 3,
             Outcome::Violation => 6,
             Outcome::KnownViolation => 5,
@@ -197,34 +197,34 @@ impl Run {
             Outcome::HarnessFailed => 1,
             Outcome::Interrupted => 0,
         };
-        (weight, Reverse(self.result.started), &self.result.id)
+        (precedence, Reverse(self.result.started), &self.result.id)
     }
 }
 
-/// A night as its files tell it.
+/// A suite run, as read from its files.
 #[derive(Debug, Clone)]
 pub struct Night {
-    /// The name of its folder.
+    /// The name of its directory.
     pub name: String,
-    /// What was planned.
+    /// The plan from `night.json`.
     pub planned: SuitePlan,
-    /// The run of each cell that counts, in the order of the suite.
+    /// The deciding run of each cell, in suite order.
     pub runs: Vec<Run>,
     /// Other runs of the same cells.
     pub attempts: Vec<Run>,
-    /// What lies there and could not be read, and why.
+    /// The unreadable files, with their errors.
     pub skipped: Vec<String>,
 }
 
 impl Night {
-    /// Reads the folder of a night; `None` if nothing in it tells of one.
+    /// Reads the directory of a suite run; `None` if it has neither a plan nor a result.
     pub fn read(dir: &Path) -> Option<Night> {
         Night::read_with(dir, |dir, runs, skipped| {
             find_runs(dir, &mut Vec::new(), runs, skipped);
         })
     }
 
-    /// The same, but of one cell: the results of the others are not looked at.
+    /// Like [`Night::read`], but reads the results of one cell only.
     pub fn read_cell(dir: &Path, cell: &str) -> Option<Night> {
         let night = Night::read_with(dir, |dir, runs, skipped| {
             match read_run(&dir.join(cell), cell) {
@@ -250,13 +250,13 @@ impl Night {
         find(dir, &mut runs, &mut skipped);
         let attempts = dir.join(ATTEMPTS);
         for number in folders(&attempts) {
-            let mut again = Vec::new();
-            find(&attempts.join(&number), &mut again, &mut skipped);
+            let mut repeated = Vec::new();
+            find(&attempts.join(&number), &mut repeated, &mut skipped);
             let place = |run: Run| Run {
                 dir: format!("{ATTEMPTS}/{number}/{}", run.dir),
                 ..run
             };
-            runs.extend(again.into_iter().map(place));
+            runs.extend(repeated.into_iter().map(place));
         }
         let planned = match read_file(&dir.join(NIGHT)) {
             Ok(None) => None,
@@ -277,7 +277,7 @@ impl Night {
             }
             Err(why) => skipped.push(why),
         }
-        // Nights of before there were plans have as many cells as results.
+        // Without `night.json`, as in earlier releases, the plan is the cells that have results.
         let planned = planned.or_else(|| {
             let first = runs.iter().min_by_key(|run| run.result.started)?;
             Some(SuitePlan {
@@ -289,7 +289,7 @@ impl Night {
                 deadline: None,
             })
         });
-        // `.` and `latest` are no names.
+        // Resolve `.` and `latest` to the directory's real name.
         let name = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
         let name = name
             .file_name()
@@ -301,7 +301,7 @@ impl Night {
         Some(night)
     }
 
-    /// The same, or the folder of a single run as a night of its own.
+    /// Like [`Night::read`], but also accepts the directory of a single run.
     pub fn read_or_run(dir: &Path) -> Option<Night> {
         let Ok(Some(text)) = read_file(&dir.join(RESULT)) else {
             return Night::read(dir);
@@ -324,20 +324,20 @@ impl Night {
         ))
     }
 
-    /// A night of these runs, in any order.
+    /// Creates a suite run from runs in any order.
     pub fn of(name: String, planned: SuitePlan, runs: Vec<Run>, skipped: Vec<String>) -> Night {
-        let place: BTreeMap<&str, usize> = (planned.cells.iter().enumerate())
-            .map(|(place, cell)| (cell.as_str(), place))
+        let index: BTreeMap<&str, usize> = (planned.cells.iter().enumerate())
+            .map(|(index, cell)| (cell.as_str(), index))
             .collect();
         let mut by_cell: BTreeMap<(usize, String), Vec<Run>> = BTreeMap::new();
         for run in runs {
             let cell = run.result.cell.clone();
-            let place = place.get(cell.as_str()).copied().unwrap_or(usize::MAX);
-            by_cell.entry((place, cell)).or_default().push(run);
+            let index = index.get(cell.as_str()).copied().unwrap_or(usize::MAX);
+            by_cell.entry((index, cell)).or_default().push(run);
         }
         let (mut deciding, mut attempts) = (Vec::new(), Vec::new());
         for mut runs in by_cell.into_values() {
-            runs.sort_by(|a, b| b.weight().cmp(&a.weight()));
+            runs.sort_by(|a, b| b.precedence().cmp(&a.precedence()));
             runs.dedup_by(|a, b| a.result.id == b.result.id);
             let mut runs = runs.into_iter();
             deciding.extend(runs.next());
@@ -352,7 +352,7 @@ impl Night {
         }
     }
 
-    /// Adds runs that lie here; what is known already is not added again.
+    /// Adds runs, ignoring any that are already present.
     pub fn extend(&mut self, more: impl IntoIterator<Item = Run>) {
         let known = self.runs.drain(..).chain(self.attempts.drain(..));
         let runs = known.chain(more).collect();
@@ -360,7 +360,7 @@ impl Night {
         *self = Night::of(name, planned, runs, std::mem::take(&mut self.skipped));
     }
 
-    /// Counts a cell as absent if it would pass on fewer finished runs than were asked for.
+    /// Counts a cell as absent if it would pass with fewer than `repeat` finished runs.
     pub fn require_runs(&mut self, repeat: usize) {
         if repeat < 2 {
             return;
@@ -390,24 +390,24 @@ impl Night {
         }
     }
 
-    /// The runs that count, for tables.
+    /// The deciding runs with their directories, for tables.
     pub fn cells(&self) -> Vec<Cell<'_>> {
         let runs = self.runs.iter();
         runs.map(|Run { dir, result }| Cell { run: result, dir })
             .collect()
     }
 
-    /// The cells that were to run and left nothing.
+    /// The planned cells that have no result.
     pub fn absent(&self) -> Vec<&str> {
         let ran: BTreeSet<&str> = (self.runs.iter())
             .map(|run| run.result.cell.as_str())
             .collect();
-        let own = self.planned.own().map(String::as_str);
-        own.filter(|cell| !ran.contains(cell)).collect()
+        let planned = self.planned.own_cells().map(String::as_str);
+        planned.filter(|cell| !ran.contains(cell)).collect()
     }
 
-    /// How many negative controls showed their violation, and how many there are. Each that did not
-    /// makes the night red.
+    /// How many cells produced their expected violation, and how many expect one. A missed expected
+    /// violation fails the suite run.
     pub fn controls(&self) -> (usize, usize) {
         let controls = self.runs.iter().map(|run| &run.result);
         let controls = controls.filter(|run| run.is_control());
@@ -417,22 +417,21 @@ impl Night {
         (found.count(), controls.count())
     }
 
-    /// Whether it was stopped because its time was over: something did not run to its end.
+    /// Whether the deadline passed before every cell had finished.
     pub fn was_stopped(&self) -> bool {
-        let was_cut = |run: &Run| run.result.outcome == Outcome::Interrupted;
+        let was_interrupted = |run: &Run| run.result.outcome == Outcome::Interrupted;
         let is_late = (self.planned.deadline).is_some_and(|deadline| self.finished() >= deadline);
-        is_late && (!self.absent().is_empty() || self.runs.iter().any(was_cut))
+        is_late && (!self.absent().is_empty() || self.runs.iter().any(was_interrupted))
     }
 
-    /// The runs that may show a violation: not those of a negative control that showed its own in
-    /// another run, or is red by another one.
-    pub(crate) fn telling(&self) -> impl Iterator<Item = &Run> {
+    /// All runs, except non-deciding attempts that missed their expected violation.
+    pub(crate) fn reportable_runs(&self) -> impl Iterator<Item = &Run> {
         let attempts = self.attempts.iter();
         let attempts = attempts.filter(|run| !run.result.missed_its_violation());
         self.runs.iter().chain(attempts)
     }
 
-    /// How often a cell was run besides the run that counts.
+    /// The runs of a cell besides the deciding one.
     pub fn attempts_of<'a>(&'a self, cell: &'a str) -> impl Iterator<Item = &'a Run> {
         let attempts = self.attempts.iter();
         attempts.filter(move |run| run.result.cell == cell)
@@ -450,7 +449,7 @@ impl Night {
         Exit::of(outcomes.chain(absent).chain(damaged))
     }
 
-    /// How many cells count as what, those that are absent included; 0 is said, too.
+    /// The number of cells by outcome, including absent cells and zero counts.
     pub fn counts(&self) -> BTreeMap<&'static str, usize> {
         let all = Outcome::ALL.iter().map(|outcome| (outcome.id(), 0));
         let mut counts: BTreeMap<&str, usize> = all.collect();
@@ -461,7 +460,7 @@ impl Night {
         counts
     }
 
-    /// When its last run was over.
+    /// When the last run ended.
     pub fn finished(&self) -> DateTime<Utc> {
         let runs = self.runs.iter().chain(&self.attempts);
         let ends = runs.map(|run| run.result.ended());
@@ -470,7 +469,7 @@ impl Night {
             .max(self.planned.started)
     }
 
-    /// From its begin to its end, in ms.
+    /// The time from the start to the end of the last run, in ms.
     pub fn duration_ms(&self) -> u64 {
         let took = self.finished() - self.planned.started;
         took.num_milliseconds().try_into().unwrap_or(0)
@@ -481,14 +480,14 @@ impl Night {
 pub fn why_unreadable(dir: &Path) -> String {
     let mut errors = Vec::new();
     find_runs(dir, &mut Vec::new(), &mut Vec::new(), &mut errors);
-    let own = read_file(&dir.join(RESULT)).ok().flatten();
-    errors.extend(own.and_then(|text| Some(RunResult::from_json(&text).err()?.to_string())));
+    let text = read_file(&dir.join(RESULT)).ok().flatten();
+    errors.extend(text.and_then(|text| Some(RunResult::from_json(&text).err()?.to_string())));
     errors
         .pop()
         .unwrap_or_else(|| "no results found".to_owned())
 }
 
-/// The folders in a folder, by name. Links are not followed.
+/// The sorted names of a directory's subdirectories. Links are not followed.
 pub fn folders(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
@@ -499,14 +498,14 @@ pub fn folders(dir: &Path) -> Vec<String> {
     names
 }
 
-/// Collects the runs below a folder. Each lies in the folder that has the name of its cell.
+/// Collects the runs below a directory. The path of each run must equal its cell id.
 fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &mut Vec<String>) {
-    let own: PathBuf = std::iter::once(dir.to_owned())
+    let path: PathBuf = std::iter::once(dir.to_owned())
         .chain(cell.iter().map(PathBuf::from))
         .collect();
     let id = cell.join("/");
     if !cell.is_empty() {
-        match read_run(&own, &id) {
+        match read_run(&path, &id) {
             Ok(None) => {}
             Ok(Some(result)) => return runs.push(Run { dir: id, result }),
             Err(why) => return skipped.push(why),
@@ -515,7 +514,7 @@ fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &
     if cell.len() >= DEPTH_MAX {
         return;
     }
-    for name in folders(&own) {
+    for name in folders(&path) {
         if cell.is_empty() && name == ATTEMPTS {
             continue;
         }
@@ -525,7 +524,7 @@ fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &
     }
 }
 
-/// Reads the result of a cell from its folder; `None` if there is none.
+/// Reads the result of a cell from its directory; `None` if there is none.
 fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, String> {
     let path = dir.join(RESULT);
     let Some(text) = read_file(&path)? else {
@@ -549,10 +548,11 @@ fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, String> {
     Ok(Some(result))
 }
 
-/// Reads a file; `None` if there is none. What is no plain file could block for ever.
+/// Reads a regular file; `None` if it is missing. Other file types are rejected because reading
+/// them could block forever.
 ///
 /// # Errors
-/// Why it was not read, with its path.
+/// A message with the path, if the file is not regular, too large or unreadable.
 pub fn read_file(path: &Path) -> Result<Option<Vec<u8>>, String> {
     let why = |why: &dyn fmt::Display| format!("{}: {why}", path.display());
     match fs::symlink_metadata(path) {

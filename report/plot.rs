@@ -13,6 +13,6 @@ mod latency;
 mod rate;
 
 pub use axis::Axis;
-pub use lanes::{class, hatched, lanes, states};
+pub use lanes::{class, is_hatched, lanes, states};
 pub use latency::latency;
 pub use rate::rate;

@@ -17,16 +17,16 @@ use crate::night::{Night, folders};
 use crate::result::{Exit, Outcome};
 use crate::results::{PUBLISHED, is_night, is_suite};
 
-/// A night without a summary that is younger may still run.
+/// A suite run without a summary may still be running if it is younger than this.
 const RUNNING_MAX: TimeDelta = TimeDelta::hours(48);
 
-/// The nights below a results folder that may go, if so many that passed stay of each suite.
+/// The suite runs below `results` that can be deleted while each suite keeps `keep` passing ones.
 ///
 /// # Errors
-/// If a published report cannot be read: what it names is not known then.
+/// If a published report cannot be read, because the runs that it cites are then unknown.
 pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<Vec<PathBuf>> {
     let mut published = Vec::new();
-    read_all(&results.join(PUBLISHED), &mut published)?;
+    read_all_files(&results.join(PUBLISHED), &mut published)?;
     let mut prunable = Vec::new();
     for suite in folders(results) {
         if !is_suite(&suite) {
@@ -47,8 +47,8 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
                 && now.signed_duration_since(night.planned.started) < RUNNING_MAX;
             if !(is_recent
                 || may_run
-                || is_red(&night)
-                || is_named(&night, &published)
+                || has_violation_or_damage(&night)
+                || is_cited(&night, &published)
                 || !has_only_own_files(&dir, &night))
             {
                 prunable.push(dir);
@@ -58,14 +58,17 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
     Ok(prunable)
 }
 
-/// Whether any of its runs was violated, known or not, or cannot be read.
-fn is_red(night: &Night) -> bool {
-    let red = |outcome| matches!(outcome, Outcome::Violation | Outcome::KnownViolation);
-    !night.skipped.is_empty() || night.telling().any(|run| red(run.result.counts_as()))
+/// Whether any run has a violation, known or not, or is unreadable.
+fn has_violation_or_damage(night: &Night) -> bool {
+    let is_violation = |outcome| matches!(outcome, Outcome::Violation | Outcome::KnownViolation);
+    !night.skipped.is_empty()
+        || night
+            .reportable_runs()
+            .any(|run| is_violation(run.result.counts_as()))
 }
 
-/// Whether a published text names the night, one of its runs, or one of their files.
-fn is_named(night: &Night, published: &[String]) -> bool {
+/// Whether a published file mentions the suite run, one of its run ids or one of its digests.
+fn is_cited(night: &Night, published: &[String]) -> bool {
     let runs = night.runs.iter().chain(&night.attempts);
     let mut names = runs.flat_map(|run| {
         let digests = run.result.digests.values();
@@ -79,8 +82,8 @@ fn is_named(night: &Night, published: &[String]) -> bool {
     is_there(&night.name) || names.any(|name| is_there(name))
 }
 
-/// Every file below a folder as text.
-fn read_all(dir: &Path, texts: &mut Vec<String>) -> io::Result<()> {
+/// Reads every file below a directory as text.
+fn read_all_files(dir: &Path, texts: &mut Vec<String>) -> io::Result<()> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -90,7 +93,7 @@ fn read_all(dir: &Path, texts: &mut Vec<String>) -> io::Result<()> {
         let entry = entry?;
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            read_all(&entry.path(), texts)?;
+            read_all_files(&entry.path(), texts)?;
         } else if kind.is_file() {
             texts.push(String::from_utf8_lossy(&fs::read(entry.path())?).into_owned());
         }
@@ -108,7 +111,7 @@ mod tests {
     use crate::results::write_result;
 
     #[test]
-    fn what_is_red_recent_published_or_foreign_stays() {
+    fn violations_and_recent_cited_or_foreign_directories_are_kept() {
         let dir = tempfile::tempdir().unwrap();
         let results = dir.path().join("results");
         let now: DateTime<Utc> = "2026-12-18T12:00:00Z".parse().unwrap();
@@ -144,7 +147,7 @@ mod tests {
         night(8, Outcome::Passed);
         let own = results.join("s/notes");
         fs::create_dir_all(own.join("a")).unwrap();
-        // Links lead to a night that passed, elsewhere.
+        // Symlinks lead to a passing suite run outside the results directory.
         let elsewhere = dir.path().join("elsewhere");
         fs::rename(
             results.join("s").join(night(9, Outcome::Passed)),

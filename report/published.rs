@@ -15,12 +15,12 @@
 //! (claims, causes, what was not tested) is stored separately, in `claims.toml` of a system and
 //! `about.toml`.
 
-mod answer;
 mod claims;
+mod conclusions;
 mod document;
 mod facts;
 mod files;
-mod found;
+mod findings;
 mod grid;
 mod layout;
 mod manifest;
@@ -28,10 +28,10 @@ mod replay;
 mod report;
 mod runs;
 mod sections;
-mod tested;
 #[cfg(test)]
 mod tests;
 mod trials;
+mod versions;
 
 use std::path::{Path, PathBuf};
 
@@ -55,13 +55,13 @@ pub use FileStatus as Fate;
 #[deprecated(note = "use `PublishedRun`")]
 pub type Kept = PublishedRun;
 
-/// The runs of a night with the folders in which they lie.
+/// All runs of a suite run, with their directories.
 pub fn runs_of(dir: &Path, night: Night) -> Vec<(PathBuf, RunResult)> {
     let runs = night.runs.into_iter().chain(night.attempts);
     runs.map(|run| (dir.join(&run.dir), run.result)).collect()
 }
 
-/// What the properties of a run are said to be, and are not by what was checked just now.
+/// Describes each stored verdict of a run that differs from the recomputed one in `checked`.
 pub fn differences(run: &RunResult, checked: &[Property]) -> Vec<String> {
     let word = |verdict: &Verdict| match verdict {
         Verdict::Valid => "valid",
@@ -73,22 +73,22 @@ pub fn differences(run: &RunResult, checked: &[Property]) -> Vec<String> {
     let stated = run
         .properties
         .iter()
-        .filter(|said| said.asserted || said.not_applicable().is_none());
-    let properties = stated.filter_map(|said| {
-        let now = checked.iter().find(|property| property.name == said.name);
-        let (said_word, now) = (
-            word(&said.checked.verdict),
+        .filter(|stored| stored.asserted || stored.not_applicable().is_none());
+    let properties = stated.filter_map(|stored| {
+        let now = checked.iter().find(|property| property.name == stored.name);
+        let (stored_word, now) = (
+            word(&stored.checked.verdict),
             now.map(|now| word(&now.checked.verdict)),
         );
         match now {
-            Some(now) if now == said_word => None,
+            Some(now) if now == stored_word => None,
             Some(now) => Some(format!(
-                "{} is reported as {said_word}, but is {now}",
-                said.name
+                "{} is reported as {stored_word}, but is {now}",
+                stored.name
             )),
             None => Some(format!(
-                "{} is reported as {said_word}, but was not checked",
-                said.name
+                "{} is reported as {stored_word}, but was not checked",
+                stored.name
             )),
         }
     });

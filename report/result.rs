@@ -16,17 +16,17 @@ use serde::{Deserialize, Serialize};
 /// Version of `result.json`.
 pub const RESULT_SCHEMA: u32 = 2;
 
-/// The entry of [`RunResult::environment`] that says how well the machine let the run work.
+/// The key in [`RunResult::environment`] that describes stalls and CPU starvation during the run.
 pub const HOST: &str = "host";
 
-/// Everything that is known about one run.
+/// The complete result of one run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RunResult {
     /// Version of this format, [`RESULT_SCHEMA`].
     pub schema: u32,
     /// Short id of the run, unique among results.
     pub id: String,
-    /// The suite that it belongs to.
+    /// The suite's name.
     pub suite: String,
     /// Stable id of the cell of the suite: `frozen-holder/naive`.
     pub cell: String,
@@ -34,75 +34,75 @@ pub struct RunResult {
     pub workload: String,
     /// The system under test.
     pub system: SystemInfo,
-    /// What the nodes were made of: `local`.
+    /// The backend that ran the nodes, such as `local`.
     pub backend: String,
     /// The seed of everything random in this run.
     pub seed: u64,
-    /// When it began, by the wall clock of the controller.
+    /// When the run started, by the controller's wall clock.
     pub started: DateTime<Utc>,
-    /// The wall clock when the clock of the history read 0: what logs say finds its place by that.
-    /// `None` if no client was driven.
+    /// The wall-clock time at which the history's clock read 0, for aligning logs. `None` if the
+    /// workload never started.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub clock_zero: Option<DateTime<Utc>>,
-    /// How long it took, checks included.
+    /// The run's duration, including the checks.
     pub duration_ms: u64,
-    /// What came out, by the precedence of [`Exit`].
+    /// The outcome, by the precedence of [`Exit`].
     pub outcome: Outcome,
-    /// What the cell was expected to give, if it said so: `invalid:stale-writes`.
+    /// The cell's `expect`, if it has one: `invalid:stale-writes`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub expect: Option<String>,
-    /// Whether it came out as expected; only with `expect`, and where that is known.
+    /// Whether `expect` was met; `None` without `expect`, or if that is undecided.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub as_expected: Option<bool>,
-    /// Violations that the cell knows of.
+    /// The cell's known violations.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub known: Vec<Known>,
-    /// What came out, in one plain sentence.
+    /// The outcome in one sentence.
     pub sentence: String,
     /// Each property that was checked.
     pub properties: Vec<Property>,
-    /// Whether enough happened for a verdict to mean something.
+    /// Whether the run exercised enough to support a verdict.
     pub coverage: Checked,
     /// Each stage of the run.
     pub harness: Vec<Stage>,
-    /// What was done to the cluster.
+    /// The planned faults and their results.
     pub faults: Vec<FaultOutcome>,
     /// The nodes.
     pub nodes: Vec<NodeInfo>,
-    /// Where it ran: kernel, processors, versions.
+    /// Facts about the host: kernel, processors and versions.
     pub environment: BTreeMap<String, String>,
-    /// How schism was called.
+    /// The command line.
     pub argv: Vec<String>,
-    /// The command that runs the same plan again, where that is `plan.toml`.
+    /// The command that replays the run from its `plan.toml`.
     pub replay: String,
-    /// That file: the cell with everything explicit, its seed and its faults.
+    /// The text of `plan.toml`: the cell with its defaults, seed and faults made explicit.
     #[serde(skip_serializing_if = "String::is_empty", default)]
     pub plan: String,
-    /// SHA-256 of the files beside this one, by name.
+    /// The SHA-256 of the run's other files, by name.
     pub digests: BTreeMap<String, String>,
-    /// Which planted mistakes the plan finds, beside a pass and where it was tried out.
+    /// The plan's mutation score as text, for a passing run whose plan was mutation-tested.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub power: Option<String>,
-    /// What else a reader should know.
+    /// Further notes for the reader.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub notes: Vec<String>,
 }
 
 impl RunResult {
-    /// How it counts for its suite: an expected violation is a pass, and one that did not come,
-    /// though enough happened, is a violation of the harness's own promise. A harness failure or an
-    /// interruption is what it is, whatever was expected.
+    /// The outcome that counts for the suite. An expected violation is a pass, and missing one
+    /// despite sufficient coverage is a violation. A harness failure or an interruption is
+    /// unaffected by `expect`.
     pub fn counts_as(&self) -> Outcome {
         self.outcome.against(self.as_expected)
     }
 
-    /// What there is to say besides the three answers: what a pass is worth, and notes.
+    /// The mutation score, if any, followed by the notes.
     pub fn remarks(&self) -> impl Iterator<Item = &String> {
         self.power.iter().chain(&self.notes)
     }
 
-    /// What its verdict does not cover: excused failures, suspended bounds, and properties that were
-    /// not checked.
+    /// The limits of the verdict: excused failures, suspended bounds, and properties that were not
+    /// checked.
     pub fn blind_spots(&self) -> Vec<&str> {
         let checked = self.properties.iter().filter(|property| property.asserted);
         let results = checked
@@ -132,7 +132,7 @@ impl RunResult {
             .filter(move |note| !is_spot(note))
     }
 
-    /// The notes that ask for a change of the suite.
+    /// The notes that recommend a change to the suite.
     pub fn warnings(&self) -> impl Iterator<Item = &String> {
         let properties = self.properties.iter();
         properties
@@ -141,20 +141,19 @@ impl RunResult {
             .filter(|note| note.starts_with("warning: "))
     }
 
-    /// Whether a mistake was planted that it had to show.
+    /// Whether the cell expects a violation.
     pub fn is_control(&self) -> bool {
         self.expect
             .as_deref()
             .is_some_and(|expect| expect != "valid")
     }
 
-    /// Whether it had to show a violation and did not, though enough happened.
+    /// Whether an expected violation did not occur, despite sufficient coverage.
     pub fn missed_its_violation(&self) -> bool {
         self.counts_as() == Outcome::Violation && self.outcome != Outcome::Violation
     }
 
-    /// What was asserted and violated, expected or not, each as it is called in every run that
-    /// shows it.
+    /// The fingerprints of the violated assertions, expected or not.
     pub fn violated(&self) -> impl Iterator<Item = &str> {
         let violated = self
             .properties
@@ -163,7 +162,7 @@ impl RunResult {
         violated.map(|property| property.fingerprint.as_deref().unwrap_or(&property.name))
     }
 
-    /// When it was over. A file may claim any duration.
+    /// When the run ended; the start time if the stored duration overflows.
     pub fn ended(&self) -> DateTime<Utc> {
         let took = i64::try_from(self.duration_ms).ok();
         let took = took.and_then(TimeDelta::try_milliseconds);
@@ -171,18 +170,18 @@ impl RunResult {
             .unwrap_or(self.started)
     }
 
-    /// The plan but for what the dice decide: the seed, and whom the faults hit.
+    /// The plan without its random parts: the seed and the faults' resolved targets.
     pub fn plan_without_seed(&self) -> String {
         let lines = self.plan.lines().map(str::trim_start);
-        let by_dice = |line: &&str| line.starts_with("seed =") || line.starts_with("hit =");
+        let is_random = |line: &&str| line.starts_with("seed =") || line.starts_with("hit =");
         lines
-            .filter(|line| !by_dice(line))
+            .filter(|line| !is_random(line))
             .collect::<Vec<_>>()
             .join("\n")
     }
 
-    /// The known violations that would have turned the run red, and did not show: a reason to look
-    /// whether they are mended. Nothing follows from a run that decided nothing.
+    /// The known violations that did not occur, and so may be fixed. Empty unless the run passed or
+    /// had only known violations.
     pub fn not_seen(&self) -> impl Iterator<Item = &Known> {
         let decided = matches!(self.outcome, Outcome::Passed | Outcome::KnownViolation);
         let seen = |known: &Known| {
@@ -198,49 +197,49 @@ impl RunResult {
 /// The system under test.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SystemInfo {
-    /// Its name.
+    /// The system's name.
     pub name: String,
-    /// Its version as it says it.
+    /// The version that the system reports.
     pub version: String,
-    /// SHA-256 of the programs that ran on its first server, by their names.
+    /// The SHA-256 of the programs on the first server, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub programs: BTreeMap<String, String>,
-    /// The parameters that it ran with.
+    /// The system parameters of the run.
     pub params: params::Params,
 }
 
-/// One fault of the plan and what became of it.
+/// One planned fault and its result.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct FaultOutcome {
-    /// Its number in the plan.
+    /// The fault's number in the plan.
     pub id: u64,
     /// The fault: `freeze`.
     pub fault: String,
     /// The target as the plan names it: `holder`.
     pub target: String,
-    /// What the target was when the fault struck: `c2`.
+    /// The target as resolved at injection: `c2`.
     pub resolved: String,
-    /// When it was installed, ms since the run began.
+    /// When the fault was injected, in ms since the run began.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub begin_ms: Option<u64>,
-    /// When it was healed, ms since the run began.
+    /// When the fault was healed, in ms since the run began.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub end_ms: Option<u64>,
-    /// Whether the evidence says that it landed.
+    /// Whether the fault was verified to have taken effect.
     pub landed: bool,
-    /// Whether the evidence says that it is gone.
+    /// Whether the fault was verified to be healed.
     pub healed: bool,
-    /// The evidence, or why it did not land, in words.
+    /// The evidence as text, or why the fault could not be verified.
     pub evidence: String,
 }
 
 /// One node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeInfo {
-    /// Its name: `n1`, `c1`, `vault`.
+    /// The node's name: `n1`, `c1`, `vault`.
     pub name: String,
-    /// `server`, `client` or `vault`.
+    /// The node's role, such as `server`, `client` or `vault`.
     pub role: String,
-    /// Its address in the test network.
+    /// The node's address in the test network.
     pub addr: String,
 }

@@ -20,21 +20,21 @@ use sha2::{Digest, Sha256};
 
 use crate::result::RunResult;
 
-/// Why something could not be written.
+/// An error in reading or writing results.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system refused it.
+    /// A file system operation failed.
     #[error("{}: {error}", .path.display())]
     Io {
-        /// The file or the folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
-    /// The result has no JSON, or the JSON is no result.
+    /// JSON could not be serialized or parsed.
     #[error("JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// There is no XML for it.
+    /// XML could not be serialized.
     #[error("junit.xml: {0}")]
     Xml(#[from] quick_junit::SerializeError),
 }
@@ -48,10 +48,10 @@ impl Error {
     }
 }
 
-/// The wall clock, for people. The only place where it is read.
+/// The wall-clock time, for display. This is the only place that reads it.
 #[expect(
     clippy::disallowed_methods,
-    reason = "this is the module that the rule points to"
+    reason = "the one permitted use of the wall clock"
 )]
 pub fn wall_clock() -> DateTime<Utc> {
     DateTime::from(std::time::SystemTime::now())
@@ -65,18 +65,18 @@ pub fn short_id() -> String {
         .collect()
 }
 
-/// The folder of reports that others rely on, beside those of the suites.
+/// The directory for published reports, beside the suites' directories.
 pub const PUBLISHED: &str = "published";
 
-/// Whether the nights of a suite may lie in a folder of this name.
+/// Whether this name is valid for a suite's results directory.
 pub fn is_suite(name: &str) -> bool {
     let bad = |c: char| c.is_control() || matches!(c, '/' | '\\');
     !(name.is_empty() || name.contains(bad) || name.starts_with('.') || name == PUBLISHED)
 }
 
-/// `20261218T031500Z-3vc94ss6`: a folder of any other name is somebody else's.
+/// Whether this is the name of a suite run's directory, such as `20261218T031500Z-3vc94ss6`.
 pub fn is_night(name: &str) -> bool {
-    let form = |(place, c): (usize, char)| match place {
+    let form = |(index, c): (usize, char)| match index {
         8 => c == 'T',
         15 => c == 'Z',
         16 => c == '-',
@@ -86,18 +86,18 @@ pub fn is_night(name: &str) -> bool {
     name.len() > 17 && name.chars().enumerate().all(form)
 }
 
-/// The folder of one call of `schism run`.
+/// The results directory of one invocation of `schism run`.
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// Where it is.
+    /// The absolute path.
     pub dir: PathBuf,
 }
 
 impl Batch {
-    /// Makes the folder, and proves that it can be written to.
+    /// Creates the directory, and checks that it is writable.
     ///
     /// # Errors
-    /// The folder and what the system said.
+    /// If the directory cannot be created or written to.
     pub fn create(root: &Path, suite: &str) -> Result<Batch, Error> {
         let started = wall_clock();
         let stamp = started.format("%Y%m%dT%H%M%SZ");
@@ -111,26 +111,26 @@ impl Batch {
     }
 }
 
-/// The name of the link beside the nights of a suite.
+/// The name of the symlink to a suite's latest run.
 pub const LATEST: &str = "latest";
 
-/// Makes the link `latest` beside a night point to it, in one step.
+/// Atomically points the suite's `latest` symlink at a suite run.
 ///
 /// # Errors
-/// The link and what the system said.
+/// If the link cannot be created, or `latest` exists and is not a symlink.
 pub fn link_latest(night: &Path) -> Result<(), Error> {
     let (Some(suite), Some(name)) = (night.parent(), night.file_name()) else {
         return Ok(());
     };
-    let beside = suite.join(format!(".{LATEST}-{}", short_id()));
+    let temporary = suite.join(format!(".{LATEST}-{}", short_id()));
     let link = suite.join(LATEST);
     if link.exists() && !link.is_symlink() {
         return Err(Error::of(&link)(io::ErrorKind::AlreadyExists.into()));
     }
-    std::os::unix::fs::symlink(name, &beside).map_err(Error::of(&link))?;
-    fs::rename(&beside, &link).map_err(|error| {
-        // Something else has that name; it stays.
-        let _ = fs::remove_file(&beside);
+    std::os::unix::fs::symlink(name, &temporary).map_err(Error::of(&link))?;
+    fs::rename(&temporary, &link).map_err(|error| {
+        // Remove the temporary link, and leave the existing entry.
+        let _ = fs::remove_file(&temporary);
         Error::of(&link)(error)
     })
 }
@@ -138,14 +138,14 @@ pub fn link_latest(night: &Path) -> Result<(), Error> {
 /// SHA-256 of a file, in hexadecimal.
 ///
 /// # Errors
-/// What the system said.
+/// If the file cannot be read.
 pub fn digest(path: &Path) -> io::Result<String> {
     let mut hash = Sha256::new();
     io::copy(&mut fs::File::open(path)?, &mut hash)?;
     Ok(hexadecimal(&hash.finalize()))
 }
 
-/// The same of a text.
+/// SHA-256 of bytes, in hexadecimal.
 pub fn digest_of(text: &[u8]) -> String {
     hexadecimal(&Sha256::digest(text))
 }
@@ -154,24 +154,24 @@ fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Writes a file whole or not at all: beside it first, then renamed.
+/// Writes a file atomically, by renaming a temporary file.
 ///
 /// # Errors
-/// The file and what the system said.
+/// If the file cannot be written.
 pub fn write_whole(path: &Path, content: &[u8]) -> Result<(), Error> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(format!(".{}.part", short_id()));
-    let beside = PathBuf::from(beside);
-    let written = fs::write(&beside, content).and_then(|()| fs::rename(&beside, path));
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".{}.part", short_id()));
+    let temporary = PathBuf::from(temporary);
+    let written = fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, path));
     written
-        .inspect_err(|_| drop(fs::remove_file(&beside)))
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
         .map_err(Error::of(path))
 }
 
 /// Writes `result.json`.
 ///
 /// # Errors
-/// The file and what went wrong.
+/// If the file cannot be written.
 pub fn write_result(dir: &Path, result: &RunResult) -> Result<(), Error> {
     let path = dir.join("result.json");
     let mut text = serde_json::to_vec_pretty(result)?;
@@ -179,11 +179,10 @@ pub fn write_result(dir: &Path, result: &RunResult) -> Result<(), Error> {
     write_whole(&path, &text)
 }
 
-/// Reads the `result.json` of a run's folder; `None` if there is none, as where a history
-/// is no run's.
+/// Reads the `result.json` in a directory; `None` if there is none, as for an imported history.
 ///
 /// # Errors
-/// The file and what went wrong.
+/// If the file is unreadable or malformed.
 pub fn read_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     let path = dir.join("result.json");
     match fs::read(&path) {
@@ -205,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_written_whole_and_its_digest_is_known() {
+    fn an_atomic_write_leaves_one_file_with_the_right_digest() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x");
         write_whole(&path, b"abc").unwrap();
@@ -217,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_made_is_named() {
+    fn the_error_names_a_directory_that_cannot_be_created() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         fs::write(&file, b"").unwrap();

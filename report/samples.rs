@@ -12,36 +12,37 @@ use std::ops::Range;
 
 use history::{History, Outcome};
 
-/// Runs with at most so many operations show each of them.
+/// Runs with at most this many operations are drawn as individual points.
 const POINTS_MAX: usize = 3000;
-/// So far from the moment that matters operations are kept in any case, ns.
+/// A large run keeps individual points within this many ns of the point of interest.
 const NEAR: u64 = 2_000_000_000;
-/// Functions that are told apart in pictures; the last style is that of all others.
+/// The number of chart styles for functions. All further functions share the last style.
 pub const STYLES: usize = 6;
-/// So many different reasons of a function are counted.
+/// At most this many distinct error codes are counted per function.
 const REASONS_MAX: usize = 50;
 /// Bins of the time axis.
 pub const TIME_BINS: usize = 220;
-/// How many bins of time are joined to one of rates, the first that gives enough operations each.
+/// How many time bins may be merged into one rate bin. The smallest factor that gives enough
+/// operations per bin is used.
 const RATE_JOINS: [usize; 4] = [1, 2, 4, 5];
 const RATE_OPERATIONS_MIN: u64 = 6;
-/// Bins of a decade of latency in pictures.
+/// Latency bins per decade in charts.
 const DECADE_BINS: usize = 16;
-/// The same for the percentiles of a function.
+/// Latency bins per decade for a function's percentiles.
 const FINE_BINS: usize = 12 * DECADE_BINS;
 const DECADES: usize = 9;
 const LATENCY_BINS: usize = DECADE_BINS * DECADES;
 const LATENCY_MIN_NS: f64 = 1e3;
 
-/// The three outcomes, in the order of every array here.
+/// The three outcomes, in the order that this module's arrays use.
 pub const OUTCOMES: [Outcome; 3] = [Outcome::Ok, Outcome::Fail, Outcome::Info];
 
-/// An operation that is drawn as itself.
+/// An individually drawn operation.
 #[derive(Debug, Clone, Copy)]
 pub struct Point {
-    /// When it was invoked, ns.
+    /// The invocation time, in ns.
     pub at: u64,
-    /// How long it took, ns; `None` if it was never answered.
+    /// The latency in ns; `None` if there was no response.
     pub latency: Option<u64>,
     /// Index into [`OUTCOMES`].
     pub outcome: usize,
@@ -49,16 +50,16 @@ pub struct Point {
     pub style: usize,
 }
 
-/// What the operations of one function came to.
+/// Statistics for the operations of one function.
 #[derive(Debug, Clone)]
 pub struct FunctionStats {
     /// The function.
     pub f: String,
-    /// How many ended how.
+    /// The number of operations by outcome.
     pub counts: [u64; 3],
     /// The longest latency of an `ok`, ns.
     pub max: u64,
-    /// Why others were not `ok`, as their clients said, and how often; the most frequent first.
+    /// The error codes of unsuccessful operations with their counts, most frequent first.
     pub reasons: Vec<(String, u64)>,
     latencies: Vec<u32>,
 }
@@ -74,13 +75,13 @@ impl FunctionStats {
 pub struct Samples {
     /// The end of the time axis, ns.
     pub end: u64,
-    /// Every operation, if there are few, and else those around the moment that matters.
+    /// Every operation of a small run, or those near the point of interest of a large one.
     pub points: Vec<Point>,
-    /// From the first of these to the last, ns, where there are others.
+    /// The time range of `points` in ns, if they are not all operations.
     pub near: Option<Range<u64>>,
     /// Completions in each bin of time; joined by [`Samples::rates`].
     rates: Vec<[u32; 3]>,
-    /// Operations that were never answered, in each bin of time by invocation.
+    /// The number of operations without a response in each time bin, by invocation time.
     pub unanswered: Vec<u32>,
     /// One entry for each function, in order of first use.
     pub functions: Vec<FunctionStats>,
@@ -89,7 +90,7 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Collects the operations of a history. `moment` is the time that matters most, ns.
+    /// Collects the operations of a history. `moment` is the point of interest, in ns.
     pub fn of(history: &History, end: u64, moment: Option<u64>) -> Samples {
         let end = end.max(1);
         let mut samples = Samples {
@@ -168,7 +169,7 @@ impl Samples {
         totals
     }
 
-    /// The functions by their styles: one each, but for the last.
+    /// The function name for each style. The last is `others` if several functions share it.
     pub fn styles(&self) -> Vec<String> {
         let mut names: Vec<String> = self.functions.iter().map(|stats| stats.f.clone()).collect();
         if names.len() > STYLES {
@@ -178,8 +179,8 @@ impl Samples {
         names
     }
 
-    /// Bins of time and latency with how many operations of an outcome and of these styles are in
-    /// them: middle of the bin of time, latency in its middle, number.
+    /// The non-empty bins for an outcome and a range of styles, as the bin's middle time, middle
+    /// latency and operation count.
     pub fn cells(
         &self,
         styles: Range<usize>,
@@ -201,14 +202,16 @@ impl Samples {
         })
     }
 
-    /// Quantile of the `ok` latencies of a style in each bin of time that has at least `least` of
-    /// them.
-    pub fn quantiles(&self, style: usize, share: f64, least: u32) -> Vec<Option<u64>> {
+    /// A quantile of a style's `ok` latencies for each time bin with at least `count_min`
+    /// operations.
+    pub fn quantiles(&self, style: usize, share: f64, count_min: u32) -> Vec<Option<u64>> {
         self.cells[style][0]
             .chunks(LATENCY_BINS)
             .map(|bins| {
                 let number: u32 = bins.iter().sum();
-                (number >= least).then(|| quantile(bins, share)).flatten()
+                (number >= count_min)
+                    .then(|| quantile(bins, share))
+                    .flatten()
             })
             .collect()
     }
@@ -268,21 +271,26 @@ impl Samples {
             .min(TIME_BINS - 1)
     }
 
-    /// Counts why an operation of a known function was not `ok`.
+    /// Counts the error code of an unsuccessful operation.
     fn add_reason(&mut self, f: &str, error: Option<&str>) {
         let Some(stats) = self.functions.iter_mut().find(|stats| stats.f == f) else {
             return;
         };
-        let code = code(error);
-        let known = stats.reasons.iter().position(|(known, _)| known == code);
+        let error_code = error_code(error);
+        let known = stats
+            .reasons
+            .iter()
+            .position(|(known, _)| known == error_code);
         match known {
             Some(at) => stats.reasons[at].1 += 1,
-            None if stats.reasons.len() < REASONS_MAX => stats.reasons.push((code.to_owned(), 1)),
+            None if stats.reasons.len() < REASONS_MAX => {
+                stats.reasons.push((error_code.to_owned(), 1))
+            }
             None => {}
         }
     }
 
-    /// Counts an operation of a function, and gives the style of that.
+    /// Counts an operation, and returns its function's style.
     fn add_to_function(&mut self, f: &str, outcome: usize, latency: Option<u64>) -> usize {
         let at = self
             .functions
@@ -313,7 +321,7 @@ impl Samples {
     }
 }
 
-/// The operations next to a moment, as many before it as after it.
+/// Collects the operations nearest to a point in time, with the same limit on both sides.
 #[derive(Default)]
 struct NearbyPoints {
     before: VecDeque<Point>,
@@ -321,7 +329,7 @@ struct NearbyPoints {
 }
 
 impl NearbyPoints {
-    /// Takes the next operation.
+    /// Adds the next operation if it is near enough.
     fn add(&mut self, point: Point, moment: u64) {
         const HALF: usize = POINTS_MAX / 2;
         if point.at.abs_diff(moment) > NEAR {
@@ -342,11 +350,12 @@ impl NearbyPoints {
     }
 }
 
-/// The code of a reason, without the words that may follow it.
-fn code(error: Option<&str>) -> &str {
-    let code = error.and_then(|error| error.split(':').next());
-    code.map(str::trim)
-        .filter(|code| !code.is_empty())
+/// The code of an error: the text before the first colon.
+fn error_code(error: Option<&str>) -> &str {
+    let error_code = error.and_then(|error| error.split(':').next());
+    error_code
+        .map(str::trim)
+        .filter(|error_code| !error_code.is_empty())
         .unwrap_or("no reason given")
 }
 
@@ -394,7 +403,7 @@ mod tests {
     use serde_json::Value;
 
     #[test]
-    fn quantiles_are_right_to_a_bin_and_the_unanswered_are_counted() {
+    fn quantiles_are_accurate_to_a_bin_and_open_operations_are_counted() {
         let mut events = Vec::new();
         for at in 0..1000u64 {
             let start = at * 10_000_000;
@@ -422,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn the_extremes_have_bins() {
+    fn extreme_latencies_map_to_the_first_and_last_bins() {
         let bin = |ns| latency_bin(ns, DECADE_BINS);
         assert_eq!(bin(0), 0);
         assert_eq!(bin(1_000), 0);

@@ -6,16 +6,20 @@ use crate::counts;
 use crate::result::{FaultOutcome, Known, Outcome, Property, RunResult, Stage};
 use crate::text;
 
-/// The sentence. What the coverage did not count is not mentioned.
+/// Summarizes a run's outcome in one sentence. Counts that `coverage` lacks are omitted.
 pub fn sentence(run: &RunResult) -> String {
     match run.outcome {
-        Outcome::Violation => violation(&run.properties),
+        Outcome::Violation => describe_violation(&run.properties),
         Outcome::KnownViolation => {
-            format!("{} {}", violation(&run.properties), known(&run.properties))
+            format!(
+                "{} {}",
+                describe_violation(&run.properties),
+                describe_known(&run.properties)
+            )
         }
-        Outcome::Passed => passed(run),
-        Outcome::Inconclusive => inconclusive(&run.properties, &run.coverage),
-        Outcome::HarnessFailed => harness_failed(&run.harness),
+        Outcome::Passed => describe_pass(run),
+        Outcome::Inconclusive => describe_inconclusive(&run.properties, &run.coverage),
+        Outcome::HarnessFailed => describe_harness_failure(&run.harness),
         Outcome::Interrupted => format!(
             "The run was interrupted after {}; it has no verdict.",
             evidence(run)
@@ -29,14 +33,14 @@ pub fn evidence(run: &RunResult) -> String {
         || "an unknown number of ok operations".to_owned(),
         |ok| text::plural(ok, "ok operation"),
     );
-    let mut parts = vec![ok, faults_landed(&run.faults)];
+    let mut parts = vec![ok, faults_verified(&run.faults)];
     if let Some(changes) = counts::run_leader_changes(run) {
         parts.push(text::plural(changes, "leader change"));
     }
     parts.join(", ")
 }
 
-/// The same in a few words: `48,210 ok, 3/3 faults, 5 leader changes`.
+/// A short form of [`evidence`]: `48,210 ok, 3/3 faults, 5 leader changes`.
 pub fn brief_evidence(run: &RunResult) -> String {
     let ok = counts::operations_ok(&run.coverage).map_or_else(|| "?".to_owned(), text::thousands);
     let landed = run.faults.iter().filter(|fault| fault.landed).count();
@@ -48,7 +52,7 @@ pub fn brief_evidence(run: &RunResult) -> String {
 }
 
 /// `3 of 3 faults verified`, or `no fault was planned`.
-pub fn faults_landed(faults: &[FaultOutcome]) -> String {
+pub fn faults_verified(faults: &[FaultOutcome]) -> String {
     if faults.is_empty() {
         return "no fault was planned".to_owned();
     }
@@ -57,24 +61,24 @@ pub fn faults_landed(faults: &[FaultOutcome]) -> String {
     format!("{landed} of {} {noun} verified", faults.len())
 }
 
-fn violation(properties: &[Property]) -> String {
-    let mut broken: Vec<&Property> = properties
+fn describe_violation(properties: &[Property]) -> String {
+    let mut violated: Vec<&Property> = properties
         .iter()
         .filter(|property| property.is_violated())
         .collect();
-    // What is new comes before what is known.
-    broken.sort_by_key(|property| !property.is_red());
-    let Some(first) = broken.first() else {
+    // New violations come before known ones.
+    violated.sort_by_key(|property| !property.is_red());
+    let Some(first) = violated.first() else {
         return "A property was violated, but the result does not name it.".to_owned();
     };
     let told = match &first.checked.counterexample {
-        Some(told) => end_with_stop(&text::capitalised(&told.summary)),
+        Some(told) => with_full_stop(&text::capitalised(&told.summary)),
         None => format!(
             "{} was violated; the checker gave no counterexample.",
             first.name
         ),
     };
-    let others: Vec<&str> = broken[1..]
+    let others: Vec<&str> = violated[1..]
         .iter()
         .map(|property| match &property.fingerprint {
             Some(kind) if property.name == first.name => kind.as_str(),
@@ -88,7 +92,7 @@ fn violation(properties: &[Property]) -> String {
 }
 
 /// `Known until 2026-12-31: https://example.org/issues/7 (storage team).`
-fn known(properties: &[Property]) -> String {
+fn describe_known(properties: &[Property]) -> String {
     let known = properties.iter().filter(|property| property.is_violated());
     let known = known.filter_map(|property| property.known.as_ref());
     let each = known.map(|known| {
@@ -105,7 +109,7 @@ fn known(properties: &[Property]) -> String {
     each.join(" ")
 }
 
-fn passed(run: &RunResult) -> String {
+fn describe_pass(run: &RunResult) -> String {
     let others: Vec<&str> = run
         .properties
         .iter()
@@ -122,13 +126,13 @@ fn passed(run: &RunResult) -> String {
     )
 }
 
-fn inconclusive(properties: &[Property], coverage: &Checked) -> String {
-    let mut whys: Vec<String> = Vec::new();
+fn describe_inconclusive(properties: &[Property], coverage: &Checked) -> String {
+    let mut reasons: Vec<String> = Vec::new();
     match &coverage.verdict {
         Verdict::Unknown(reason) => {
-            whys.push(format!("coverage insufficient: {reason}"));
+            reasons.push(format!("coverage insufficient: {reason}"));
         }
-        Verdict::Invalid => whys.push(match &coverage.counterexample {
+        Verdict::Invalid => reasons.push(match &coverage.counterexample {
             Some(told) => format!("coverage insufficient: {}", told.summary),
             None => "coverage insufficient".to_owned(),
         }),
@@ -136,21 +140,21 @@ fn inconclusive(properties: &[Property], coverage: &Checked) -> String {
     }
     for property in properties.iter().filter(|property| property.asserted) {
         if let Verdict::Unknown(reason) = &property.checked.verdict {
-            whys.push(format!("{} could not be decided: {reason}", property.name));
+            reasons.push(format!("{} could not be decided: {reason}", property.name));
         }
     }
-    match whys.as_slice() {
+    match reasons.as_slice() {
         [] => "No property is asserted, so nothing was decided.".to_owned(),
-        whys => end_with_stop(&text::capitalised(&text::clip(&whys.join("; ")))),
+        reasons => with_full_stop(&text::capitalised(&text::clip(&reasons.join("; ")))),
     }
 }
 
-fn harness_failed(harness: &[Stage]) -> String {
+fn describe_harness_failure(harness: &[Stage]) -> String {
     let failed = harness
         .iter()
         .find_map(|stage| Some((stage, stage.error.as_ref()?)));
     match failed {
-        Some((stage, error)) => end_with_stop(&format!(
+        Some((stage, error)) => with_full_stop(&format!(
             "The harness failed in stage {}: {}",
             stage.name,
             text::clip(error.trim().lines().next().unwrap_or("no reason given"))
@@ -159,7 +163,7 @@ fn harness_failed(harness: &[Stage]) -> String {
     }
 }
 
-fn end_with_stop(text: &str) -> String {
+fn with_full_stop(text: &str) -> String {
     let text = text.trim_end();
     if text.ends_with(['.', '!', '?']) {
         text.to_owned()
@@ -174,7 +178,7 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn a_violation_is_told_by_its_first_asserted_counterexample() {
+    fn a_violation_is_summarized_by_its_first_asserted_counterexample() {
         let (run, _) = fixtures::frozen_holder();
         let checked = &run.properties[0].checked;
         let told = checked.counterexample.as_ref().expect("a violation");
@@ -185,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_is_told_with_its_evidence() {
+    fn a_pass_is_summarized_with_its_evidence() {
         let (mut run, _) = fixtures::register();
         let ok = text::plural(run.coverage.counted("ok").expect("a count"), "ok operation");
         let evidence = format!("{ok}, 3 of 3 faults verified, 2 leader changes.");
@@ -197,10 +201,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_told_with_the_reason() {
+    fn a_run_without_a_verdict_is_summarized_with_the_reason() {
         let (run, _) = fixtures::inconclusive();
-        let said = "mutual-exclusion could not be decided: not applicable: ";
-        assert!(run.sentence.contains(said), "{}", run.sentence);
+        let expected = "mutual-exclusion could not be decided: not applicable: ";
+        assert!(run.sentence.contains(expected), "{}", run.sentence);
         let (mut run, _) = fixtures::harness_failed();
         assert!(
             run.sentence

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
-/// More changes than this are only counted.
+/// At most this many changes are named; the rest are counted.
 const NAMED_MAX: usize = 6;
 
-/// The values of a plan's cell by their dotted names, without those that chance decides.
-pub(crate) fn of(plan: &str) -> BTreeMap<String, String> {
+/// The settings of a plan's cell by dotted name, without its id and the randomly chosen ones.
+pub(crate) fn of_plan(plan: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let table = plan.parse::<toml::Table>().unwrap_or_default();
     if let Some(cell) = table.get("cell").and_then(|cells| cells.get(0)) {
@@ -40,7 +40,7 @@ fn flatten(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {
 
 /// `system-params.stale-reads: false → true` for each setting that differs.
 pub(crate) fn changes(before: &str, after: &str) -> Vec<String> {
-    let sides = [of(before), of(after)];
+    let sides = [of_plan(before), of_plan(after)];
     let names: BTreeSet<&String> = sides.iter().flat_map(BTreeMap::keys).collect();
     let changes = names.into_iter().filter_map(|name| {
         let [old, new] = sides

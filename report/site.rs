@@ -7,48 +7,49 @@
 use maud::{Markup, html};
 
 use crate::html::document;
-use crate::index::{self, skipped};
+use crate::index::{self, unreadable_section};
 use crate::label::Label;
 use crate::night::Night;
 use crate::night::unfinished::SuiteProgress;
 use crate::trends::{self, Trends};
 use crate::{compare, link, text};
 
-/// A folder may hold anything: no more than this is listed.
+/// At most this many directory entries are listed.
 const ENTRIES_MAX: usize = 2000;
 
-/// A file or a folder.
+/// A file or directory in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
-    /// Its name.
+    /// The file name.
     pub name: String,
-    /// Its size; `None` for a folder.
+    /// The file size; `None` for a directory.
     pub bytes: Option<u64>,
 }
 
-/// A night or a run that is compared.
+/// One side of a comparison: a suite run or a single run.
 #[derive(Debug, Clone, Copy)]
 pub struct Side<'a> {
-    /// Where it is, from the root of the site.
+    /// The path from the root of the site.
     pub path: &'a str,
-    /// What it left.
+    /// The results.
     pub night: &'a Night,
 }
 
-/// A suite.
+/// The stored results of a suite.
 #[derive(Debug)]
 pub struct Suite {
-    /// Its name.
+    /// The suite's name.
     pub name: String,
-    /// Where it is, from the root of the site.
+    /// The path from the root of the site.
     pub path: String,
-    /// Its last nights.
+    /// The latest suite runs.
     pub trends: Trends,
-    /// How far the last of them is, if it has not ended.
+    /// The progress of the latest suite run, if it is unfinished.
     pub unfinished: Option<SuiteProgress>,
 }
 
-/// All suites, each with what its last nights said; `others` are folders that are no suites.
+/// Renders the list of suites with their latest outcomes. `others` are the directories that are not
+/// suites.
 pub fn suites(suites: &[Suite], others: &[String]) -> String {
     let body = html! {
         (banner("Results", &text::plural(suites.len() as u64, "suite")))
@@ -73,7 +74,7 @@ pub fn suites(suites: &[Suite], others: &[String]) -> String {
 fn suite_row(suite: &Suite) -> Markup {
     let (name, nights) = (&suite.name, &suite.trends.nights);
     let link = |night: &Night| link::to_path(&format!("{name}/{}/index.html", night.name));
-    // Only the last one may still run.
+    // Only the latest suite run can be in progress.
     let unfinished = |at: usize| {
         let unfinished = suite.unfinished.as_ref();
         unfinished.filter(|_| at + 1 == nights.len())
@@ -83,10 +84,10 @@ fn suite_row(suite: &Suite) -> Markup {
             th scope="row" { a href={ (link::to_path(name)) "/" } { (name) } }
             td { @if let Some(last) = nights.last() {
                 a href=(link(last)) { (last.planned.started.format("%Y-%m-%d %H:%M UTC")) }
-                br; small { (index::tally(last, suite.unfinished.as_ref())) }
+                br; small { (index::describe_outcomes(last, suite.unfinished.as_ref())) }
             } }
             td { div.strip { @for (at, night) in nights.iter().enumerate() {
-                @let (label, style) = index::state(&night.cells(), night.exit(), unfinished(at));
+                @let (label, style) = index::status_headline(&night.cells(), night.exit(), unfinished(at));
                 a.v.(style) href=(link(night)) title={ (night.planned.started.format("%Y-%m-%d %H:%M")) ": " (label) } {
                     (label.chars().next().unwrap_or('·'))
                 }
@@ -95,7 +96,7 @@ fn suite_row(suite: &Suite) -> Markup {
     }
 }
 
-/// The nights of a suite.
+/// Renders the page that lists a suite's runs.
 pub fn suite(suite: &Suite) -> String {
     let Suite {
         name, path, trends, ..
@@ -116,22 +117,22 @@ pub fn suite(suite: &Suite) -> String {
         (banner(name, &text::plural(trends.nights.len() as u64, "suite run")))
         main {
             @if let (Some(unfinished), Some(last)) = (&suite.unfinished, trends.nights.last()) {
-                @let (label, style) = index::state(&last.cells(), last.exit(), Some(unfinished));
+                @let (label, style) = index::status_headline(&last.cells(), last.exit(), Some(unfinished));
                 p { "Latest suite run: " a.v.(style) href={ (link::to_path(&last.name)) "/index.html" } { (label) } " "
-                    (index::tally(last, Some(unfinished))) }
+                    (index::describe_outcomes(last, Some(unfinished))) }
             }
             (trends::grid(trends, "", ""))
             @if trends.nights.len() > 1 {
                 h2 { "Compare" }
                 form action="/" { (choice("a", 1)) " with " (choice("b", 0)) " " button { "compare" } }
             }
-            (skipped(&trends.skipped))
+            (unreadable_section(&trends.skipped))
         }
     };
     document(&format!("{name} · schism"), &body).into_string()
 }
 
-/// Two nights or two runs side by side.
+/// Renders two suite runs or two runs side by side.
 pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
     let runs = match (a.night.runs.as_slice(), b.night.runs.as_slice()) {
         ([a], [b]) => Some([&a.result, &b.result]),
@@ -143,7 +144,7 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
                 thead { tr { @for name in head.iter().filter(|name| !name.is_empty()) { th scope="col" { (name) } } } }
                 tbody { @for row in rows { tr {
                     @for (at, part) in row.iter().enumerate() {
-                        @if at == 0 { th scope="row" { (part) } } @else { td.any { (lines(part)) } }
+                        @if at == 0 { th scope="row" { (part) } } @else { td.any { (with_line_breaks(part)) } }
                     }
                 } } }
             } }
@@ -162,35 +163,35 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
             } } }
             h2 { "Cells" }
             (table(["cell", "first", "second", "differences"], compare::cells(a.night, b.night)))
-            @if let Some([there, here]) = runs {
-                @let counts = compare::counts(there, here);
+            @if let Some([first_run, second_run]) = runs {
+                @let counts = compare::counts(first_run, second_run);
                 h2 { "Counts" small { (text::plural(counts.len() as u64, "difference")) } }
                 @if !counts.is_empty() { (table(["count", "first", "second", ""], counts)) }
             } @else {
                 p.muted { "Select a cell to compare the counts of its two runs:" }
                 ul { @for run in &b.night.runs {
-                    @if let Some(there) = a.night.runs.iter().find(|there| there.result.cell == run.result.cell) {
-                        li { a href={ "/?a=" (query(a.path, &there.dir)) "&b=" (query(b.path, &run.dir)) } { (run.result.cell) } }
+                    @if let Some(first_run) = a.night.runs.iter().find(|first_run| first_run.result.cell == run.result.cell) {
+                        li { a href={ "/?a=" (encode_run_path(a.path, &first_run.dir)) "&b=" (encode_run_path(b.path, &run.dir)) } { (run.result.cell) } }
                     }
                 } }
             }
-            (skipped(&[a.night.skipped.clone(), b.night.skipped.clone()].concat()))
+            (unreadable_section(&[a.night.skipped.clone(), b.night.skipped.clone()].concat()))
         }
     };
     document("comparison · schism", &body).into_string()
 }
 
-/// A run of a night, as a part of a query.
-fn query(night: &str, run: &str) -> String {
+/// Encodes the path of a run for a query string.
+fn encode_run_path(night: &str, run: &str) -> String {
     link::to_path(&format!("{night}/{run}"))
 }
 
-/// What stands in several lines.
-fn lines(text: &str) -> Markup {
+/// Renders text with `<br>` between its lines.
+fn with_line_breaks(text: &str) -> Markup {
     html! { @for (at, line) in text.lines().enumerate() { @if at > 0 { br; } (line) } }
 }
 
-/// A folder, and what there is to say of it.
+/// Renders a directory listing, with `about` as its subtitle.
 pub fn folder(path: &str, about: &str, entries: &[Entry]) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let body = html! {
@@ -210,7 +211,7 @@ pub fn folder(path: &str, about: &str, entries: &[Entry]) -> String {
     document(&format!("{name} · schism"), &body).into_string()
 }
 
-/// Why there is nothing to see.
+/// Renders an error page with this reason.
 pub fn refusal(why: &str) -> String {
     let body = html! { (banner("Not available", why)) main { p { a href="/" { "All results" } } } };
     document("not available · schism", &body).into_string()

@@ -10,59 +10,63 @@ use history::{EventRef, History, Kind, Meaning, Outcome, ValueRef};
 use super::text;
 use super::timeline::Timeline;
 
-/// A person reads ten rows.
+/// The most rows that a counterexample shows.
 const ROWS_MAX: usize = 10;
 /// The result of an invocation whose completion has a row of its own.
-const ASKED: &str = "invoked";
+const INVOKED: &str = "invoked";
 
-/// The table.
+/// A counterexample as a table.
 pub struct Story {
-    /// One sentence: what happened that must not happen.
+    /// The violation in one sentence.
     pub summary: String,
     /// The rows, in order of time.
     pub rows: Vec<StoryRow>,
-    /// How many events the checker named beyond those that are shown.
+    /// How many of the checker's events are omitted.
     pub left_out: usize,
-    /// The time of the event that breaks the promise, ns.
-    pub broken_at: Option<u64>,
+    /// The time of the violating event, in ns.
+    pub violated_at: Option<u64>,
 }
 
-/// One row.
+/// One event of a counterexample.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoryRow {
     /// Index of the event in the history; `None` for a fault that was added as context.
     pub event: Option<usize>,
-    /// When, ns.
+    /// The event's time, in ns.
     pub at: u64,
-    /// Who, and through which server.
-    pub who: String,
-    /// What was asked or done.
+    /// The actor, and the server that it used.
+    pub actor: String,
+    /// The request or action.
     pub operation: String,
-    /// What came of it.
+    /// The operation's result.
     pub result: String,
-    /// Who led, as the server of the operation last said.
+    /// The leader that the operation's server last reported.
     pub leader: String,
-    /// Faults in force.
+    /// The active faults.
     pub fault: String,
-    /// What it means here.
+    /// The checker's explanation.
     pub note: String,
-    /// Whether this is the row that breaks the promise.
-    pub breaks: bool,
+    /// Whether this is the violating event.
+    pub is_violation: bool,
 }
 
 impl Story {
-    /// Tells a counterexample; a timeline adds leaders and faults to it.
-    pub fn of(told: &Counterexample, history: &History, timeline: Option<&Timeline>) -> Story {
+    /// Builds the table for a counterexample. A timeline adds leaders and faults.
+    pub fn of(
+        counterexample: &Counterexample,
+        history: &History,
+        timeline: Option<&Timeline>,
+    ) -> Story {
         let mut rows: Vec<StoryRow> = Vec::new();
-        let events: Vec<usize> = told.rows.iter().map(|row| row.event).collect();
-        for row in &told.rows {
+        let events: Vec<usize> = counterexample.rows.iter().map(|row| row.event).collect();
+        for row in &counterexample.rows {
             if row.event >= history.len() {
                 continue;
             }
             let event = history.event(row.event);
             let completion = event.partner().filter(|_| event.kind() == Kind::Invoke);
             let completed_too = completion.filter(|done| events.contains(&done.index()));
-            rows.push(tell(
+            rows.push(event_row(
                 history,
                 event,
                 &row.note,
@@ -74,22 +78,22 @@ impl Story {
             .iter()
             .rposition(|row| row.event.is_some_and(|at| !history.event(at).is_nemesis()));
         if let Some(breaking) = breaking {
-            rows[breaking].breaks = true;
+            rows[breaking].is_violation = true;
         }
-        let broken_at = breaking.map(|at| rows[at].at);
-        let left_out = cut(&mut rows);
+        let violated_at = breaking.map(|at| rows[at].at);
+        let left_out = drop_middle_rows(&mut rows);
         if let Some(timeline) = timeline {
             add_faults(&mut rows, history, timeline);
         }
         Story {
-            summary: text::capitalised(&told.summary),
+            summary: text::capitalised(&counterexample.summary),
             rows,
             left_out,
-            broken_at,
+            violated_at,
         }
     }
 
-    /// What happened to a lock as a story of whole sentences; `None` where no lock is involved.
+    /// Describes a lock counterexample in full sentences; `None` if no lock is involved.
     pub fn prose(&self, history: &History) -> Option<String> {
         let events = || {
             self.rows
@@ -106,20 +110,20 @@ impl Story {
         let mut sentences = Vec::new();
         for row in &self.rows {
             let event = row.event.map(|at| history.event(at));
-            let told = match event {
-                Some(_) if row.result == ASKED => {
-                    format!("{} invoked {}", row.who, row.operation)
+            let sentence = match event {
+                Some(_) if row.result == INVOKED => {
+                    format!("{} invoked {}", row.actor, row.operation)
                 }
                 Some(event) => prose(history, event),
                 None => row.operation.clone(),
             };
-            sentences.push(format!("At {} s {told}.", text::clock(row.at)));
+            sentences.push(format!("At {} s {sentence}.", text::clock(row.at)));
         }
         Some(sentences.join(" "))
     }
 
-    /// The rows as lines of text, without leaders and faults: for terminals. Where times, as
-    /// they are shown, tell nothing apart, the numbers of the events stand in their place.
+    /// The rows as lines for a terminal, without leaders and faults. If all times round to zero,
+    /// event indices are shown instead.
     pub fn lines(&self) -> Vec<String> {
         let is_timed = self
             .rows
@@ -128,7 +132,7 @@ impl Story {
         self.rows
             .iter()
             .map(|row| {
-                let mark = if row.breaks { "✗" } else { " " };
+                let mark = if row.is_violation { "✗" } else { " " };
                 let at = match row.event.filter(|_| !is_timed) {
                     Some(event) => format!("event {event:>6}"),
                     None => format!("{:>8} s", text::clock(row.at)),
@@ -141,11 +145,11 @@ impl Story {
 
 impl StoryRow {
     fn text(&self) -> String {
-        // Its note says who it was, too.
+        // A transaction's note already names the actor.
         if self.operation == text::TRANSACTION && !self.note.is_empty() {
             return self.note.clone();
         }
-        let mut text = format!("{}: {}", self.who, self.operation);
+        let mut text = format!("{}: {}", self.actor, self.operation);
         if !self.result.is_empty() {
             text.push_str(&format!(" → {}", self.result));
         }
@@ -156,7 +160,7 @@ impl StoryRow {
     }
 }
 
-fn tell(
+fn event_row(
     history: &History,
     event: EventRef<'_>,
     note: &str,
@@ -164,7 +168,7 @@ fn tell(
     timeline: Option<&Timeline>,
 ) -> StoryRow {
     let result = match event.kind() {
-        Kind::Invoke if completion_follows => ASKED.to_owned(),
+        Kind::Invoke if completion_follows => INVOKED.to_owned(),
         Kind::Invoke => match event.partner() {
             Some(done) => format!(
                 "{} (after {})",
@@ -182,7 +186,7 @@ fn tell(
     StoryRow {
         event: Some(event.index()),
         at: event.time(),
-        who: text::who(history, event),
+        actor: text::actor(history, event),
         operation: text::operation(history, event),
         result,
         leader: seen
@@ -195,17 +199,17 @@ fn tell(
         fault: timeline
             .map(|timeline| timeline.faults_at(event.time()))
             .unwrap_or_default(),
-        // What a checker says of a fault is what the operation says.
+        // A checker's note on a fault only repeats the operation column.
         note: if event.is_nemesis() && note.starts_with("fault: ") {
             String::new()
         } else {
             text::clip(note)
         },
-        breaks: false,
+        is_violation: false,
     }
 }
 
-/// What an event is in the story of a lock, without its time and its full stop.
+/// Describes an event of a lock counterexample, without its time or a full stop.
 fn prose(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return text::operation(history, event);
@@ -213,18 +217,18 @@ fn prose(history: &History, event: EventRef<'_>) -> String {
     if event.is_observer() {
         return format!(
             "{}: {}",
-            text::who(history, event),
+            text::actor(history, event),
             text::result(history, event)
         );
     }
-    let who = text::who(history, event);
-    let who = who.split(" via ").next().unwrap_or(&who);
+    let actor = text::actor(history, event);
+    let actor = actor.split(" via ").next().unwrap_or(&actor);
     let op = match event.kind() {
         Kind::Invoke => Some(event.op()),
         _ => event.partner().map(EventRef::op),
     };
     let Some(op) = op else {
-        return format!("{who} {}", text::operation(history, event));
+        return format!("{actor} {}", text::operation(history, event));
     };
     let key = text::key(op.invoke);
     let part = |value: Option<ValueRef<'_>>, name: &str| {
@@ -235,7 +239,7 @@ fn prose(history: &History, event: EventRef<'_>) -> String {
             .map(|token| format!(" with token {token}"))
             .unwrap_or_default()
     };
-    let came = match op.outcome() {
+    let outcome = match op.outcome() {
         Outcome::Ok => "and it was accepted".to_owned(),
         Outcome::Fail => {
             format!(
@@ -248,27 +252,28 @@ fn prose(history: &History, event: EventRef<'_>) -> String {
     match (history.header.meaning(op.f()), op.is_ok()) {
         (Meaning::Acquire, true) => {
             format!(
-                "{who} acquired {key}{}",
+                "{actor} acquired {key}{}",
                 with_token(part(op.output(), "token"))
             )
         }
-        (Meaning::Acquire, false) => format!("{who} requested {key}, {came}"),
-        (Meaning::Release, true) => format!("{who} released {key}"),
+        (Meaning::Acquire, false) => format!("{actor} requested {key}, {outcome}"),
+        (Meaning::Release, true) => format!("{actor} released {key}"),
         (Meaning::Guarded, _) if op.input().get("v").is_some() => {
             let v = part(Some(op.input()), "v").unwrap_or_default();
             let token = with_token(part(Some(op.input()), "token"));
-            format!("{who} wrote {key} = {v}{token}, {came}")
+            format!("{actor} wrote {key} = {v}{token}, {outcome}")
         }
         _ => format!(
-            "{who}: {}, {}",
+            "{actor}: {}, {}",
             text::operation(history, event),
             text::result(history, event)
         ),
     }
 }
 
-/// Keeps the first rows and the last ones, and always the breaking one, which is near the end.
-fn cut(rows: &mut Vec<StoryRow>) -> usize {
+/// Drops middle rows down to the limit, and returns how many. The violating row is near the end, so
+/// it stays.
+fn drop_middle_rows(rows: &mut Vec<StoryRow>) -> usize {
     let left_out = rows.len().saturating_sub(ROWS_MAX);
     if left_out > 0 {
         let head = ROWS_MAX / 3;
@@ -277,7 +282,7 @@ fn cut(rows: &mut Vec<StoryRow>) -> usize {
     left_out
 }
 
-/// Adds beginnings and ends of faults between the first row and the last, as far as there is room.
+/// Adds the begins and ends of faults between the first row and the last, while there is room.
 fn add_faults(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) {
     let (Some(first), Some(last)) = (
         rows.first().map(|row| row.at),
@@ -285,7 +290,7 @@ fn add_faults(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) 
     ) else {
         return;
     };
-    let told: Vec<(Option<u64>, &str)> = rows
+    let listed: Vec<(Option<u64>, &str)> = rows
         .iter()
         .filter_map(|row| Some(history.event(row.event?)))
         .filter(|event| event.is_nemesis())
@@ -304,20 +309,20 @@ fn add_faults(rows: &mut Vec<StoryRow>, history: &History, timeline: &Timeline) 
             .into_iter()
             .flatten()
         {
-            let is_told = told.contains(&(Some(band.id), phase));
-            if rows.len() >= ROWS_MAX || at < first || at > last || is_told {
+            let is_listed = listed.contains(&(Some(band.id), phase));
+            if rows.len() >= ROWS_MAX || at < first || at > last || is_listed {
                 continue;
             }
             rows.push(StoryRow {
                 event: None,
                 at,
-                who: "harness".to_owned(),
+                actor: "harness".to_owned(),
                 operation: format!("{} of {} {word}", band.fault, band.target),
                 result: "verified".to_owned(),
                 leader: String::new(),
                 fault: format!("#{}", band.id),
                 note: String::new(),
-                breaks: false,
+                is_violation: false,
             });
         }
     }

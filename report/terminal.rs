@@ -17,11 +17,11 @@ use crate::story::Story;
 use crate::{Cell, sentence, text};
 use checkers::Count;
 
-/// Tables are no wider than this where nobody says how wide the terminal is.
+/// The table width if the terminal's width is unknown.
 pub const WIDTH_DEFAULT: usize = 100;
-/// On a terminal that is narrower, a table cannot be read, and a list is printed instead.
+/// A narrower terminal gets a list instead of a table.
 const TABLE_WIDTH_MIN: usize = 72;
-/// The id of a cell that is longer is broken after its last `/`.
+/// A longer cell id is wrapped after its last `/`.
 const CELL_CHARS_MAX: usize = 26;
 /// Counts beyond this length are left to the reports.
 const COUNTS_CHARS_MAX: usize = 60;
@@ -33,9 +33,10 @@ pub fn width() -> usize {
     })
 }
 
-/// A table of this width at most; the widest columns give way first, and words are broken last.
+/// Renders a table within `width`. The widest columns shrink first, and words are split only as a
+/// last resort.
 pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>, width: usize) -> String {
-    /// What a column takes besides its text.
+    /// The width of a column's border and padding.
     const BORDER: usize = 3;
     let head = head.iter().map(|&title| title.to_owned()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(head).chain(rows).collect();
@@ -62,13 +63,12 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>, width: 
     let mut table = Builder::new();
     for row in rows {
         let cells = row.iter().zip(&widths);
-        table.push_record(cells.map(|(cell, &width)| textwrap::fill(cell, whole_words(width))));
+        table.push_record(cells.map(|(cell, &width)| textwrap::fill(cell, wrap_options(width))));
     }
     format!("{}\n", table.build().with(Border::rounded()))
 }
 
-/// One line for each row: the first cell is a name, the rest follows it. What does not fit into
-/// `width` is cut.
+/// Renders one line per row: an aligned name, then the other cells. Lines are truncated to `width`.
 pub fn list(rows: &[Vec<String>], width: Option<usize>) -> String {
     let longest = rows.iter().map(|row| display_width(&row[0])).max();
     let names = longest.unwrap_or(0);
@@ -76,7 +76,7 @@ pub fn list(rows: &[Vec<String>], width: Option<usize>) -> String {
         let line = format!("{:names$}  {}", row[0], row[1..].join("; "));
         match width {
             Some(width) if display_width(&line) > width => {
-                let lines = textwrap::wrap(&line, whole_words(width.saturating_sub(2).max(1)));
+                let lines = textwrap::wrap(&line, wrap_options(width.saturating_sub(2).max(1)));
                 format!("{} …\n", lines[0])
             }
             _ => format!("{line}\n"),
@@ -85,42 +85,42 @@ pub fn list(rows: &[Vec<String>], width: Option<usize>) -> String {
     rows.iter().map(line).collect()
 }
 
-/// Lines of this width, in which `--a-flag` stays one word.
-fn whole_words(width: usize) -> textwrap::Options<'static> {
+/// Wrapping options that do not split at hyphens, so that `--a-flag` stays one word.
+fn wrap_options(width: usize) -> textwrap::Options<'static> {
     textwrap::Options::new(width).word_splitter(textwrap::WordSplitter::NoHyphenation)
 }
 
-/// Text in lines of this width at most, two blanks before each.
-fn indented(text: &str, width: usize) -> String {
-    let indent = whole_words(width)
+/// Wraps text to `width`, indented by two spaces.
+fn wrap_indented(text: &str, width: usize) -> String {
+    let indent = wrap_options(width)
         .initial_indent("  ")
         .subsequent_indent("  ");
     format!("{}\n", textwrap::fill(text, indent))
 }
 
-/// The table of a suite: one row a cell, its result and the evidence for it. What somebody should
-/// look at stands last, where a terminal stops and where the end of a log is read.
+/// Renders a suite as a table with each cell's result and evidence. Failures come last, where they
+/// stay visible in a terminal or at the end of a log.
 pub fn suite(cells: &[Cell<'_>], width: usize) -> String {
-    let place = common_place(cells);
+    let parent = common_parent(cells);
     let mut cells: Vec<&Cell<'_>> = cells.iter().collect();
     cells.sort_by_key(|cell| cell.run.counts_as().urgency());
     let mut out = if width < TABLE_WIDTH_MIN {
         let items = cells
             .iter()
-            .map(|cell| suite_item(cell, width, place.is_none()));
+            .map(|cell| suite_item(cell, width, parent.is_none()));
         items.collect()
     } else {
-        let rows = cells.iter().map(|cell| suite_row(cell, place.is_none()));
+        let rows = cells.iter().map(|cell| suite_row(cell, parent.is_none()));
         let head = ["cell", "result", "took", "evidence"];
         table(&head, rows, width)
     };
-    if let Some(place) = place {
-        out.push_str(&format!("each run is stored in {place}<cell>\n"));
+    if let Some(parent) = parent {
+        out.push_str(&format!("each run is stored in {parent}<cell>\n"));
     }
     out
 }
 
-/// Like [`suite`], but a passing cell gets one line, followed only by what qualifies the pass.
+/// Like [`suite`], but a passing cell gets one line, followed only by its caveats.
 pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
     let (mut out, mut others) = (String::new(), Vec::new());
     for &Cell { run, dir } in cells {
@@ -131,7 +131,7 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
         let (id, evidence) = (text::printable(&run.cell), sentence::brief_evidence(run));
         out.push_str(&format!("{}  {id}: {evidence}\n", label(run)));
         for caveat in caveats(run) {
-            out.push_str(&indented(&text::printable(&caveat), width));
+            out.push_str(&wrap_indented(&text::printable(&caveat), width));
         }
     }
     if !others.is_empty() {
@@ -140,8 +140,8 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
     out
 }
 
-/// What becomes of cells, one and more of them, in the order in which a summary counts them.
-const FATES: [(&str, &str); 7] = [
+/// The singular and plural names of the summary's categories, in order.
+const CATEGORIES: [(&str, &str); 7] = [
     ("passed", "passed"),
     ("expected violation", "expected violations"),
     ("known violation", "known violations"),
@@ -151,10 +151,10 @@ const FATES: [(&str, &str); 7] = [
     ("failed", "failed"),
 ];
 
-/// A night in one line: `PASSED: 7 passed, 4 expected violations, 0 failed (1m24s)`. So many cells
-/// are `absent`: they left nothing.
+/// Summarizes a suite run in one line: `PASSED: 7 passed, 4 expected violations, 0 failed (1m24s)`.
+/// `absent` is the number of cells without a result.
 pub fn summary(runs: &[&RunResult], absent: usize, exit: Exit) -> String {
-    let fate = |run: &RunResult| match run.counts_as() {
+    let category = |run: &RunResult| match run.counts_as() {
         Outcome::Passed if run.outcome == Outcome::Passed => 0,
         Outcome::Passed => 1,
         Outcome::KnownViolation => 2,
@@ -164,12 +164,12 @@ pub fn summary(runs: &[&RunResult], absent: usize, exit: Exit) -> String {
     };
     let mut numbers = [0, 0, 0, 0, 0, absent, 0];
     for run in runs {
-        numbers[fate(run)] += 1;
+        numbers[category(run)] += 1;
     }
-    let always = |fate| fate == 0 || fate == FATES.len() - 1;
-    let counted = numbers.iter().zip(FATES).enumerate();
+    let always = |category| category == 0 || category == CATEGORIES.len() - 1;
+    let counted = numbers.iter().zip(CATEGORIES).enumerate();
     let parts: Vec<String> = counted
-        .filter(|(fate, (number, _))| **number > 0 || always(*fate))
+        .filter(|(category, (number, _))| **number > 0 || always(*category))
         .map(|(_, (number, (one, more)))| {
             format!("{number} {}", if *number == 1 { one } else { more })
         })
@@ -180,12 +180,12 @@ pub fn summary(runs: &[&RunResult], absent: usize, exit: Exit) -> String {
         _ => "bad",
     };
     let word = exit.word().replace('-', " ").to_uppercase();
-    let took = took(runs);
-    format!("{}: {} ({took})", painted(&word, style), parts.join(", "))
+    let took = total_duration(runs);
+    format!("{}: {} ({took})", colorize(&word, style), parts.join(", "))
 }
 
-/// From the begin of the first run to the end of the last: `1m24s`.
-fn took(runs: &[&RunResult]) -> String {
+/// The time from the start of the first run to the end of the last: `1m24s`.
+fn total_duration(runs: &[&RunResult]) -> String {
     let began = runs.iter().map(|run| run.started).min();
     let ended = runs.iter().map(|run| run.ended()).max();
     let seconds = began.zip(ended);
@@ -196,16 +196,16 @@ fn took(runs: &[&RunResult]) -> String {
     }
 }
 
-/// Where all runs lie, each in a folder with the name of its cell; `None` if they do not.
-fn common_place<'a>(cells: &[Cell<'a>]) -> Option<&'a str> {
-    let place = |cell: &Cell<'a>| {
-        let place = cell.dir.strip_suffix(cell.run.cell.as_str())?;
-        (place.is_empty() || place.ends_with('/')).then_some(place)
+/// The common parent directory of the runs, if each is stored under its cell id.
+fn common_parent<'a>(cells: &[Cell<'a>]) -> Option<&'a str> {
+    let parent = |cell: &Cell<'a>| {
+        let parent = cell.dir.strip_suffix(cell.run.cell.as_str())?;
+        (parent.is_empty() || parent.ends_with('/')).then_some(parent)
     };
-    let first = place(cells.first()?)?;
+    let first = parent(cells.first()?)?;
     cells
         .iter()
-        .all(|cell| place(cell) == Some(first))
+        .all(|cell| parent(cell) == Some(first))
         .then_some(first)
 }
 
@@ -234,16 +234,16 @@ fn suite_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
         run.system.name,
         text::span_ms(run.duration_ms)
     );
-    let rest = indented(&format!("{on}\n{}", evidence(cell, with_dir)), width);
+    let rest = wrap_indented(&format!("{on}\n{}", evidence(cell, with_dir)), width);
     format!("{}  {}\n{rest}", label(run), run.cell)
 }
 
 fn label(run: &RunResult) -> String {
     let label = Label::of(run);
-    painted(&label.to_string(), label.style)
+    colorize(&label.to_string(), label.style)
 }
 
-/// What a result rests on; for one that is no pass, the sentence first.
+/// The evidence for a result, preceded by its summary unless it is a pass.
 fn evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     let run = cell.run;
     let mut lines = Vec::new();
@@ -251,7 +251,7 @@ fn evidence(cell: &Cell<'_>, with_dir: bool) -> String {
         lines.push(text::clip(&run.sentence));
     }
     lines.push(sentence::brief_evidence(run));
-    lines.extend(key_counts(run));
+    lines.extend(deciding_counts(run));
     lines.extend(caveats(run));
     if with_dir {
         lines.push(cell.dir.to_owned());
@@ -279,18 +279,18 @@ fn caveats(run: &RunResult) -> Vec<String> {
     lines
 }
 
-/// The counts of the property that decided.
-fn key_counts(run: &RunResult) -> Option<String> {
+/// The counts of the first violated assertion, or else of the first assertion.
+fn deciding_counts(run: &RunResult) -> Option<String> {
     let mut asserted = run.properties.iter().filter(|property| property.asserted);
     let first = asserted.clone().next()?;
     let decided = asserted.find(|property| property.checked.verdict == Verdict::Invalid);
     let property = decided.unwrap_or(first);
-    let counts = shortened(&property.checked.counts);
+    let counts = truncate_counts(&property.checked.counts);
     (!counts.is_empty()).then(|| format!("{}: {counts}", property.name))
 }
 
 /// The first counts, as many as fit.
-fn shortened(counts: &[Count]) -> String {
+fn truncate_counts(counts: &[Count]) -> String {
     let fits = |number: &usize| {
         *number == 1 || counts::in_words(&counts[..*number]).len() <= COUNTS_CHARS_MAX
     };
@@ -299,11 +299,12 @@ fn shortened(counts: &[Count]) -> String {
     format!("{}{rest}", counts::in_words(&counts[..number]))
 }
 
-/// The table of what checkers said about a history: property, whether it is asserted, the result.
+/// Renders checker results as a table. Each row is a property's name, whether it is asserted, and
+/// its result.
 pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
     if width < TABLE_WIDTH_MIN {
         let item = |&(name, asserted, checked): &(&str, bool, &Checked)| {
-            let rest = indented(&findings(checked), width);
+            let rest = wrap_indented(&checker_details(checked), width);
             format!("{}  {name}\n{rest}", verdict(checked, asserted))
         };
         return rows.iter().map(item).collect();
@@ -312,17 +313,17 @@ pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
         vec![
             name.to_owned(),
             verdict(checked, asserted),
-            findings(checked),
+            checker_details(checked),
         ]
     });
     let head = ["property", "verdict", "evidence"];
     table(&head, records, width)
 }
 
-/// What was found and counted, what there is to say besides, and by which parameters, in lines.
-fn findings(checked: &Checked) -> String {
+/// A checker's finding, counts, notes and parameters, one per line.
+fn checker_details(checked: &Checked) -> String {
     let notes = checked.notes.iter().map(|note| text::clip(note));
-    let lines: Vec<String> = found(checked)
+    let lines: Vec<String> = finding_summary(checked)
         .into_iter()
         .chain([counts::in_words(&checked.counts)])
         .chain(notes)
@@ -332,10 +333,10 @@ fn findings(checked: &Checked) -> String {
     text::printable(&lines.join("\n")).into_owned()
 }
 
-/// The first violation, or why it is not known whether there is one.
-fn found(checked: &Checked) -> Option<String> {
+/// The counterexample's summary, or the reason for an unknown verdict.
+fn finding_summary(checked: &Checked) -> Option<String> {
     match (&checked.counterexample, &checked.verdict) {
-        (Some(told), _) => Some(text::clip(&told.summary)),
+        (Some(counterexample), _) => Some(text::clip(&counterexample.summary)),
         (None, Verdict::Unknown(reason)) => Some(text::clip(&reason.to_string())),
         _ => None,
     }
@@ -344,21 +345,21 @@ fn found(checked: &Checked) -> Option<String> {
 fn verdict(checked: &Checked, asserted: bool) -> String {
     let sign = text::sign(&checked.verdict);
     match &checked.verdict {
-        Verdict::Valid => painted(&format!("{sign} no violation"), "good"),
-        Verdict::Invalid if asserted => painted(&format!("{sign} VIOLATED"), "bad"),
-        Verdict::Invalid => painted(&format!("{sign} violated, not asserted"), "dull"),
-        Verdict::Unknown(_) => painted(&format!("{sign} unknown"), "warn"),
+        Verdict::Valid => colorize(&format!("{sign} no violation"), "good"),
+        Verdict::Invalid if asserted => colorize(&format!("{sign} VIOLATED"), "bad"),
+        Verdict::Invalid => colorize(&format!("{sign} violated, not asserted"), "dull"),
+        Verdict::Unknown(_) => colorize(&format!("{sign} unknown"), "warn"),
     }
 }
 
-/// A counterexample in at most ten lines and one for its summary.
-pub fn story(told: &Counterexample, history: &History) -> String {
-    let story = Story::of(told, history, None);
+/// Renders a counterexample: its summary and at most ten events.
+pub fn story(counterexample: &Counterexample, history: &History) -> String {
+    let story = Story::of(counterexample, history, None);
     let mut out = format!("{}\n", text::printable(&story.summary));
     for (line, row) in story.lines().iter().zip(&story.rows) {
         let line = text::printable(line);
-        if row.breaks {
-            out.push_str(&painted(&line, "bad"));
+        if row.is_violation {
+            out.push_str(&colorize(&line, "bad"));
         } else {
             out.push_str(&line);
         }
@@ -373,7 +374,7 @@ pub fn story(told: &Counterexample, history: &History) -> String {
     out
 }
 
-fn painted(text: &str, class: &str) -> String {
+fn colorize(text: &str, class: &str) -> String {
     let colour = match class {
         "good" => AnsiColor::Green,
         "bad" => AnsiColor::Red,
@@ -394,12 +395,12 @@ mod tests {
     use super::*;
     use crate::fixtures;
 
-    fn plain(text: &str) -> String {
+    fn strip_colours(text: &str) -> String {
         anstream::adapter::strip_str(text).to_string()
     }
 
-    fn widest(text: &str) -> usize {
-        plain(text)
+    fn max_line_width(text: &str) -> usize {
+        strip_colours(text)
             .lines()
             .map(|line| line.chars().count())
             .max()
@@ -418,14 +419,18 @@ mod tests {
             .collect();
         for width in [40, 72, 100, 160] {
             let table = suite(&cells, width);
-            assert!(widest(&table) <= width, "{width}:\n{}", plain(&table));
-            let table = plain(&table).replace('\n', " ");
+            assert!(
+                max_line_width(&table) <= width,
+                "{width}:\n{}",
+                strip_colours(&table)
+            );
+            let table = strip_colours(&table).replace('\n', " ");
             for part in ["VIOLATION", "passed", "INCONCLUSIVE", "HARNESS"] {
                 assert!(table.contains(part), "{width}: {part} is not in:\n{table}");
             }
         }
         assert_ne!(
-            plain(&suite(&cells, 100)),
+            strip_colours(&suite(&cells, 100)),
             suite(&cells, 100),
             "colours are there to strip"
         );
@@ -434,7 +439,7 @@ mod tests {
     #[test]
     fn a_pass_takes_one_line_but_keeps_its_caveats() {
         let (mut run, _) = fixtures::frozen_holder();
-        let brief = |run: &RunResult| plain(&brief_suite(&[Cell { run, dir: "x" }], 100));
+        let brief = |run: &RunResult| strip_colours(&brief_suite(&[Cell { run, dir: "x" }], 100));
         assert!(brief(&run).contains("evidence"));
         (run.outcome, run.as_expected) = (Outcome::Passed, None);
         run.faults.clear();
@@ -449,16 +454,16 @@ mod tests {
     #[test]
     fn the_last_line_counts_every_cell_once() {
         let (violated, _) = fixtures::frozen_holder();
-        let mut wanted = violated.clone();
-        wanted.as_expected = Some(true);
-        wanted.started += chrono::TimeDelta::seconds(70);
-        wanted.duration_ms = 14_500;
-        let line = plain(&summary(&[&wanted, &violated], 1, Exit::Violation));
+        let mut expected = violated.clone();
+        expected.as_expected = Some(true);
+        expected.started += chrono::TimeDelta::seconds(70);
+        expected.duration_ms = 14_500;
+        let line = strip_colours(&summary(&[&expected, &violated], 1, Exit::Violation));
         assert_eq!(
             line,
             "VIOLATION: 0 passed, 1 expected violation, 1 unfinished, 1 failed (1m24s)"
         );
-        let line = plain(&summary(&[&wanted, &wanted], 0, Exit::Passed));
+        let line = strip_colours(&summary(&[&expected, &expected], 0, Exit::Passed));
         assert_eq!(
             line,
             "PASSED: 0 passed, 2 expected violations, 0 failed (14s)"
@@ -466,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn properties_say_verdict_counts_and_sentence() {
+    fn the_property_table_shows_verdicts_and_notes_within_its_width() {
         let (mut run, _) = fixtures::frozen_holder();
         run.properties[0].checked.notes = vec!["one assumption".to_owned()];
         let rows: Vec<(&str, bool, &Checked)> = run
@@ -476,27 +481,34 @@ mod tests {
             .collect();
         for width in [50, 120] {
             let table = properties(&rows, width);
-            assert!(widest(&table) <= width, "{width}:\n{}", plain(&table));
+            assert!(
+                max_line_width(&table) <= width,
+                "{width}:\n{}",
+                strip_colours(&table)
+            );
             for part in [
                 "✗ VIOLATED",
                 "stale-writes",
                 "no violation",
                 "one assumption",
             ] {
-                assert!(plain(&table).contains(part), "{part} is not in:\n{table}");
+                assert!(
+                    strip_colours(&table).contains(part),
+                    "{part} is not in:\n{table}"
+                );
             }
         }
     }
 
     #[test]
-    fn a_story_marks_the_line_that_breaks_the_promise() {
+    fn a_counterexample_marks_the_violating_line() {
         let (run, history) = fixtures::frozen_holder();
-        let told = run.properties[0]
+        let counterexample = run.properties[0]
             .checked
             .counterexample
             .as_ref()
             .expect("it is a violation");
-        let story = plain(&story(told, &history));
+        let story = strip_colours(&story(counterexample, &history));
         assert!(story.lines().count() <= 11, "{story}");
         let marked: Vec<&str> = story.lines().filter(|line| line.starts_with('✗')).collect();
         assert_eq!(marked.len(), 1, "{story}");

@@ -10,7 +10,7 @@ use history::{
 };
 use serde_json::Value;
 
-/// Longer texts of a run are cut, so that one huge error cannot make a report unreadable.
+/// Longer texts are truncated, so that one huge error cannot make a report unreadable.
 const TEXT_CHARS_MAX: usize = 600;
 const VALUE_CHARS_MAX: usize = 60;
 
@@ -18,8 +18,8 @@ const VALUE_CHARS_MAX: usize = 60;
 pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             out.push(',');
         }
         out.push(digit);
@@ -69,24 +69,24 @@ pub fn span_ms(ms: u64) -> String {
     span(ms.saturating_mul(1_000_000))
 }
 
-/// The text with its control characters written out, so that a terminal shows them and does not
-/// obey: histories and logs may hold anything. Ends of lines stay.
+/// Escapes control characters other than newlines, so that untrusted text from histories and logs
+/// cannot control the terminal.
 pub fn printable(text: &str) -> Cow<'_, str> {
-    let is_odd = |c: char| {
-        let turns_the_text = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        c.is_control() && c != '\n' || turns_the_text
+    let needs_escape = |c: char| {
+        let is_bidi_control = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        c.is_control() && c != '\n' || is_bidi_control
     };
-    if !text.contains(is_odd) {
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
-    let written = text.chars().map(|c| match is_odd(c) {
+    let written = text.chars().map(|c| match needs_escape(c) {
         true => c.escape_default().to_string(),
         false => c.to_string(),
     });
     Cow::Owned(written.collect())
 }
 
-/// The text, cut if it is very long, and the cut said.
+/// Truncates a very long text, and appends its full length.
 pub fn clip(text: &str) -> String {
     clip_at(text, TEXT_CHARS_MAX)
 }
@@ -98,27 +98,27 @@ fn clip_at(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// Parameters by which the harness says which process is whose: of no use to a reader.
+/// Harness parameters that are of no use to a reader.
 const INTERNAL: &[&str] = &["threads", "clients", "functions"];
 
-/// `checker parameters: initial = 0` for those that were given, nothing if none was.
+/// Formats the explicit parameters as `checker parameters: initial = 0`; empty if there are none.
 pub fn parameters(settings: &[Setting]) -> String {
-    match listed(settings, true).as_str() {
+    match format_settings(settings, true).as_str() {
         "" => String::new(),
         given => format!("checker parameters: {given}"),
     }
 }
 
-/// The same with those that were not given: `; by default drift_ms = 0`.
+/// Like [`parameters`], followed by the defaults: `; by default drift_ms = 0`.
 pub fn all_parameters(settings: &[Setting]) -> String {
-    match (parameters(settings), listed(settings, false)) {
+    match (parameters(settings), format_settings(settings, false)) {
         (given, rest) if rest.is_empty() => given,
         (given, rest) if given.is_empty() => format!("checker parameters: by default {rest}"),
         (given, rest) => format!("{given}; by default {rest}"),
     }
 }
 
-fn listed(settings: &[Setting], given: bool) -> String {
+fn format_settings(settings: &[Setting], given: bool) -> String {
     let shown = settings
         .iter()
         .filter(|setting| setting.given == given && !INTERNAL.contains(&setting.name.as_str()))
@@ -139,7 +139,7 @@ pub fn capitalised(text: &str) -> String {
     })
 }
 
-/// The sign of a verdict, so that colour is never the only one.
+/// The symbol for a verdict, so that colour is never the only cue.
 pub fn sign(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "✓",
@@ -148,14 +148,14 @@ pub fn sign(verdict: &Verdict) -> &'static str {
     }
 }
 
-/// A value in words, cut where it gets long.
+/// Formats a value, truncated if it is long.
 pub fn value(value: ValueRef<'_>) -> String {
     let text = value.in_words();
     clip_at(&text, VALUE_CHARS_MAX)
 }
 
-/// The client node of a process: its own name if it is a node's, else what the header's `clients`
-/// says; `None` if nobody says.
+/// The client node of a process, from the header's `clients` or else the process's name; `None` if
+/// it is unknown.
 pub fn client_node<'h>(history: &'h History, process: &'h Process) -> Option<&'h str> {
     let clients = history
         .header
@@ -171,8 +171,9 @@ pub fn client_node<'h>(history: &'h History, process: &'h Process) -> Option<&'h
     }
 }
 
-/// Who did it and through which server: `c1 via n1`, `c1 (process 7)`, `harness`, `n2, observed`.
-pub fn who(history: &History, event: EventRef<'_>) -> String {
+/// The actor of an event and the server that it used: `c1 via n1`, `c1 (process 7)`, `harness`,
+/// `n2, observed`.
+pub fn actor(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return "harness".to_owned();
     }
@@ -200,11 +201,11 @@ pub fn who(history: &History, event: EventRef<'_>) -> String {
     }
 }
 
-/// What a transaction is called: what it did is longer than a line, and a checker says what of it
-/// matters.
+/// The label for a transaction. Its operations do not fit on a line, so the checker's note gives
+/// the relevant ones.
 pub const TRANSACTION: &str = "transaction";
 
-/// The key of an event: `L`, `key 4` where it is no name, nothing for none.
+/// Formats an event's key: `L`, `key 4` if it is not a string, or empty if there is none.
 pub fn key(event: EventRef<'_>) -> String {
     match event.key() {
         None => String::new(),
@@ -213,7 +214,8 @@ pub fn key(event: EventRef<'_>) -> String {
     }
 }
 
-/// What an event says or asks for: `acquire L, ttl 3 s`, `freeze of c1 begins`, `says leader n1`.
+/// Describes an event's request or action: `acquire L, ttl 3 s`, `freeze of c1 begins`, `leader
+/// query`.
 pub fn operation(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         return fault_event(event);
@@ -231,12 +233,12 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
             other => other.to_owned(),
         };
     }
-    let asked = event
+    let request = event
         .partner()
         .filter(|_| event.kind() != Kind::Invoke)
         .unwrap_or(event);
     let key = key(event);
-    let input = asked.value();
+    let input = request.value();
     if input.as_txn().is_some() {
         return TRANSACTION.to_owned();
     }
@@ -249,7 +251,7 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
             Some(ttl) => format!("{f} {key}, ttl {}", span_ms(ttl)),
             None => format!("{f} {key}"),
         },
-        Meaning::Guarded => guarded(f, &key, input),
+        Meaning::Guarded => describe_guarded_request(f, &key, input),
         Meaning::Write | Meaning::Add if !key.is_empty() => format!("{f} {key} = {}", value(input)),
         Meaning::CompareAndSet => {
             match input.as_list().map(Iterator::collect::<Vec<_>>).as_deref() {
@@ -260,11 +262,11 @@ pub fn operation(history: &History, event: EventRef<'_>) -> String {
         _ if input.is_null() => format!("{f} {key}"),
         _ => format!("{f} {key} {}", value(input)),
     };
-    tidy(&text)
+    normalize_spaces(&text)
 }
 
-/// What is asked of a resource that looks at fencing tokens: what has a value writes it.
-fn guarded(f: &str, key: &str, input: ValueRef<'_>) -> String {
+/// Describes a request to the protected resource. A request with a value is a write.
+fn describe_guarded_request(f: &str, key: &str, input: ValueRef<'_>) -> String {
     let mut text = match input.get("v") {
         Some(v) => format!("write {key} = {}", value(v)),
         None => format!("{f} {key}"),
@@ -285,10 +287,10 @@ fn fault_event(event: EventRef<'_>) -> String {
         Some("end") => "is healed",
         _ => "",
     };
-    tidy(&format!("{} {target} {phase}", event.f()))
+    normalize_spaces(&format!("{} {target} {phase}", event.f()))
 }
 
-/// The names of what a fault struck: `c1, n1`.
+/// Formats a fault's targets: `c1, n1`.
 pub fn targets(target: ValueRef<'_>) -> String {
     match target.as_list() {
         Some(names) => names.map(value).collect::<Vec<_>>().join(", "),
@@ -296,7 +298,7 @@ pub fn targets(target: ValueRef<'_>) -> String {
     }
 }
 
-/// What came of it: `ok, token 33`, `refused: stale-token`, `leader n1, term 5`.
+/// Describes an event's result: `ok, token 33`, `refused: stale-token`, `leader n1, term 5`.
 pub fn result(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
         let verified = event.value().get("verified").and_then(ValueRef::as_bool);
@@ -307,7 +309,7 @@ pub fn result(history: &History, event: EventRef<'_>) -> String {
         };
     }
     if event.is_observer() {
-        return observed(event);
+        return observer_result(event);
     }
     if event.is_unasked() {
         return String::new();
@@ -322,7 +324,7 @@ pub fn result(history: &History, event: EventRef<'_>) -> String {
     op_result(history, op)
 }
 
-fn observed(event: EventRef<'_>) -> String {
+fn observer_result(event: EventRef<'_>) -> String {
     if let Some(error) = event.error() {
         return format!("no response: {}", clip_at(error, VALUE_CHARS_MAX));
     }
@@ -369,7 +371,10 @@ fn op_result(history: &History, op: Op<'_>) -> String {
     let error = op.error().map(|error| clip_at(error, VALUE_CHARS_MAX));
     match op.outcome() {
         OpOutcome::Ok if op.input().as_txn().is_some() => "ok".to_owned(),
-        OpOutcome::Ok => match op.output().map(|output| answer(history, op, output)) {
+        OpOutcome::Ok => match op
+            .output()
+            .map(|output| describe_response(history, op, output))
+        {
             Some(text) if !text.is_empty() => format!("ok, {text}"),
             _ => "ok".to_owned(),
         },
@@ -385,8 +390,8 @@ fn op_result(history: &History, op: Op<'_>) -> String {
     }
 }
 
-/// The interesting part of an answer: what the question did not say already.
-fn answer(history: &History, op: Op<'_>, output: ValueRef<'_>) -> String {
+/// Describes the parts of a response that do not repeat the request.
+fn describe_response(history: &History, op: Op<'_>, output: ValueRef<'_>) -> String {
     let reads = history.header.meaning(op.f()) == Meaning::Read;
     if output.is_null() {
         return if reads { "null" } else { "" }.to_owned();
@@ -397,7 +402,7 @@ fn answer(history: &History, op: Op<'_>, output: ValueRef<'_>) -> String {
     let Some(entries) = output.as_map() else {
         return value(output);
     };
-    // A lock without tokens: the harness counted its grants.
+    // For a lock without tokens, the harness numbers the grants.
     let is_numbered = output.get(NUMBERED).is_some();
     let parts: Vec<String> = entries
         .filter(|(name, part)| op.input().get(name) != Some(*part) && *name != NUMBERED)
@@ -409,7 +414,7 @@ fn answer(history: &History, op: Op<'_>, output: ValueRef<'_>) -> String {
     clip_at(&parts.join(", "), VALUE_CHARS_MAX)
 }
 
-fn tidy(text: &str) -> String {
+fn normalize_spaces(text: &str) -> String {
     text.split_whitespace()
         .collect::<Vec<_>>()
         .join(" ")
@@ -466,10 +471,10 @@ mod tests {
     }
 
     #[test]
-    fn operations_are_told_in_words() {
+    fn events_are_described_by_actor_operation_and_result() {
         let process = || Process::Name("c1".to_owned());
         let event = |kind, f: &str, value| Event::new(0, process(), kind, f, value);
-        let observed = |f: &str, value| {
+        let observer_result = |f: &str, value| {
             Event::new(0, Process::observer(), Kind::Info, f, value).with_node("n3")
         };
         let history: History = [
@@ -492,20 +497,20 @@ mod tests {
                 "freeze",
                 json!({"id": 1, "phase": "begin", "target": "c1", "verified": false}),
             ),
-            observed("leader", json!({"leader": "n1", "term": 4})),
-            observed("exit", json!({"service": "db", "how": "signal 6"})),
-            observed(
+            observer_result("leader", json!({"leader": "n1", "term": 4})),
+            observer_result("exit", json!({"service": "db", "how": "signal 6"})),
+            observer_result(
                 "log",
                 json!({"file": "db.log", "lines": 7000, "looked_for": ["a", "b"], "found": []}),
             ),
         ]
         .into_iter()
         .collect();
-        let told: Vec<(String, String, String)> = history
+        let described: Vec<(String, String, String)> = history
             .events()
             .map(|event| {
                 (
-                    who(&history, event),
+                    actor(&history, event),
                     operation(&history, event),
                     result(&history, event),
                 )
@@ -529,10 +534,14 @@ mod tests {
                 "7,000 lines, 0 of 2 patterns found",
             ),
         ];
-        assert_eq!(told.len(), expected.len());
-        for (told, expected) in told.iter().zip(expected) {
+        assert_eq!(described.len(), expected.len());
+        for (described, expected) in described.iter().zip(expected) {
             assert_eq!(
-                (told.0.as_str(), told.1.as_str(), told.2.as_str()),
+                (
+                    described.0.as_str(),
+                    described.1.as_str(),
+                    described.2.as_str()
+                ),
                 expected
             );
         }

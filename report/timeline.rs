@@ -17,7 +17,7 @@ use crate::result::RunResult;
 pub use bands::Band;
 pub use leaders::{Gap, Leadership, describe as describe_gaps};
 
-/// Everything about a run that has a place in time.
+/// The faults, leaders and lock holders of a run over time.
 pub struct Timeline {
     /// The end of the time axis, ns since the run began.
     pub end: u64,
@@ -31,9 +31,9 @@ pub struct Timeline {
     pub holders_left_out: usize,
     /// The leaderships that were seen, in order.
     pub leaderships: Vec<Leadership>,
-    /// The times between them.
+    /// The gaps between leaderships.
     pub gaps: Vec<Gap>,
-    /// The usual time between two questions to one node, ns; 0 if nobody was asked.
+    /// The typical interval between two polls of a node, in ns; 0 if no node was polled.
     pub sampling: u64,
     views: Vec<leaders::Views>,
 }
@@ -42,47 +42,47 @@ pub struct Timeline {
 pub struct Lane {
     /// The node, or the client and its lock.
     pub name: String,
-    /// What it was, without overlaps, in order.
+    /// The lane's states, in order and without overlaps.
     pub segments: Vec<Segment>,
-    /// When leases were over under which a holder went on, ns.
+    /// The expiry times of leases that the holder outlived, in ns.
     pub outlived: Vec<u64>,
 }
 
-/// A stretch of a lane.
+/// An interval of a lane with one state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Segment {
     /// Begin, ns.
     pub from: u64,
     /// End, ns.
     pub to: u64,
-    /// What it was.
+    /// The state during the interval.
     pub state: State,
-    /// What to write on it: `LEADER term 4`.
+    /// The text to draw on the segment: `LEADER term 4`.
     pub label: String,
 }
 
-/// What a node or client was in a stretch, the less remarkable first.
+/// The state of a node or client, in ascending order of significance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// Nobody asked, or not for a while.
+    /// The node was not polled recently.
     Unseen,
-    /// It followed somebody.
+    /// The node reported another node as the leader.
     Follower,
-    /// It said that it knows no leader.
+    /// The node reported that it knows no leader.
     NoLeader,
-    /// It was asked and did not answer.
+    /// The node did not respond to a poll.
     Silent,
-    /// It was killed or is not a member, and did not answer.
+    /// The node did not respond because it was killed or is not a member.
     Down,
-    /// A client that holds the lock, as far as anybody knows.
+    /// The client holds the lock, as far as the history shows.
     Holder,
-    /// It said that it leads, and nobody else did with a higher term.
+    /// The node claimed leadership, and no other did with a higher term.
     Leader,
-    /// A client that was not told that somebody else holds its lock now.
+    /// The client still believes that it holds a lock that another client was granted.
     StaleHolder,
-    /// It said that it leads after another had been elected.
+    /// The node claimed leadership after another had been elected.
     StaleLeader,
-    /// It said that it leads a term that another leads too.
+    /// The node claimed leadership of a term that another node leads too.
     Split,
 }
 
@@ -101,7 +101,7 @@ impl State {
         State::Split,
     ];
 
-    /// What it is called, in the legend and for those who cannot see it.
+    /// The state's name, for the legend and for screen readers.
     pub fn word(self) -> &'static str {
         match self {
             State::Unseen => "not observed",
@@ -119,19 +119,19 @@ impl State {
 }
 
 impl Timeline {
-    /// Reads the timeline off a run and its history.
+    /// Computes the timeline from a run and its history.
     pub fn of(run: &RunResult, history: &History) -> Timeline {
-        let bands = bands::of(run, history);
+        let bands = bands::fault_bands(run, history);
         let faults_end = bands.iter().map(Band::last_known).max().unwrap_or(0);
         let end = history.end().max(faults_end).max(1);
-        // What each function does, by its number.
+        // The meaning of each function, by id.
         let meanings: Vec<Meaning> = history
             .functions()
             .map(|name| history.header.meaning(name))
             .collect();
         let servers = server_names(run, history);
-        let seen = leaders::of(&servers, history, &meanings, &bands, end);
-        let holders = holders::of(
+        let seen = leaders::leader_timeline(&servers, history, &meanings, &bands, end);
+        let holders = holders::holder_lanes(
             history,
             &meanings,
             &bands,
@@ -151,8 +151,8 @@ impl Timeline {
         }
     }
 
-    /// How often another node came to lead, as observers saw it; `None` if they never saw a leader.
-    /// A leader that is elected again in a new term is not another.
+    /// How often the observed leader changed; `None` if no leader was observed. A re-election of
+    /// the same node does not count.
     pub fn leader_changes(&self) -> Option<u64> {
         if self.leaderships.is_empty() {
             return None;
@@ -164,8 +164,8 @@ impl Timeline {
         Some(changes.count() as u64)
     }
 
-    /// The leader that a node named last before this time, or, without a node, the newest leader
-    /// that anybody was: `n1 / term 4`.
+    /// The leader that a node last reported before this time or, without a node, the latest leader:
+    /// `n1 / term 4`.
     pub fn leader_seen(&self, node: Option<&str>, time: u64) -> Option<String> {
         let by_node = node.and_then(|node| self.views.iter().find(|views| views.node == node));
         if let Some(views) = by_node {
@@ -179,13 +179,13 @@ impl Timeline {
         Some(leadership.name())
     }
 
-    /// The faults that were in force at a time, or had just been healed: `#1 freeze c2`.
+    /// The faults that were active at a time, or had just been healed: `#1 freeze c2`.
     pub fn faults_at(&self, time: u64) -> String {
         let parts: Vec<String> = self
             .bands
             .iter()
             .filter_map(|band| {
-                if band.end.is_none_or(|end| end > time) && band.touches(time, time) {
+                if band.end.is_none_or(|end| end > time) && band.overlaps(time, time) {
                     return Some(band.name());
                 }
                 band.healed_just_before(time)
@@ -195,11 +195,14 @@ impl Timeline {
     }
 }
 
-/// The keys of what was violated: a picture must show them.
+/// The keys in counterexamples, which the chart must show.
 fn keys_of_violations(run: &RunResult, history: &History) -> HashSet<u32> {
-    let told = run.properties.iter();
-    let told = told.filter_map(|property| property.checked.counterexample.as_ref());
-    let events = told.flat_map(|told| &told.rows).map(|row| row.event);
+    let counterexamples = run.properties.iter();
+    let counterexamples =
+        counterexamples.filter_map(|property| property.checked.counterexample.as_ref());
+    let events = counterexamples
+        .flat_map(|counterexamples| &counterexamples.rows)
+        .map(|row| row.event);
     let events = events.filter(|&event| event < history.len());
     events
         .filter_map(|event| history.event(event).key_id())
@@ -223,8 +226,8 @@ fn server_names(run: &RunResult, history: &History) -> Vec<String> {
     named
 }
 
-/// Appends a stretch, joining it to the one before if they say the same.
-fn extend(segments: &mut Vec<Segment>, from: u64, to: u64, state: State, label: &str) {
+/// Appends a segment, merging it into the previous one if their states and labels match.
+fn push_segment(segments: &mut Vec<Segment>, from: u64, to: u64, state: State, label: &str) {
     if from >= to {
         return;
     }

@@ -13,33 +13,33 @@ use crate::night::{Night, Run, folders};
 use crate::result::{Outcome, RunResult};
 use crate::results::is_night;
 
-/// So many nights stand beside each other.
+/// How many suite runs a trend shows by default.
 pub const NIGHTS_SHOWN: usize = 30;
 
-/// Of a negative control that did not show its violation there is no fingerprint.
+/// Stands in for the fingerprint of a run that missed its expected violation.
 const NOT_AS_EXPECTED: &str = "not as expected";
 
-/// The nights of a suite, oldest first.
+/// The runs of a suite, oldest first.
 #[derive(Debug, Clone, Default)]
 pub struct Trends {
-    /// Whole nights: what shards left is a part of one.
+    /// The complete suite runs; unmerged shards are excluded.
     pub nights: Vec<Night>,
-    /// What could not be read, and why.
+    /// The unreadable files, with their errors.
     pub skipped: Vec<String>,
 }
 
 /// The first occurrence and frequency of a violation across suite runs.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ViolationTrend<'a> {
-    /// The cell that shows it.
+    /// The cell with the violation.
     pub cell: &'a str,
-    /// Which violation it is.
+    /// The violation's fingerprint.
     pub fingerprint: &'a str,
-    /// The first night that showed it.
+    /// The first suite run with the violation.
     pub first: Side<'a>,
-    /// The last night before in which the cell was decided; `None` if there is none.
+    /// The last earlier suite run in which the cell was conclusive, if any.
     pub before: Option<Side<'a>>,
-    /// How often it was seen, since the first time.
+    /// How often the violation occurred since its first occurrence.
     pub rate: Rate,
 }
 
@@ -47,28 +47,28 @@ pub struct ViolationTrend<'a> {
 #[deprecated(note = "use `ViolationTrend`")]
 pub type Seen<'a> = ViolationTrend<'a>;
 
-/// One side of a change.
+/// A cell's run before or at the first occurrence of a violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Side<'a> {
-    /// The night.
+    /// The name of the suite run.
     pub night: &'a str,
-    /// What was tested, and with which schism.
+    /// The versions of the system and of schism.
     pub versions: String,
-    /// The plan of the cell, but for the dice.
+    /// The cell's plan, without its random parts.
     plan: String,
 }
 
 impl Trends {
-    /// Reads the last nights of a suite from its folder in the results.
+    /// Reads the latest suite runs from a suite's results directory.
     pub fn read(suite: &Path, nights_max: usize) -> Trends {
         let is_whole = |night: &Night| night.planned.shard.is_none();
         Trends::read_with(suite, nights_max, Night::read, is_whole)
     }
 
-    /// Reads the last nights of the cell of a run, that of the run among them. There is none where
-    /// the run does not lie in the folder of a night, under the name of its cell.
+    /// Reads a run's cell from the latest suite runs, including its own. Empty unless `dir` is the
+    /// cell's directory in a suite run.
     pub fn of_run(dir: &Path, run: &RunResult, nights_max: usize) -> Trends {
-        let Some((night, suite)) = night_of(dir) else {
+        let Some((night, suite)) = enclosing_dirs(dir) else {
             return Trends::default();
         };
         if !dir.ends_with(&run.cell) {
@@ -76,7 +76,7 @@ impl Trends {
         }
         let read = |dir: &Path| Night::read_cell(dir, &run.cell);
         let mut trends = Trends::read_with(suite, nights_max, read, |_| true);
-        // A report is written before the result is.
+        // Add the run itself, whose report is written before its result.
         let mut nights = trends.nights.iter_mut();
         if let Some(own) = nights.find(|own| night.ends_with(&own.name)) {
             let inside = dir.strip_prefix(night).unwrap_or(dir);
@@ -97,7 +97,7 @@ impl Trends {
         let mut names = folders(suite);
         names.retain(|name| !name.starts_with('.'));
         let (mut nights, mut skipped) = (Vec::new(), Vec::new());
-        // Their names begin with the time, so that the newest are last.
+        // Names start with a timestamp, so the newest sort last.
         for name in names.iter().rev() {
             if nights.len() == nights_max {
                 break;
@@ -116,7 +116,7 @@ impl Trends {
         Trends { nights, skipped }
     }
 
-    /// Every cell, in the order of the newest night that has it.
+    /// Every cell, in the order of the newest suite run that has it.
     pub fn cells(&self) -> Vec<&str> {
         let nights = self.nights.iter().rev();
         let cells = nights.flat_map(|night| night.planned.cells.iter().map(String::as_str));
@@ -124,7 +124,7 @@ impl Trends {
         cells.filter(|cell| seen.insert(*cell)).collect()
     }
 
-    /// The run that counts of a cell in each night.
+    /// The deciding run of a cell in each suite run.
     pub fn of_cell<'a>(
         &'a self,
         cell: &'a str,
@@ -135,7 +135,7 @@ impl Trends {
         })
     }
 
-    /// Whether a run of a night shows a violation that no other night has shown.
+    /// Whether a run has a violation that no other suite run has.
     pub fn is_new(&self, night: &str, run: &RunResult) -> bool {
         let others = self.nights.iter().filter(|other| other.name != night);
         let runs = others.flat_map(|other| other.runs.iter().chain(&other.attempts));
@@ -147,14 +147,14 @@ impl Trends {
             && shown.any(|shown| !known.iter().any(|known| policy::covers(known, shown)))
     }
 
-    /// Each violation that somebody should know of: since when, and how often.
+    /// The first occurrence and frequency of each violation that is not expected.
     pub fn seen(&self) -> Vec<ViolationTrend<'_>> {
         let mut all = Vec::new();
         for cell in self.cells() {
             let mut of_cell: Vec<ViolationTrend<'_>> = Vec::new();
             let mut before: Option<Side<'_>> = None;
             for night in &self.nights {
-                let runs = night.telling().map(|run| &run.result);
+                let runs = night.reportable_runs().map(|run| &run.result);
                 let decided: Vec<&RunResult> = runs
                     .filter(|run| run.cell == cell && is_decided(run))
                     .collect();
@@ -191,7 +191,7 @@ impl Trends {
 }
 
 impl ViolationTrend<'_> {
-    /// What differs between the nights on both sides of its first time.
+    /// Describes what changed between the first occurrence and the preceding suite run.
     pub fn change(&self) -> String {
         match &self.before {
             None => format!("unknown: no earlier suite run ({})", self.first.versions),
@@ -209,8 +209,8 @@ impl ViolationTrend<'_> {
     }
 }
 
-/// The folder of the night in which a run lies, and that of its suite.
-pub(crate) fn night_of(run: &Path) -> Option<(&Path, &Path)> {
+/// The directories of the suite run and the suite that contain a run.
+pub(crate) fn enclosing_dirs(run: &Path) -> Option<(&Path, &Path)> {
     let is_one = |dir: &&Path| {
         dir.file_name()
             .is_some_and(|name| is_night(&name.to_string_lossy()))
@@ -219,15 +219,16 @@ pub(crate) fn night_of(run: &Path) -> Option<(&Path, &Path)> {
     Some((night, night.parent()?))
 }
 
-/// `2026-12-18` of `20261218T031500Z-3vc94ss6`; other names stay as they are.
-pub(crate) fn day_of(night: &str) -> String {
+/// The date in a suite run's name: `2026-12-18` for `20261218T031500Z-3vc94ss6`. Other names are
+/// returned unchanged.
+pub(crate) fn date_of(night: &str) -> String {
     match is_night(night) {
         true => format!("{}-{}-{}", &night[..4], &night[4..6], &night[6..8]),
         false => night.to_owned(),
     }
 }
 
-/// What a run shows that is not wanted, known or not.
+/// The fingerprints of a run's violations, known or not, unless they were expected.
 pub(crate) fn violations(run: &RunResult) -> Vec<&str> {
     if !matches!(
         run.counts_as(),
@@ -250,8 +251,8 @@ pub fn versions(run: &RunResult) -> String {
     )
 }
 
-/// The nights beside each other, and what they showed; nothing where there is no other than this
-/// one. `up` leads from the page to the folder of the suite.
+/// Renders the outcomes and violations of the suite runs; empty if `own` is the only one. `up` is
+/// the path from the page to the suite's directory.
 pub(crate) fn grid(trends: &Trends, up: &str, own: &str) -> Markup {
     let nights = &trends.nights;
     let seen = trends.seen();
@@ -297,7 +298,7 @@ pub(crate) fn grid(trends: &Trends, up: &str, own: &str) -> Markup {
                 } }
                 tbody { @for seen in &seen { tr {
                     th scope="row" { (seen.cell) br; small { code { (seen.fingerprint) } } }
-                    td { a href=(link(seen.first.night, "index.html")) { (day_of(seen.first.night)) } }
+                    td { a href=(link(seen.first.night, "index.html")) { (date_of(seen.first.night)) } }
                     td.any { (seen.change()) }
                     td { (seen.rate) }
                 } } }
@@ -306,7 +307,7 @@ pub(crate) fn grid(trends: &Trends, up: &str, own: &str) -> Markup {
     }
 }
 
-/// What came out of a cell, a sign for each night.
+/// A cell's outcomes, as one symbol per suite run.
 pub fn signs(trends: &Trends, cell: &str) -> String {
     let signs = trends
         .of_cell(cell)
@@ -319,7 +320,7 @@ mod tests {
     use super::*;
     use crate::fixtures;
 
-    /// A night of one cell that came out so, on this version.
+    /// A suite run of one cell with this system version and outcome.
     fn night(day: u32, version: &str, outcome: Outcome) -> Night {
         let (mut run, _) = match outcome {
             Outcome::Violation => fixtures::frozen_holder(),
@@ -334,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_red_night_is_told_with_the_versions_on_both_sides() {
+    fn a_first_violation_is_reported_with_the_versions_before_and_after() {
         use Outcome::{HarnessFailed, Passed, Violation};
         let nights = vec![
             night(1, "1.0", Passed),

@@ -20,7 +20,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     if map.len() != 4 {
         return;
     }
-    // A pair is a value here, and not a key and its value.
+    // Parse a pair as a plain value, not as a key and its value.
     let options = Options {
         format: Some("edn".to_owned()),
         independent: Some(false),
@@ -30,12 +30,12 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let Some(expected) = plain(expected, 0) else {
         return;
     };
-    // What a reader of Clojure may do about these is not what a reader of EDN must do.
+    // Skip syntax that a Clojure reader accepts but an EDN reader need not.
     let has_octal = text
         .as_bytes()
         .windows(2)
         .any(|two| two[0] == b'0' && two[1].is_ascii_digit());
-    // `3r21`, `0x3`: after a digit of a number of EDN there is no other letter than these.
+    // Radix literals such as `3r21` and `0x3`: in EDN, only these letters can follow a digit.
     let is_other = |letter: u8| letter.is_ascii_alphabetic() && !b"eENM".contains(&letter);
     let has_radix = text
         .as_bytes()
@@ -53,7 +53,7 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     assert_eq!(found, expected, "{text}");
 });
 
-/// The value as we keep it; `None` where the two languages differ by intent.
+/// Converts an EDN value to schism's JSON form; `None` where the parsers differ on purpose.
 fn plain(edn: &Edn<'_>, depth: usize) -> Option<Value> {
     if depth > 100 {
         return None;

@@ -9,7 +9,7 @@ const HEADER: &str = "{\"schism\":1,\"kind\":\"history\"}\n";
 
 libfuzzer_sys::fuzz_target!(|lines: &str| {
     let usual = format!("{HEADER}{lines}");
-    // A space before a line is nothing to `serde_json`, and not what is read by hand.
+    // `serde_json` ignores a leading space, but the space bypasses the custom parser.
     let spaced: String = lines.split_inclusive('\n').map(|line| format!(" {line}")).collect();
     let unusual = format!("{HEADER}{spaced}");
     let events = |text: &str| -> Option<Vec<Event>> {

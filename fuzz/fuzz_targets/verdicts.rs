@@ -13,7 +13,7 @@ libfuzzer_sys::fuzz_target!(|text: &[u8]| {
     };
     checkers::suited(&read.history);
     for checker in CHECKERS {
-        // A panic in a checker is caught, but not before the fuzzer has seen it.
+        // `run` catches a checker's panic, but the fuzzer's panic hook sees it first.
         let budget = Budget::new(STEPS, BYTES);
         checkers::run(*checker, &read.history, &budget);
     }

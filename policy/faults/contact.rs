@@ -24,39 +24,40 @@ struct Touched {
     remedy: Option<String>,
 }
 
-/// A verified fault. One that has nothing to count has no gap.
-struct Counted<'a> {
+/// A verified fault with its contact count. A fault with nothing to count has no gap.
+struct FaultContact<'a> {
     fault: &'a FaultObligation,
     name: &'a str,
     is_random: bool,
     touched: Touched,
 }
 
-/// What the faults of a run missed.
+/// Descriptions of the faults that did not touch the system.
 #[derive(Default)]
 pub(crate) struct Gaps {
     pub(crate) unmet: Vec<String>,
     pub(crate) blind_spots: Vec<String>,
 }
 
-/// A fault that missed the system leaves the obligation unmet, unless the suite is not the cause,
-/// or other faults made the same test: one of the same kind, or any in a random plan.
+/// Finds the faults that did not touch the system. Each leaves the obligation unmet, unless the
+/// suite is not the cause or another fault covered the case: one of the same kind, or any fault of
+/// a random plan.
 pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
-    let all = counted(evidence);
+    let all = contact_counts(evidence);
     let mut gaps = Gaps::default();
     let mut tolerated: BTreeMap<&str, Vec<&FaultObligation>> = BTreeMap::new();
     for one in &all {
         let (fault, Some(gap)) = (one.fault, &one.touched.gap) else {
             continue;
         };
-        let stands_in = |other: &Counted<'_>| {
+        let covers_case = |other: &FaultContact<'_>| {
             let is_alike = (other.name, &other.touched.unit) == (one.name, &one.touched.unit);
             other.touched.remedy.is_none()
                 && (one.is_random
                     || (is_alike && one.touched.count == Some(0) && other.touched.gap.is_none()))
         };
         match &one.touched.remedy {
-            Some(remedy) if !all.iter().any(stands_in) => gaps.unmet.push(format!(
+            Some(remedy) if !all.iter().any(covers_case) => gaps.unmet.push(format!(
                 "fault {} ({}) did not take effect: {gap}; {remedy}",
                 fault.id, fault.label
             )),
@@ -75,7 +76,7 @@ pub(crate) fn gaps(evidence: &Evidence<'_>) -> Gaps {
     gaps
 }
 
-fn counted<'a>(evidence: &'a Evidence<'_>) -> Vec<Counted<'a>> {
+fn contact_counts<'a>(evidence: &'a Evidence<'_>) -> Vec<FaultContact<'a>> {
     let random = evidence
         .history
         .header
@@ -83,19 +84,19 @@ fn counted<'a>(evidence: &'a Evidence<'_>) -> Vec<Counted<'a>> {
         .get(Obligations::RANDOM_FAULTS);
     let random = random.and_then(|ids| ids.as_array());
     let verified = evidence.faults.iter().filter(|recorded| recorded.held());
-    let counted = verified.filter_map(|recorded| {
+    let contact_counts = verified.filter_map(|recorded| {
         let mut planned = evidence.obligations.faults.iter();
         let fault = planned.find(|fault| Some(fault.id) == recorded.id())?;
         let touched = recorded.end?.value().get("touched").map(ValueRef::to_json);
         let touched = touched.and_then(|touched| serde_json::from_value(touched).ok());
-        Some(Counted {
+        Some(FaultContact {
             fault,
             name: recorded.begin.f(),
             is_random: random.is_some_and(|ids| ids.contains(&fault.id.into())),
             touched: touched.unwrap_or_default(),
         })
     });
-    counted.collect()
+    contact_counts.collect()
 }
 
 #[cfg(test)]
@@ -107,7 +108,7 @@ mod tests {
     use crate::Observation;
 
     /// The numbers of unmet obligations and of blind spots.
-    fn judged(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
+    fn count_gaps(faults: &[(&str, &Value)], random: &[u64]) -> (usize, usize) {
         let mut header = Header::new("register", &[]);
         header
             .params
@@ -132,18 +133,21 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_touched_nothing_needs_another_that_made_its_test() {
+    fn a_fault_without_contact_is_tolerated_only_if_another_covers_its_case() {
         let missed = |unit| json!({"count": 0, "unit": unit, "gap": "none", "remedy": "aim"});
         let (idle, typo) = (missed("packets"), missed("packets on port 1"));
         let hit = json!({"count": 5, "unit": "packets"});
         let uncounted = json!({"count": null, "unit": "packets", "gap": "not counted"});
         let kill = ("kill", &Value::Null);
-        assert_eq!(judged(&[("cut", &hit), kill], &[]), (0, 0));
-        assert_eq!(judged(&[("cut", &idle), kill], &[]), (1, 0));
-        assert_eq!(judged(&[("cut", &idle), kill], &[1, 2]), (0, 1));
-        assert_eq!(judged(&[("cut", &idle), ("cut", &idle)], &[1, 2]), (2, 0));
-        assert_eq!(judged(&[("cut", &idle), ("cut", &hit)], &[]), (0, 1));
-        assert_eq!(judged(&[("cut", &typo), ("cut", &hit)], &[]), (1, 0));
-        assert_eq!(judged(&[("cut", &uncounted)], &[]), (0, 1));
+        assert_eq!(count_gaps(&[("cut", &hit), kill], &[]), (0, 0));
+        assert_eq!(count_gaps(&[("cut", &idle), kill], &[]), (1, 0));
+        assert_eq!(count_gaps(&[("cut", &idle), kill], &[1, 2]), (0, 1));
+        assert_eq!(
+            count_gaps(&[("cut", &idle), ("cut", &idle)], &[1, 2]),
+            (2, 0)
+        );
+        assert_eq!(count_gaps(&[("cut", &idle), ("cut", &hit)], &[]), (0, 1));
+        assert_eq!(count_gaps(&[("cut", &typo), ("cut", &hit)], &[]), (1, 0));
+        assert_eq!(count_gaps(&[("cut", &uncounted)], &[]), (0, 1));
     }
 }

@@ -8,7 +8,7 @@ use crate::{Obligations, Observation};
 
 const MS: u64 = 1_000_000;
 
-/// What is unmet if n1 does `ops`, is paused from 2 s to 6 s, and n2 takes over.
+/// The unmet obligations if n1 performs `ops`, is paused from 2 s to 6 s, and n2 takes over.
 fn unmet_after(source: &str, ops: &[(u64, &str, Kind)]) -> String {
     let mut events = Vec::new();
     let ops = ops.iter().map(|&op| (0, op));

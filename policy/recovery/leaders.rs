@@ -7,13 +7,14 @@ use history::{History, Operations, ValueRef};
 
 use crate::evidence::Evidence;
 
-/// Whether the reported leaders are all that shows the system working.
+/// Whether leader reports are the only evidence that the system works.
 pub(super) fn applies(history: &History) -> bool {
     Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
         && !crate::observed::applies(history)
 }
 
-/// `since_ns` is the start of the end of the run, after the last fault.
+/// Describes the unmet obligation. `since_ns` starts the final period of the run, after the last
+/// fault.
 pub(super) fn unmet(evidence: &Evidence<'_>, since_ns: u64) -> Option<String> {
     let begins = evidence.faults.iter().map(|fault| fault.begin_time());
     let first_fault_ns = begins.min().unwrap_or(u64::MAX);
@@ -50,7 +51,8 @@ mod tests {
     use super::*;
     use crate::{Obligations, Observation};
 
-    /// With a fault at time 10, and the end of the run from time 20.
+    /// Whether the obligation is met, with one leader report before a fault and one at the end of
+    /// the run.
     fn is_met(reports: [(&str, &str); 2]) -> bool {
         let report = |time, (node, leader): (&str, &str)| {
             let value = json!({ "leader": leader });
@@ -72,10 +74,10 @@ mod tests {
 
     #[test]
     fn a_server_must_lead_before_and_after_the_faults() {
-        let (claim, hearsay) = (("n1", "n1"), ("n2", "n1"));
+        let (claim, follower_report) = (("n1", "n1"), ("n2", "n1"));
         assert!(is_met([claim, claim]));
-        assert!(!is_met([claim, hearsay]));
-        assert!(!is_met([hearsay, claim]));
-        assert!(!is_met([hearsay, hearsay]));
+        assert!(!is_met([claim, follower_report]));
+        assert!(!is_met([follower_report, claim]));
+        assert!(!is_met([follower_report, follower_report]));
     }
 }

@@ -10,25 +10,25 @@ use crate::result::{HOST, Outcome};
 use crate::trends::{self, ViolationTrend};
 use crate::{counts, link, text};
 
-/// So many faults are named; the ledger has all.
+/// At most this many faults are named; the ledger lists all.
 const FAULTS_MAX: usize = 4;
-/// So many violations are told over the nights.
-const SEEN_MAX: usize = 3;
+/// At most this many violation trends are shown.
+const TRENDS_MAX: usize = 3;
 
 impl Page<'_> {
     pub(super) fn cards(&self) -> Markup {
         html! {
             div.cards {
-                (self.evidence())
-                (self.nights())
-                (self.done_to_the_cluster())
-                (self.again())
-                (self.place())
+                (self.evidence_card())
+                (self.trend_card())
+                (self.faults_card())
+                (self.replay_card())
+                (self.details_card())
             }
         }
     }
 
-    fn done_to_the_cluster(&self) -> Markup {
+    fn faults_card(&self) -> Markup {
         let bands = &self.timeline.bands;
         html! {
             div {
@@ -46,11 +46,11 @@ impl Page<'_> {
         }
     }
 
-    fn evidence(&self) -> Markup {
+    fn evidence_card(&self) -> Markup {
         let run = self.run;
         let [ok, fail, info] = self.samples.totals();
         let landed = run.faults.iter().filter(|fault| fault.landed).count();
-        // The page says one number, and that is the one that was counted for the verdict.
+        // Prefer the count that the verdict used, so that the page shows a single number.
         let counted = counts::run_leader_changes(run);
         let changes = counted.or_else(|| self.timeline.leader_changes());
         let changes = changes.map_or_else(
@@ -78,7 +78,7 @@ impl Page<'_> {
         }
     }
 
-    fn again(&self) -> Markup {
+    fn replay_card(&self) -> Markup {
         let run = self.run;
         html! {
             div {
@@ -86,7 +86,7 @@ impl Page<'_> {
                 @if run.replay.is_empty() { "unknown" } @else { code data-copy { (run.replay) } }
                 br;
                 @if !run.plan.is_empty() {
-                    a download="plan.toml" href=(link::to_text(&run.plan)) { "save plan.toml" }
+                    a download="plan.toml" href=(link::to_data_url(&run.plan)) { "save plan.toml" }
                     " or " a href="#plan" { "read it" } " · "
                 }
                 small { "seed " (run.seed) }
@@ -94,7 +94,7 @@ impl Page<'_> {
         }
     }
 
-    fn place(&self) -> Markup {
+    fn details_card(&self) -> Markup {
         let run = self.run;
         let count = |role: &str| run.nodes.iter().filter(|node| node.role == role).count() as u64;
         html! {
@@ -112,31 +112,31 @@ impl Page<'_> {
         }
     }
 
-    /// The violations of the cell over the nights: those of this run, and others.
-    fn seen(&self) -> (Vec<ViolationTrend<'_>>, Vec<ViolationTrend<'_>>) {
+    /// The cell's violation trends, split into those that this run shows and the others.
+    fn violation_trends(&self) -> (Vec<ViolationTrend<'_>>, Vec<ViolationTrend<'_>>) {
         let own = trends::violations(self.run);
         let all = self.trends.seen().into_iter();
         all.partition(|seen| own.contains(&seen.fingerprint))
     }
 
-    /// The name of the night of this run; empty if it is of none.
-    fn night(&self) -> &str {
-        let night = self.dir.and_then(trends::night_of);
+    /// The name of the suite run that contains this run; empty if there is none.
+    fn suite_run_name(&self) -> &str {
+        let night = self.dir.and_then(trends::enclosing_dirs);
         night
             .and_then(|(night, _)| night.file_name()?.to_str())
             .unwrap_or_default()
     }
 
-    /// A link to the page of the night.
-    pub(super) fn up_to_night(&self) -> Option<String> {
-        let (night, _) = self.dir.and_then(trends::night_of)?;
+    /// A link to the page of the suite run.
+    pub(super) fn suite_run_link(&self) -> Option<String> {
+        let (night, _) = self.dir.and_then(trends::enclosing_dirs)?;
         let up = self.dir?.strip_prefix(night).ok()?.components().count();
         Some(format!("{}index.html", "../".repeat(up)))
     }
 
-    /// A link to what the same cell left in another night.
-    fn in_night(&self, name: &str) -> Option<String> {
-        let suite = self.dir.and_then(trends::night_of)?.1;
+    /// A link to the same cell's report in another suite run.
+    fn report_link_in(&self, name: &str) -> Option<String> {
+        let suite = self.dir.and_then(trends::enclosing_dirs)?.1;
         let up = self.dir?.strip_prefix(suite).ok()?.components().count();
         let night = self.trends.nights.iter().find(|night| night.name == name)?;
         let run = night.runs.first()?;
@@ -144,21 +144,21 @@ impl Page<'_> {
         Some(format!("{}{path}", "../".repeat(up)))
     }
 
-    /// `new` or `since 2026-12-04`, for a violation that is to be looked at. Of the first night
-    /// nobody knows whether it is new.
-    pub(super) fn since(&self) -> Option<String> {
-        let (own, _) = self.seen();
+    /// The age of this run's newest violation: `new` or `since 2026-12-04`. `None` if there is no
+    /// earlier suite run to compare with.
+    pub(super) fn violation_age(&self) -> Option<String> {
+        let (own, _) = self.violation_trends();
         let newest = own.iter().max_by_key(|seen| seen.first.night)?;
-        match (newest.first.night == self.night(), &newest.before) {
+        match (newest.first.night == self.suite_run_name(), &newest.before) {
             (true, None) => None,
             (true, Some(_)) => Some("new".to_owned()),
-            (false, _) => Some(format!("since {}", trends::day_of(newest.first.night))),
+            (false, _) => Some(format!("since {}", trends::date_of(newest.first.night))),
         }
     }
 
-    fn nights(&self) -> Markup {
+    fn trend_card(&self) -> Markup {
         let nights = &self.trends.nights;
-        let (own, others) = self.seen();
+        let (own, others) = self.violation_trends();
         let (seen, intro) = match own.is_empty() {
             true => (others, "Not in this run; "),
             false => (own, ""),
@@ -166,43 +166,43 @@ impl Page<'_> {
         html! {
             div {
                 h2 { "Trend" }
-                // One run says nothing of a rate.
-                @for seen in seen.iter().filter(|seen| seen.rate.runs > 1).take(SEEN_MAX) {
-                    div { (intro) (self.told(seen)) }
+                // A single run gives no rate.
+                @for seen in seen.iter().filter(|seen| seen.rate.runs > 1).take(TRENDS_MAX) {
+                    div { (intro) (self.trend_summary(seen)) }
                 }
                 @if nights.len() < 2 {
                     "no other suite runs found for this cell"
                 } @else {
                     @if seen.is_empty() {
-                        (nights.iter().filter(|night| passed(night)).count()) " of "
+                        (nights.iter().filter(|night| has_passed(night)).count()) " of "
                         (text::plural(nights.len() as u64, "suite run")) " had the expected result"
                     }
-                    div.strip { @for night in nights { (self.sign(night)) } }
+                    div.strip { @for night in nights { (self.outcome_link(night)) } }
                 }
             }
         }
     }
 
-    fn told(&self, seen: &ViolationTrend<'_>) -> Markup {
+    fn trend_summary(&self, seen: &ViolationTrend<'_>) -> Markup {
         html! {
-            @if seen.first.night == self.night() { b { "new" } " in this suite run"  }
-            @else { "first seen " a href=[self.in_night(seen.first.night)] { (trends::day_of(seen.first.night)) } }
+            @if seen.first.night == self.suite_run_name() { b { "new" } " in this suite run"  }
+            @else { "first seen " a href=[self.report_link_in(seen.first.night)] { (trends::date_of(seen.first.night)) } }
             ": " (seen.rate)
             br;
             small { code { (seen.fingerprint) } "; changes at first occurrence: " (seen.change()) }
         }
     }
 
-    /// What came out in a night, as a link.
-    fn sign(&self, night: &Night) -> Markup {
+    /// The cell's outcome symbol in a suite run, linked to its report.
+    fn outcome_link(&self, night: &Night) -> Markup {
         let day = night.planned.started.format("%Y-%m-%d %H:%M");
-        let is_own = night.name == self.night();
+        let is_own = night.name == self.suite_run_name();
         html! {
             @match night.runs.first() {
                 None => span.v.none title={ (day) ": not run" } { "·" },
                 Some(run) => {
                     @let label = Label::of(&run.result);
-                    a.v.(label.style) href=[self.in_night(&night.name)] title={ (day) ": " (label.words) }
+                    a.v.(label.style) href=[self.report_link_in(&night.name)] title={ (day) ": " (label.words) }
                         aria-current=[is_own.then_some("page")] { (label.sign) }
                 },
             }
@@ -210,7 +210,7 @@ impl Page<'_> {
     }
 }
 
-fn passed(night: &Night) -> bool {
+fn has_passed(night: &Night) -> bool {
     let mut runs = night.runs.iter();
     runs.any(|run| run.result.counts_as() == Outcome::Passed)
 }

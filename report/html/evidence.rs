@@ -9,7 +9,7 @@ use crate::result::{Known, Property};
 use crate::story::{Story, StoryRow};
 use crate::text;
 
-/// More counterexamples than this are in `result.json`.
+/// At most this many counterexamples are shown; `result.json` has all.
 const STORIES_MAX: usize = 6;
 
 impl Page<'_> {
@@ -34,7 +34,7 @@ impl Page<'_> {
     fn counterexample(&self, property: &Property, story: &Story) -> Markup {
         html! {
             p { b { (text::clip(&story.summary)) } }
-            @if let Some(promise) = promise(&property.name) {
+            @if let Some(promise) = guarantee_of(&property.name) {
                 p.muted { "Guarantee: " (promise) }
             }
             @if let Some(prose) = story.prose(self.history) {
@@ -78,7 +78,7 @@ impl Page<'_> {
 }
 
 fn story_row(row: &StoryRow) -> Markup {
-    let class = match (row.breaks, row.event) {
+    let class = match (row.is_violation, row.event) {
         (true, _) => "bad",
         (false, None) => "context",
         (false, Some(_)) => "",
@@ -86,7 +86,7 @@ fn story_row(row: &StoryRow) -> Markup {
     html! {
         tr class=[(!class.is_empty()).then_some(class)] {
             td.t { (text::clock(row.at)) }
-            td.w { @if row.breaks { "✗ " } (row.who) }
+            td.w { @if row.is_violation { "✗ " } (row.actor) }
             td.any { (row.operation) }
             td.any { (row.result) }
             td.w data-l="leader seen" { (row.leader) }
@@ -101,12 +101,12 @@ fn property_row(property: &Property) -> Markup {
     html! {
         tr {
             th scope="row" { (property.name) }
-            td { (promise(&property.name).unwrap_or("unknown")) }
+            td { (guarantee_of(&property.name).unwrap_or("unknown")) }
             td data-l="asserted" { @if property.asserted { "yes" } @else { "no" } }
             td {
                 (verdict(&property.checked, property.asserted))
                 @if let Some(known) = &property.known {
-                    br; small { "known until " (known.expires) " as " (issue(known)) ", " (known.owner) }
+                    br; small { "known until " (known.expires) " as " (issue_link(known)) ", " (known.owner) }
                 }
                 @if let Some(fingerprint) = &property.fingerprint { br; small { code { (fingerprint) } } }
             }
@@ -121,7 +121,7 @@ fn property_row(property: &Property) -> Markup {
     }
 }
 
-/// The verdict as a label; a pass says what it is and no more.
+/// The label for a verdict. A pass states only that no violation was found.
 pub(super) fn verdict(checked: &Checked, asserted: bool) -> Markup {
     match &checked.verdict {
         Verdict::Valid => html! { span.v.good { "✓ no violation found" } },
@@ -133,14 +133,14 @@ pub(super) fn verdict(checked: &Checked, asserted: bool) -> Markup {
     }
 }
 
-/// An address as a link, if it is one of the web.
-fn issue(known: &Known) -> Markup {
+/// The issue of a known violation, as a link if it is an HTTP URL.
+fn issue_link(known: &Known) -> Markup {
     let is_web = ["https://", "http://"]
         .iter()
         .any(|begin| known.issue.starts_with(begin));
     html! { @if is_web { a href=(known.issue) { (known.issue) } } @else { (known.issue) } }
 }
 
-fn promise(name: &str) -> Option<&'static str> {
+fn guarantee_of(name: &str) -> Option<&'static str> {
     checkers::find(name).map(checkers::Checker::promise)
 }

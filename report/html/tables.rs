@@ -4,15 +4,15 @@ use maud::{Markup, html};
 
 use super::Page;
 use super::evidence::verdict;
-use crate::counts::InWords;
+use crate::counts::FormatCount;
 use crate::result::{FaultOutcome, NodeInfo};
 use crate::text;
 use crate::timeline::{Band, Gap, describe_gaps};
 use checkers::Count;
 
-/// Longer tables are in the files beside the report.
+/// Tables are truncated to this many rows; the run's files have the rest.
 const ROWS_MAX: usize = 100;
-/// So many reasons why operations failed are named for each function.
+/// At most this many error codes are listed for each function.
 const REASONS_MAX: usize = 6;
 
 impl Page<'_> {
@@ -25,7 +25,7 @@ impl Page<'_> {
                     None => "no leader was observed",
                     Some(changes) => {
                         (text::plural(self.timeline.leaderships.len() as u64, "election")) " seen, "
-                        (text::plural(changes, "change")) " of leader, " (self.terms()) "; "
+                        (text::plural(changes, "change")) " of leader, " (self.describe_terms()) "; "
                         (describe_gaps(&timeline.gaps, bound))
                     }
                 }
@@ -42,12 +42,12 @@ impl Page<'_> {
                     } }
                     tbody { @for gap in timeline.gaps.iter().take(ROWS_MAX) { (gap_row(gap, bound)) } }
                 } }
-                (more(timeline.gaps.len(), "the history"))
+                (truncation_note(timeline.gaps.len(), "the history"))
             }
         }
     }
 
-    fn terms(&self) -> String {
+    fn describe_terms(&self) -> String {
         let terms = || {
             self.timeline
                 .leaderships
@@ -64,7 +64,7 @@ impl Page<'_> {
     pub(super) fn ledger(&self) -> Markup {
         let faults = &self.run.faults;
         html! {
-            h2 id="faults" { "Fault ledger" small { (crate::sentence::faults_landed(faults)) } }
+            h2 id="faults" { "Fault ledger" small { (crate::sentence::faults_verified(faults)) } }
             @if !faults.is_empty() {
                 div.scroll { table.wide {
                     thead { tr {
@@ -74,7 +74,7 @@ impl Page<'_> {
                     } }
                     tbody { @for fault in faults.iter().take(ROWS_MAX) { (fault_row(fault, &self.timeline.bands)) } }
                 } }
-                (more(faults.len(), "faults.jsonl"))
+                (truncation_note(faults.len(), "faults.jsonl"))
             }
         }
     }
@@ -99,11 +99,11 @@ impl Page<'_> {
                             td.n { (quantile(stats.quantile(0.5))) }
                             td.n { (quantile(stats.quantile(0.99))) }
                             td.n { (quantile((stats.counts[0] > 0).then_some(stats.max))) }
-                            td.any { (text::clip(&reasons(&stats.reasons))) }
+                            td.any { (text::clip(&format_errors(&stats.reasons))) }
                         }
                     } }
                 } }
-                (more(self.samples.functions.len(), "the history"))
+                (truncation_note(self.samples.functions.len(), "the history"))
             }
         }
     }
@@ -122,8 +122,8 @@ impl Page<'_> {
                 p.muted { "Nothing was counted." }
             } @else {
                 div.two {
-                    section { div.scroll { (counted(&counts)) } }
-                    section { div.scroll { (counted_each(&counts)) } }
+                    section { div.scroll { (totals_table(&counts)) } }
+                    section { div.scroll { (per_subject_table(&counts)) } }
                 }
             }
             @for note in &coverage.notes { p.muted { (text::clip(note)) } }
@@ -175,11 +175,11 @@ impl Page<'_> {
                 section {
                     h3 { "Run" }
                     table { tbody {
-                        (fact("system", &format!("{} {}", run.system.name, run.system.version)))
-                        (fact("workload", &run.workload))
-                        (fact("backend", &run.backend))
-                        (fact("seed", &run.seed.to_string()))
-                        @for (name, value) in &run.environment { (fact(name, value)) }
+                        (key_value_row("system", &format!("{} {}", run.system.name, run.system.version)))
+                        (key_value_row("workload", &run.workload))
+                        (key_value_row("backend", &run.backend))
+                        (key_value_row("seed", &run.seed.to_string()))
+                        @for (name, value) in &run.environment { (key_value_row(name, value)) }
                     } }
                     h3 { "Command line" }
                     pre { (text::clip(&run.argv.join(" "))) }
@@ -189,7 +189,7 @@ impl Page<'_> {
                     @if run.system.params.iter().next().is_none() { p.muted { "none" } }
                     table { tbody {
                         @for (name, value) in run.system.params.iter().take(ROWS_MAX) {
-                            (fact(name, value.as_str().unwrap_or(&value.to_string())))
+                            (key_value_row(name, value.as_str().unwrap_or(&value.to_string())))
                         }
                     } }
                     h3 { "Nodes" }
@@ -208,7 +208,7 @@ impl Page<'_> {
                             tr { th scope="row" { (name) } td { code { (digest) } } }
                         }
                     } }
-                    (more(run.digests.len(), "result.json")) }
+                    (truncation_note(run.digests.len(), "result.json")) }
                 }
             }
         }
@@ -224,20 +224,20 @@ impl Page<'_> {
     }
 }
 
-/// The counts that stand for themselves.
-fn counted(counts: &[Count]) -> Markup {
+/// A table of the counts that apply to the whole run.
+fn totals_table(counts: &[Count]) -> Markup {
     html! {
         table {
             thead { tr { th scope="col" { "count" } th.n scope="col" { "value" } } }
             tbody { @for count in counts.iter().filter(|count| count.of.is_none()).take(ROWS_MAX) {
-                tr { th scope="row" { (count.title()) } td.n { (count.shown()) } }
+                tr { th scope="row" { (count.title()) } td.n { (count.formatted()) } }
             } }
         }
     }
 }
 
-/// The counts of each function or node: one row for each of them.
-fn counted_each(counts: &[Count]) -> Markup {
+/// A table of the counts per function or node, with one row for each.
+fn per_subject_table(counts: &[Count]) -> Markup {
     let each = || {
         counts
             .iter()
@@ -257,7 +257,7 @@ fn counted_each(counts: &[Count]) -> Markup {
         let mut found = each().filter(|(count, of)| (count.name.as_str(), *of) == (column, row));
         found
             .next()
-            .map_or_else(|| "–".to_owned(), |(count, _)| count.shown())
+            .map_or_else(|| "–".to_owned(), |(count, _)| count.formatted())
     };
     html! {
         @if !rows.is_empty() {
@@ -278,14 +278,14 @@ fn counted_each(counts: &[Count]) -> Markup {
 }
 
 /// The most frequent reasons: `not-leader 1,329, timeout 12`.
-fn reasons(reasons: &[(String, u64)]) -> String {
-    let shown = reasons.iter().take(REASONS_MAX);
-    let shown = shown.map(|(code, number)| format!("{code} {}", text::thousands(*number)));
-    let mut shown: Vec<String> = shown.collect();
+fn format_errors(reasons: &[(String, u64)]) -> String {
+    let formatted = reasons.iter().take(REASONS_MAX);
+    let formatted = formatted.map(|(code, number)| format!("{code} {}", text::thousands(*number)));
+    let mut formatted: Vec<String> = formatted.collect();
     if reasons.len() > REASONS_MAX {
-        shown.push(format!("{} other reasons", reasons.len() - REASONS_MAX));
+        formatted.push(format!("{} other reasons", reasons.len() - REASONS_MAX));
     }
-    shown.join(", ")
+    formatted.join(", ")
 }
 
 fn gap_row(gap: &Gap, bound: Option<u64>) -> Markup {
@@ -361,14 +361,14 @@ fn nodes(nodes: &[NodeInfo]) -> Markup {
     }
 }
 
-fn fact(name: &str, value: &str) -> Markup {
+fn key_value_row(name: &str, value: &str) -> Markup {
     html! { tr { th scope="row" { (name) } td.any { (text::clip(value)) } } }
 }
 
-fn more(rows: usize, place: &str) -> Markup {
+fn truncation_note(rows: usize, source: &str) -> Markup {
     html! {
         @if rows > ROWS_MAX {
-            p.muted { (text::thousands((rows - ROWS_MAX) as u64)) " more rows are in " (place) "." }
+            p.muted { (text::thousands((rows - ROWS_MAX) as u64)) " more rows are in " (source) "." }
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Tests that the page is complete, bounded in size and escaped, and that it renders in a real
-//! browser if one is installed.
+//! Tests that the page is complete, bounded in size and escaped, and that it renders in a browser.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +12,7 @@ use crate::result::{Outcome, RunResult};
 const SIZE_MAX: usize = 2_000_000;
 
 #[test]
-fn a_violation_answers_every_question_in_order() {
+fn a_violation_report_has_all_sections_in_order() {
     let (run, history) = fixtures::frozen_holder();
     let page = render(&run, &history, None);
     let mut last = 0;
@@ -45,7 +44,7 @@ fn a_violation_answers_every_question_in_order() {
     assert_eq!(
         page.matches("<tr class=\"bad\">").count(),
         1,
-        "one row breaks the promise"
+        "one row is the violation"
     );
     for element in ["line", "rect", "path", "text"] {
         let opened = page.matches(&format!("<{element} ")).count();
@@ -60,7 +59,7 @@ fn a_violation_answers_every_question_in_order() {
     assert!(page.contains("prefers-color-scheme: dark"));
     assert!(
         !page.contains("http://") || page.matches("http://").count() == 1,
-        "no address but that of SVG"
+        "the only URL is the SVG namespace"
     );
     assert!(
         !page.contains("https://") && !page.contains("src="),
@@ -69,7 +68,7 @@ fn a_violation_answers_every_question_in_order() {
 }
 
 #[test]
-fn green_carries_counts_and_promises_nothing() {
+fn a_pass_shows_counts_and_claims_no_proof() {
     let (run, history) = fixtures::register();
     let page = render(&run, &history, None);
     assert!(page.contains("<header class=\"good\">"));
@@ -82,13 +81,13 @@ fn green_carries_counts_and_promises_nothing() {
     assert!(page.contains("two leaders"));
 }
 
-/// Four nights of a cell, of which the second and the last show a violation.
+/// Four suite runs of a cell, of which the second and the last have a violation.
 #[test]
-fn a_run_among_its_nights_says_since_when_how_often_and_where_to_look() {
-    let suite = tempfile::tempdir().expect("a temporary folder");
+fn a_report_shows_first_occurrence_frequency_and_log_links() {
+    let suite = tempfile::tempdir().expect("a temporary directory");
     let (mut last, history) = fixtures::frozen_holder();
     let cell = last.cell.clone();
-    let folder = |day: u32| {
+    let dir = |day: u32| {
         let night = format!("2026120{day}T030000Z-3vc94ss6");
         suite.path().join(night).join(&cell)
     };
@@ -101,15 +100,16 @@ fn a_run_among_its_nights_says_since_when_how_often_and_where_to_look() {
         run.id = format!("run{day}");
         run.started += chrono::TimeDelta::days(day.into());
         let text = serde_json::to_vec(&run).expect("a result is JSON");
-        std::fs::create_dir_all(folder(day)).expect("a folder");
-        std::fs::write(folder(day).join("result.json"), text).expect("a result");
+        std::fs::create_dir_all(dir(day)).expect("a directory");
+        std::fs::write(dir(day).join("result.json"), text).expect("a result");
     }
     last.started += chrono::TimeDelta::days(4);
-    let said_at = last.clock_zero.expect("a time") + chrono::TimeDelta::milliseconds(11_400);
-    let log = folder(4).join("nodes/n2/conclave.log");
-    std::fs::create_dir_all(log.parent().expect("a folder")).expect("folders");
-    std::fs::write(&log, format!("{said_at:?} n2 leads\n")).expect("a log");
-    // The page of a run is written before its result is, and after what was planned.
+    let logged_at = last.clock_zero.expect("a time") + chrono::TimeDelta::milliseconds(11_400);
+    let log = dir(4).join("nodes/n2/conclave.log");
+    std::fs::create_dir_all(log.parent().expect("a directory"))
+        .expect("the directories are created");
+    std::fs::write(&log, format!("{logged_at:?} n2 leads\n")).expect("a log");
+    // A run's page is written after `night.json` and before `result.json`.
     let planned = SuitePlan {
         suite: "first".to_owned(),
         started: last.started,
@@ -118,9 +118,9 @@ fn a_run_among_its_nights_says_since_when_how_often_and_where_to_look() {
         shard: None,
         deadline: None,
     };
-    planned.write(&folder(4).join("../..")).expect("a plan");
+    planned.write(&dir(4).join("../..")).expect("a plan");
 
-    let page = render(&last, &history, Some(&folder(4)));
+    let page = render(&last, &history, Some(&dir(4)));
     let earlier = "../../../20261202T030000Z-3vc94ss6/frozen-holder/naive/report.html";
     for part in [
         "<b>since 2026-12-02</b>",
@@ -134,12 +134,12 @@ fn a_run_among_its_nights_says_since_when_how_often_and_where_to_look() {
     ] {
         assert!(page.contains(part), "{part} in {page}");
     }
-    let page = render(&last, &history, Some(&folder(1)));
+    let page = render(&last, &history, Some(&dir(1)));
     assert!(!page.contains("since 2026") && page.contains("id=\"files\""));
 }
 
 #[test]
-fn what_is_not_known_is_never_green() {
+fn inconclusive_and_failed_runs_are_not_styled_as_passes() {
     let (run, history) = fixtures::inconclusive();
     let page = render(&run, &history, None);
     assert!(page.contains("<header class=\"warn\">"));
@@ -158,11 +158,14 @@ fn what_is_not_known_is_never_green() {
     ] {
         assert!(page.contains(part), "{part}");
     }
-    assert!(!page.contains("class=\"v good\""), "nothing is green");
+    assert!(
+        !page.contains("class=\"v good\""),
+        "nothing is styled as a pass"
+    );
 }
 
 #[test]
-fn an_expected_violation_is_not_alarming_and_a_missed_one_is() {
+fn an_expected_violation_is_styled_as_success_and_a_missed_one_as_failure() {
     let (mut run, history) = fixtures::frozen_holder();
     run.expect = Some("invalid:stale-writes".to_owned());
     run.as_expected = Some(true);
@@ -202,14 +205,18 @@ fn every_text_of_the_run_is_escaped() {
     }
     run.properties[1].name = evil();
     run.properties[2].checked = checkers::Checked::unknown(Reason::Bug(evil())).note(EVIL);
-    if let Some(told) = &mut run.properties[0].checked.counterexample {
-        told.summary = evil();
-        told.rows[0].note = evil();
+    if let Some(counterexample) = &mut run.properties[0].checked.counterexample {
+        counterexample.summary = evil();
+        counterexample.rows[0].note = evil();
     }
     history.header.nodes.push(evil());
     let page = render(&run, &history, None);
     assert!(page.contains("&lt;script&gt;alert"));
-    assert_eq!(page.matches("<script>").count(), 1, "only our own");
+    assert_eq!(
+        page.matches("<script>").count(),
+        1,
+        "only the page's own script"
+    );
     assert!(!page.contains("<img"));
     let mut night = fixtures::night(vec![run]);
     night.planned.suite = evil();
@@ -226,7 +233,7 @@ fn every_text_of_the_run_is_escaped() {
 
 #[test]
 fn a_million_events_fit_into_a_small_page() {
-    let (run, history) = fixtures::huge(500_000);
+    let (run, history) = fixtures::huge_run(500_000);
     assert!(history.len() > 1_000_000);
     let page = render(&run, &history, None);
     assert!(page.len() < SIZE_MAX, "{} bytes", page.len());
@@ -238,7 +245,7 @@ fn a_million_events_fit_into_a_small_page() {
 }
 
 #[test]
-fn events_out_of_range_and_empty_runs_do_no_harm() {
+fn a_report_renders_with_an_empty_history() {
     let (mut run, _) = fixtures::frozen_holder();
     let empty = history::HistoryBuilder::new(history::Header::new("", &[])).finish();
     run.nodes.clear();
@@ -247,21 +254,21 @@ fn events_out_of_range_and_empty_runs_do_no_harm() {
     assert!(page.contains("the history is empty"));
 }
 
-/// Where a browser is, if there is one.
-fn chromium() -> Option<PathBuf> {
+/// Finds Chromium or Chrome on the `PATH`.
+fn find_chromium() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     std::env::split_paths(&path)
-        .flat_map(|folder| {
-            ["chromium", "chromium-browser", "google-chrome"].map(|name| folder.join(name))
+        .flat_map(|dir| {
+            ["chromium", "chromium-browser", "google-chrome"].map(|name| dir.join(name))
         })
         .find(|program| program.is_file())
 }
 
-/// Runs the browser without a window on a page and returns both of its outputs.
-fn browse(browser: &Path, folder: &Path, args: &[&str]) -> (String, String) {
+/// Runs the browser headless, and returns its standard output and standard error.
+fn run_browser(browser: &Path, dir: &Path, args: &[&str]) -> (String, String) {
     #[expect(
         clippy::disallowed_methods,
-        reason = "a browser that looks at a page is on no node"
+        reason = "the browser runs on the test host, not on a node"
     )]
     let mut command = std::process::Command::new(browser);
     let output = command
@@ -272,10 +279,7 @@ fn browse(browser: &Path, folder: &Path, args: &[&str]) -> (String, String) {
             "--hide-scrollbars",
         ])
         .args(["--enable-logging=stderr", "--virtual-time-budget=2000"])
-        .arg(format!(
-            "--user-data-dir={}",
-            folder.join("profile").display()
-        ))
+        .arg(format!("--user-data-dir={}", dir.join("profile").display()))
         .args(args)
         .output()
         .expect("the browser starts");
@@ -283,61 +287,61 @@ fn browse(browser: &Path, folder: &Path, args: &[&str]) -> (String, String) {
     (text(&output.stdout), text(&output.stderr))
 }
 
-fn draws(browser: &Path, page: &str) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join("page.html");
+fn assert_screenshot_is_not_blank(browser: &Path, page: &str) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("page.html");
     std::fs::write(&file, page).expect("the page is written");
-    let picture = folder.path().join("page.png");
-    let screenshot = format!("--screenshot={}", picture.display());
+    let image = dir.path().join("page.png");
+    let screenshot = format!("--screenshot={}", image.display());
     let url = format!("file://{}", file.display());
-    browse(
+    run_browser(
         browser,
-        folder.path(),
+        dir.path(),
         &["--window-size=1280,1600", &screenshot, &url],
     );
-    let size = std::fs::metadata(&picture).map_or(0, |file| file.len());
-    assert!(size > 20_000, "a picture of {size} bytes");
+    let size = std::fs::metadata(&image).map_or(0, |file| file.len());
+    assert!(size > 20_000, "a screenshot of {size} bytes");
 }
 
-fn looks_right(browser: &Path, name: &str, run: &RunResult, page: &str) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join(format!("{name}.html"));
+fn assert_loads_without_errors(browser: &Path, name: &str, run: &RunResult, page: &str) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join(format!("{name}.html"));
     std::fs::write(&file, page).expect("the page is written");
     let url = format!("file://{}", file.display());
-    let (dom, log) = browse(browser, folder.path(), &["--dump-dom", &url]);
+    let (dom, log) = run_browser(browser, dir.path(), &["--dump-dom", &url]);
     assert!(
         dom.contains(&run.sentence),
         "{name}: no banner in {} bytes:\n{log}",
         dom.len()
     );
-    let complaints: Vec<&str> = log
+    let console_errors: Vec<&str> = log
         .lines()
         .filter(|line| line.contains("CONSOLE"))
         .collect();
-    assert!(complaints.is_empty(), "{name}: {complaints:?}");
+    assert!(console_errors.is_empty(), "{name}: {console_errors:?}");
     if let Some(keep) = std::env::var_os("SCHISM_KEEP_REPORTS") {
         std::fs::copy(&file, Path::new(&keep).join(format!("{name}.html")))
-            .expect("a folder to keep in");
+            .expect("SCHISM_KEEP_REPORTS is a writable directory");
     }
 }
 
 #[test]
 #[ignore = "needs chromium"]
 fn a_real_browser_draws_the_pages() {
-    let browser = chromium().expect("chromium is installed");
+    let browser = find_chromium().expect("chromium is installed");
     let (run, history) = fixtures::frozen_holder();
-    draws(&browser, &render(&run, &history, None));
+    assert_screenshot_is_not_blank(&browser, &render(&run, &history, None));
     for (name, (run, history)) in ["violation", "passed", "inconclusive", "failed"]
         .into_iter()
         .zip(fixtures::all())
     {
-        looks_right(&browser, name, &run, &render(&run, &history, None));
+        assert_loads_without_errors(&browser, name, &run, &render(&run, &history, None));
     }
 }
 
-/// Puts pages into frames of these widths, does there what a person would do, and writes down what
-/// came of it.
-const VISIT: &str = r#"
+/// A script that checks whether each framed page fits its width, uses the zoom and copy controls,
+/// and writes the results into the page.
+const INTERACTION_SCRIPT: &str = r#"
 const numbers = (svg) => [...svg.querySelectorAll(':scope > rect.seg')].map((one) => +one.getAttribute('x'));
 addEventListener('load', () => {
   const said = [...document.querySelectorAll('iframe')].map((frame) => {
@@ -365,7 +369,7 @@ addEventListener('load', () => {
 #[test]
 #[ignore = "needs chromium"]
 fn pages_fit_and_zoom_in_a_real_browser() {
-    let browser = chromium().expect("chromium is installed");
+    let browser = find_chromium().expect("chromium is installed");
     let (run, history) = fixtures::frozen_holder();
     let night = fixtures::night(fixtures::all().into_iter().map(|(run, _)| run).collect());
     let mut other = night.clone();
@@ -381,19 +385,19 @@ fn pages_fit_and_zoom_in_a_real_browser() {
             iframe width=(width) height="900" srcdoc=(page) {}
         } }
         pre id="said" {}
-        script { (maud::PreEscaped(VISIT)) }
+        script { (maud::PreEscaped(INTERACTION_SCRIPT)) }
     };
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = folder.path().join("visit.html");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let file = dir.path().join("visit.html");
     std::fs::write(&file, frames.into_string()).expect("the page is written");
     let url = format!("file://{}", file.display());
-    let (dom, log) = browse(&browser, folder.path(), &["--dump-dom", &url]);
-    let said = dom
+    let (dom, log) = run_browser(&browser, dir.path(), &["--dump-dom", &url]);
+    let output = dom
         .rsplit_once("<pre id=\"said\">")
-        .map_or("", |(_, said)| said);
-    let said = said.split("</pre>").next().unwrap_or_default();
+        .map_or("", |(_, output)| output);
+    let output = output.split("</pre>").next().unwrap_or_default();
     assert_eq!(
-        said.lines().collect::<Vec<_>>(),
+        output.lines().collect::<Vec<_>>(),
         [
             "400: fits 0",
             "1280: fits 0",

@@ -3,16 +3,16 @@
 use checkers::Count;
 use maud::{Markup, html};
 
-use crate::counts::{self, InWords};
+use crate::counts::{self, FormatCount};
 use crate::{Cell, markdown, text};
 
-/// More columns than this cannot be read beside each other.
+/// The most columns that are readable side by side.
 const COLUMNS_MAX: usize = 9;
 
-/// The name under which the counts of the coverage are compared.
+/// The property name under which coverage counts are listed.
 const COVERAGE: &str = "coverage";
 
-/// The numbers of related cells side by side.
+/// The counts of related cells side by side.
 pub struct Comparison<'a> {
     group: &'a str,
     pub(super) columns: Vec<&'a str>,
@@ -22,7 +22,7 @@ pub struct Comparison<'a> {
 
 pub(super) struct Row<'a> {
     property: &'a str,
-    /// What is counted, as the first cell that counted it says it.
+    /// The count of the first cell that has it; it supplies the row's title.
     pub(super) count: Count,
     pub(super) numbers: Vec<Option<Count>>,
 }
@@ -32,14 +32,15 @@ impl Row<'_> {
         self.numbers.windows(2).any(|pair| pair[0] != pair[1])
     }
 
-    /// Whether it is worth a place in the first table: something happened, and it is not coverage.
-    fn matters(&self) -> bool {
-        let happened = |count: &Count| count.number > 0;
-        self.property != COVERAGE && self.numbers.iter().flatten().any(happened)
+    /// Whether the row belongs in the main table: it is not a coverage count, and not 0 in every
+    /// cell.
+    fn is_significant(&self) -> bool {
+        let is_nonzero = |count: &Count| count.number > 0;
+        self.property != COVERAGE && self.numbers.iter().flatten().any(is_nonzero)
     }
 }
 
-/// The table for Markdown: what matters of it.
+/// Renders the main rows as a Markdown table.
 pub fn markdown(comparison: &Comparison<'_>) -> String {
     let mut out = format!("\n### {}\n\n| count |", markdown::text(comparison.group));
     for column in &comparison.columns {
@@ -47,28 +48,28 @@ pub fn markdown(comparison: &Comparison<'_>) -> String {
     }
     let numbers = "--:|".repeat(comparison.columns.len());
     out.push_str(&format!("\n|---|{numbers}\n"));
-    for row in comparison.rows.iter().filter(|row| row.matters()) {
+    for row in comparison.rows.iter().filter(|row| row.is_significant()) {
         let title = markdown::text(&row.count.title());
         out.push_str(&format!("| {}: {title} |", markdown::text(row.property)));
         for number in &row.numbers {
-            out.push_str(&format!(" {} |", shown(number)));
+            out.push_str(&format!(" {} |", format_count(number)));
         }
         out.push('\n');
     }
     out
 }
 
-/// The table for a page.
+/// Renders the comparison as HTML.
 pub fn table(comparison: &Comparison<'_>) -> Markup {
     let (first, rest): (Vec<&Row<'_>>, Vec<&Row<'_>>) =
-        comparison.rows.iter().partition(|row| row.matters());
+        comparison.rows.iter().partition(|row| row.is_significant());
     html! {
         h2 { (comparison.group) small { "counts by cell; differences in bold" } }
-        div.scroll { (numbers(comparison, &first)) }
+        div.scroll { (counts_table(comparison, &first)) }
         @if !rest.is_empty() {
             details {
                 summary { (text::plural(rest.len() as u64, "more count")) ": coverage, and those that are 0 in every cell" }
-                div.scroll { (numbers(comparison, &rest)) }
+                div.scroll { (counts_table(comparison, &rest)) }
             }
         }
         @if comparison.left_out > 0 {
@@ -77,7 +78,7 @@ pub fn table(comparison: &Comparison<'_>) -> Markup {
     }
 }
 
-fn numbers(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
+fn counts_table(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
     html! {
         table {
             thead { tr {
@@ -91,8 +92,8 @@ fn numbers(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
                         tr {
                             th scope="row" title=[counts::about(row.property, &row.count)] { (row.count.title()) }
                             @for number in &row.numbers {
-                                td.n { @if row.differs() { b { (shown(number)) } }
-                                    @else { (shown(number)) } }
+                                td.n { @if row.differs() { b { (format_count(number)) } }
+                                    @else { (format_count(number)) } }
                             }
                         }
                     }
@@ -102,21 +103,23 @@ fn numbers(comparison: &Comparison<'_>, rows: &[&Row<'_>]) -> Markup {
     }
 }
 
-/// What was counted in both of two cells and differs, a row each.
+/// One row for each count that differs between two cells.
 pub fn side_by_side(cells: [Cell<'_>; 2]) -> Vec<Vec<String>> {
     let compared = comparison("", &cells);
     let differing = compared.rows.iter().filter(|row| row.differs());
     let row = |row: &Row<'_>| {
         let name = format!("{}: {}", row.property, row.count.title());
         std::iter::once(name)
-            .chain(row.numbers.iter().map(shown))
+            .chain(row.numbers.iter().map(format_count))
             .collect()
     };
     differing.map(row).collect()
 }
 
-fn shown(number: &Option<Count>) -> String {
-    number.as_ref().map_or_else(|| "–".to_owned(), Count::shown)
+fn format_count(number: &Option<Count>) -> String {
+    number
+        .as_ref()
+        .map_or_else(|| "–".to_owned(), Count::formatted)
 }
 
 /// Groups of at least two cells, in order of first appearance.
@@ -139,13 +142,14 @@ pub fn compare<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
 }
 
 fn comparison<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
-    let shown = &members[..members.len().min(COLUMNS_MAX)];
-    let counted: Vec<Vec<(&str, Vec<Count>)>> = shown.iter().map(counted).collect();
+    let included = &members[..members.len().min(COLUMNS_MAX)];
+    let counted: Vec<Vec<(&str, Vec<Count>)>> = included.iter().map(counts_by_property).collect();
     let mut rows: Vec<Row<'_>> = Vec::new();
     for (property, counts) in counted.iter().flatten() {
         for count in counts {
-            let same =
-                |row: &Row<'_>| row.property == *property && counts::is_same(&row.count, count);
+            let same = |row: &Row<'_>| {
+                row.property == *property && counts::is_same_metric(&row.count, count)
+            };
             if rows.iter().any(same) {
                 continue;
             }
@@ -153,7 +157,7 @@ fn comparison<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
                 let (_, counts) = cell.iter().find(|(name, _)| name == property)?;
                 counts
                     .iter()
-                    .find(|other| counts::is_same(other, count))
+                    .find(|other| counts::is_same_metric(other, count))
                     .cloned()
             });
             rows.push(Row {
@@ -165,17 +169,17 @@ fn comparison<'a>(group: &'a str, members: &[Cell<'a>]) -> Comparison<'a> {
     }
     Comparison {
         group,
-        columns: shown
+        columns: included
             .iter()
             .map(|cell| cell.run.cell.rsplit('/').next().unwrap_or(&cell.run.cell))
             .collect(),
-        left_out: members.len() - shown.len(),
+        left_out: members.len() - included.len(),
         rows,
     }
 }
 
-/// Everything that was counted in a cell, by property, coverage last.
-fn counted<'a>(cell: &Cell<'a>) -> Vec<(&'a str, Vec<Count>)> {
+/// All counts of a cell by property, with coverage last.
+fn counts_by_property<'a>(cell: &Cell<'a>) -> Vec<(&'a str, Vec<Count>)> {
     let run = cell.run;
     let properties = run.properties.iter();
     properties

@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 use chrono::{DateTime, FixedOffset, NaiveDate, TimeDelta, Utc};
 use regex::bytes::{Captures, Regex};
 
-/// A time stands near the beginning of a line.
+/// Only this many leading bytes of a line are searched for a timestamp.
 const HEAD_BYTES: usize = 400;
 
-/// `2026-12-17T05:59:46.057Z`, `2026-12-17 05:59:46,057`, `2026/12/17 05:59:46.057123`,
-/// `17 Dec 2026 05:59:46.057`; where no zone is named it is that of the nodes, UTC.
+/// Matches `2026-12-17T05:59:46.057Z`, `2026-12-17 05:59:46,057`, `2026/12/17 05:59:46.057123` and
+/// `17 Dec 2026 05:59:46.057`. The default zone is that of the nodes, UTC.
 static CALENDAR: LazyLock<Regex> = LazyLock::new(|| {
     let day = r"(?:(?<y>\d{4})[-/](?<m>\d\d)[-/](?<d>\d\d)|(?<d2>\d{1,2}) (?<month>[A-Z][a-z]{2}) (?<y2>\d{4}))";
     let time = r"(?<hour>\d\d):(?<min>\d\d):(?<s>\d\d)(?:[.,](?<part>\d{1,9}))?";
@@ -27,60 +27,62 @@ const MONTHS: [&[u8]; 12] = [
     b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec",
 ];
 
-/// The time of a line; `None` if it has none that is known.
-pub fn of(line: &[u8]) -> Option<DateTime<Utc>> {
+/// Parses the timestamp of a line; `None` if it has none in a known format.
+pub fn parse_timestamp(line: &[u8]) -> Option<DateTime<Utc>> {
     let head = &line[..line.len().min(HEAD_BYTES)];
-    if let Some(found) = CALENDAR.captures(head) {
-        return calendar(&found);
+    if let Some(captures) = CALENDAR.captures(head) {
+        return parse_calendar_time(&captures);
     }
-    let found = EPOCH.captures(head)?;
-    let seconds = i64::from(number(&found, "s")?);
-    DateTime::from_timestamp(seconds, nanoseconds(&found))
+    let captures = EPOCH.captures(head)?;
+    let seconds = i64::from(captured_number(&captures, "s")?);
+    DateTime::from_timestamp(seconds, nanoseconds(&captures))
 }
 
-fn calendar(found: &Captures<'_>) -> Option<DateTime<Utc>> {
-    let day = match found.name("month") {
+fn parse_calendar_time(captures: &Captures<'_>) -> Option<DateTime<Utc>> {
+    let day = match captures.name("month") {
         None => NaiveDate::from_ymd_opt(
-            number(found, "y")?.try_into().ok()?,
-            number(found, "m")?,
-            number(found, "d")?,
+            captured_number(captures, "y")?.try_into().ok()?,
+            captured_number(captures, "m")?,
+            captured_number(captures, "d")?,
         ),
         Some(month) => {
             let month = MONTHS.iter().position(|name| *name == month.as_bytes())?;
             NaiveDate::from_ymd_opt(
-                number(found, "y2")?.try_into().ok()?,
+                captured_number(captures, "y2")?.try_into().ok()?,
                 u32::try_from(month).ok()? + 1,
-                number(found, "d2")?,
+                captured_number(captures, "d2")?,
             )
         }
     }?;
     let time = day.and_hms_nano_opt(
-        number(found, "hour")?,
-        number(found, "min")?,
-        number(found, "s")?,
-        nanoseconds(found),
+        captured_number(captures, "hour")?,
+        captured_number(captures, "min")?,
+        captured_number(captures, "s")?,
+        nanoseconds(captures),
     )?;
-    let zone = found.name("zone");
-    let east = zone.map_or(Some(0), |zone| seconds_east(zone.as_bytes()))?;
+    let zone = captures.name("zone");
+    let east = zone.map_or(Some(0), |zone| parse_utc_offset(zone.as_bytes()))?;
     let utc = time.checked_sub_signed(TimeDelta::seconds(east))?;
     Some(utc.and_utc())
 }
 
-/// `+0100`, `-05:30`.
-fn seconds_east(zone: &[u8]) -> Option<i64> {
+/// Parses a UTC offset such as `+0100` or `-05:30`.
+fn parse_utc_offset(zone: &[u8]) -> Option<i64> {
     let zone = std::str::from_utf8(zone).ok()?.trim_start();
     let zone: FixedOffset = zone.parse().ok()?;
     Some(i64::from(zone.local_minus_utc()))
 }
 
-fn number(found: &Captures<'_>, name: &str) -> Option<u32> {
-    let digits = std::str::from_utf8(found.name(name)?.as_bytes()).ok()?;
+fn captured_number(captures: &Captures<'_>, name: &str) -> Option<u32> {
+    let digits = std::str::from_utf8(captures.name(name)?.as_bytes()).ok()?;
     digits.parse().ok()
 }
 
-/// The digits after the point, as nanoseconds.
-fn nanoseconds(found: &Captures<'_>) -> u32 {
-    let digits = found.name("part").map_or(&b""[..], |part| part.as_bytes());
+/// The fractional seconds, as nanoseconds.
+fn nanoseconds(captures: &Captures<'_>) -> u32 {
+    let digits = captures
+        .name("part")
+        .map_or(&b""[..], |part| part.as_bytes());
     let digits = digits.iter().chain(std::iter::repeat(&b'0')).take(9);
     digits.fold(0, |sum, digit| sum * 10 + u32::from(digit - b'0'))
 }
@@ -89,10 +91,9 @@ fn nanoseconds(found: &Captures<'_>) -> u32 {
 mod tests {
     use super::*;
 
-    /// Lines as the systems write them.
     #[test]
     fn times_of_all_systems_are_read() {
-        let time = |line: &str| of(line.as_bytes()).map(|time| time.to_rfc3339());
+        let time = |line: &str| parse_timestamp(line.as_bytes()).map(|time| time.to_rfc3339());
         for line in [
             "2026-12-17T05:59:46.057Z INFO n1 did not run for a while ms=4003",
             "2026-12-17 05:59:46.057 I | embed: advertise client URLs = http://localhost:2379",

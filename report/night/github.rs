@@ -1,13 +1,13 @@
 //! Formats GitHub Actions annotations: `::error title=...::...`.
 
-/// Says that a cell is red.
+/// Formats the error annotation for a failed cell.
 pub fn error(cell: &str, message: &str) -> String {
-    let title = escaped(cell).replace(':', "%3A").replace(',', "%2C");
-    format!("::error title={title}::{}", escaped(message))
+    let title = escape(cell).replace(':', "%3A").replace(',', "%2C");
+    format!("::error title={title}::{}", escape(message))
 }
 
-/// A command ends at the end of its line.
-fn escaped(text: &str) -> String {
+/// Escapes `%` and line breaks, which would end the workflow command.
+fn escape(text: &str) -> String {
     let text = text.replace('%', "%25");
     text.replace('\r', "%0D").replace('\n', "%0A")
 }

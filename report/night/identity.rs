@@ -1,4 +1,4 @@
-//! What identifies a suite run across its shards. It is stored in `night.json` beside the plan.
+//! The identity of a suite run across its shards. It is stored in `night.json` beside the plan.
 
 use std::path::Path;
 
@@ -13,18 +13,18 @@ use crate::results::{Error, write_whole};
 pub struct Identity {
     /// The digest of the resolved suite.
     pub suite_digest: Option<String>,
-    /// Its `--run-id`.
+    /// The value of `--run-id`.
     pub run_id: Option<String>,
-    /// How many runs of each cell were asked for.
+    /// The requested number of runs per cell.
     pub repeat: usize,
-    /// Whether it ran only selected cells or a stored plan.
+    /// Whether only selected cells or a stored plan ran.
     pub partial: bool,
     /// Whether `merge` made the directory.
     pub merged: bool,
 }
 
 impl Identity {
-    /// Reads it from the directory of a suite run.
+    /// Reads the identity from the directory of a suite run.
     pub fn read(dir: &Path) -> Identity {
         parse(dir).unwrap_or_default()
     }
@@ -32,7 +32,7 @@ impl Identity {
     /// Writes `night.json`.
     ///
     /// # Errors
-    /// The file and what went wrong.
+    /// If the file cannot be written.
     pub fn write(&self, planned: &SuitePlan, dir: &Path) -> Result<(), Error> {
         #[derive(Serialize)]
         struct File<'a> {
@@ -49,21 +49,21 @@ impl Identity {
     }
 }
 
-/// Whether a finished suite run takes the `latest` link from the one that has it. A part of a
-/// suite never replaces a whole run, and merging an old run does not replace a newer one.
+/// Whether a finished suite run should replace the target of the `latest` link. A partial run never
+/// replaces a complete one, and merging an old run does not replace a newer one.
 pub fn supersedes(dir: &Path, latest: &Path) -> bool {
-    let is_whole = |dir, shard: Option<Shard>| {
+    let is_complete = |dir, shard: Option<Shard>| {
         shard.is_none_or(|shard| shard.of == 1) && !Identity::read(dir).partial
     };
     match (parse::<SuitePlan>(dir), parse::<SuitePlan>(latest)) {
-        (Some(new), Some(old)) if is_whole(latest, old.shard) => {
-            is_whole(dir, new.shard) && new.started >= old.started
+        (Some(new), Some(old)) if is_complete(latest, old.shard) => {
+            is_complete(dir, new.shard) && new.started >= old.started
         }
         _ => true,
     }
 }
 
-/// Whether `night.json` is there and whole.
+/// Whether `night.json` exists and parses.
 pub(super) fn is_readable(dir: &Path) -> bool {
     parse::<SuitePlan>(dir).is_some() && parse::<Identity>(dir).is_some()
 }

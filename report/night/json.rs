@@ -22,19 +22,18 @@ struct Summary<'a> {
     night: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     shard: Option<Shard>,
-    /// What the exit code says, in a word.
+    /// The name of the exit code.
     verdict: &'static str,
     exit: u8,
     started: DateTime<Utc>,
     finished: DateTime<Utc>,
-    /// When it was to be over at the latest.
     #[serde(skip_serializing_if = "Option::is_none")]
     deadline: Option<DateTime<Utc>>,
-    /// How many negative controls showed their violation.
+    /// How many expected violations occurred.
     controls: Controls,
-    /// How many cells count as what; 0 is said, too.
+    /// The number of cells by outcome, including zero counts.
     counts: BTreeMap<&'static str, usize>,
-    /// Cells that were planned and left nothing.
+    /// Planned cells without a result.
     absent: Vec<&'a str>,
     cells: Vec<CellSummary<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -51,18 +50,18 @@ struct Controls {
 #[derive(Serialize)]
 struct CellSummary<'a> {
     cell: &'a str,
-    /// Where its files are, relative to this one.
+    /// The run's directory, relative to `summary.json`.
     dir: &'a str,
     outcome: Outcome,
-    /// How it counts for the suite: an expected violation is a pass.
+    /// The outcome that counts for the suite: an expected violation is a pass.
     counts_as: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     expect: Option<&'a str>,
     label: String,
-    /// What was violated, each the same in every run that shows it.
+    /// The violated assertions, with their fingerprints.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     violations: Vec<Violation<'a>>,
-    /// Known violations that did not show: an unexpected pass.
+    /// Known violations that did not occur.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     not_seen: Vec<&'a Known>,
     sentence: &'a str,
@@ -76,10 +75,10 @@ struct CellSummary<'a> {
     seed: u64,
     started: DateTime<Utc>,
     duration_ms: u64,
-    /// Other runs of the same cell in this night.
+    /// Other runs of the same cell in this suite run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     attempts: Vec<Attempt<'a>>,
-    /// How often they showed what, with this run.
+    /// How often each violation occurred in all runs of the cell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shown: Vec<RateSummary<'a>>,
 }
@@ -102,14 +101,14 @@ struct Attempt<'a> {
 /// How often a violation occurred among the conclusive runs, with its 95 % confidence interval.
 #[derive(Serialize)]
 struct RateSummary<'a> {
-    /// Which violation; none if no run showed any.
+    /// The violation; `None` if no run had one.
     #[serde(skip_serializing_if = "Option::is_none")]
     fingerprint: Option<&'a str>,
     times: u64,
     runs: u64,
     percent_min: f64,
     percent_max: f64,
-    /// How long the runs up to the first that showed it took together.
+    /// The total duration of the runs up to and including the first occurrence.
     #[serde(skip_serializing_if = "Option::is_none")]
     first_after_ms: Option<u64>,
 }
@@ -128,10 +127,10 @@ impl<'a> From<ViolationRate<'a>> for RateSummary<'a> {
     }
 }
 
-/// Renders the summary. `exit` is the exit code that the night ends with.
+/// Renders the summary. `exit` is the suite run's exit code.
 ///
 /// # Errors
-/// If there is no JSON for it.
+/// If serialization fails.
 pub fn render(night: &Night, exit: Exit) -> Result<String, Error> {
     let (found, of) = night.controls();
     let summary = Summary {
@@ -147,13 +146,17 @@ pub fn render(night: &Night, exit: Exit) -> Result<String, Error> {
         controls: Controls { found, of },
         counts: night.counts(),
         absent: night.absent(),
-        cells: night.runs.iter().map(|run| in_short(night, run)).collect(),
+        cells: night
+            .runs
+            .iter()
+            .map(|run| summarize_cell(night, run))
+            .collect(),
         skipped: &night.skipped,
     };
     Ok(serde_json::to_string_pretty(&summary)? + "\n")
 }
 
-fn in_short<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSummary<'a> {
+fn summarize_cell<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSummary<'a> {
     let attempts = night.attempts_of(&result.cell).map(|run| Attempt {
         dir: &run.dir,
         outcome: run.result.outcome,

@@ -13,19 +13,19 @@ use crate::sentence;
 /// Renders the report. The name of a test is the id of its cell: no seed, no version.
 ///
 /// # Errors
-/// If there is no XML for it.
+/// If serialization fails.
 pub fn render(night: &Night) -> Result<String, Error> {
     let mut suite = TestSuite::new(night.planned.suite.as_str());
     suite.set_timestamp(night.planned.started);
     suite.set_time(Duration::from_millis(night.duration_ms()));
     suite.add_test_cases(night.runs.iter().map(|run| test_case(night, run)));
     for cell in night.absent() {
-        let status = failed(NonSuccessKind::Error, "absent", &night.why_absent(cell));
-        suite.add_test_case(named(night, cell, status));
+        let status = failure_status(NonSuccessKind::Error, "absent", &night.why_absent(cell));
+        suite.add_test_case(named_case(night, cell, status));
     }
     if !night.skipped.is_empty() {
-        let status = failed(NonSuccessKind::Error, "damaged", &night.skipped.join("\n"));
-        suite.add_test_case(named(night, "unreadable results", status));
+        let status = failure_status(NonSuccessKind::Error, "damaged", &night.skipped.join("\n"));
+        suite.add_test_case(named_case(night, "unreadable results", status));
     }
     let mut report = Report::new("schism");
     report.set_timestamp(night.planned.started);
@@ -34,21 +34,21 @@ pub fn render(night: &Night) -> Result<String, Error> {
     Ok(report.to_string()?)
 }
 
-fn named(night: &Night, cell: &str, status: TestCaseStatus) -> TestCase {
+fn named_case(night: &Night, cell: &str, status: TestCaseStatus) -> TestCase {
     let mut case = TestCase::new(cell, status);
     case.set_classname(night.planned.suite.as_str());
     case
 }
 
-fn failed(kind: NonSuccessKind, named: &str, message: &str) -> TestCaseStatus {
+fn failure_status(kind: NonSuccessKind, type_name: &str, message: &str) -> TestCaseStatus {
     let mut status = TestCaseStatus::non_success(kind);
-    status.set_type(named).set_message(message);
+    status.set_type(type_name).set_message(message);
     status
 }
 
 fn test_case(night: &Night, run: &Run) -> TestCase {
     let result = &run.result;
-    let of = |kind, named| failed(kind, named, &result.sentence);
+    let failure = |kind, named| failure_status(kind, named, &result.sentence);
     let status = match result.counts_as() {
         Outcome::Passed => TestCaseStatus::success(),
         Outcome::KnownViolation => {
@@ -59,15 +59,15 @@ fn test_case(night: &Night, run: &Run) -> TestCase {
             status
         }
         Outcome::Violation if result.outcome == Outcome::Violation => {
-            of(NonSuccessKind::Failure, "violation")
+            failure(NonSuccessKind::Failure, "violation")
         }
-        // A negative control that showed nothing.
-        Outcome::Violation => of(NonSuccessKind::Failure, "not-as-expected"),
-        Outcome::Inconclusive => of(NonSuccessKind::Error, "inconclusive"),
-        Outcome::HarnessFailed => of(NonSuccessKind::Error, "harness"),
-        Outcome::Interrupted => of(NonSuccessKind::Error, "interrupted"),
+        // The cell missed its expected violation.
+        Outcome::Violation => failure(NonSuccessKind::Failure, "not-as-expected"),
+        Outcome::Inconclusive => failure(NonSuccessKind::Error, "inconclusive"),
+        Outcome::HarnessFailed => failure(NonSuccessKind::Error, "harness"),
+        Outcome::Interrupted => failure(NonSuccessKind::Error, "interrupted"),
     };
-    let mut case = named(night, &result.cell, status);
+    let mut case = named_case(night, &result.cell, status);
     case.set_timestamp(result.started);
     case.set_time(Duration::from_millis(result.duration_ms));
     for known in result.not_seen() {

@@ -51,20 +51,20 @@ fn conflict(a: &Part, b: &Part) -> Option<&'static str> {
     } else if b.night.planned.started - a.night.planned.started > SPREAD_MAX {
         Some("belong to different runs: they started more than 12 hours apart")
     } else {
-        starts_over(&a.night, &b.night).then_some(
+        repeats_without_cause(&a.night, &b.night).then_some(
             "belong to different runs: the second repeats cells after the first had completed them",
         )
     }
 }
 
-/// Whether `later` runs cells again although `earlier` gave no reason to retry them. After a
-/// violation that is harmless, because the violation stays.
-fn starts_over(earlier: &Night, later: &Night) -> bool {
+/// Whether `later` repeats cells although `earlier` gave no reason to retry them. Repeating them
+/// after a violation is harmless, because the violation is kept.
+fn repeats_without_cause(earlier: &Night, later: &Night) -> bool {
     if later.planned.started <= earlier.finished()
         || !matches!(earlier.exit(), Exit::Passed | Exit::Inconclusive)
     {
         return false;
     }
-    let cells: BTreeSet<&String> = earlier.planned.own().collect();
-    later.planned.own().any(|cell| cells.contains(cell))
+    let cells: BTreeSet<&String> = earlier.planned.own_cells().collect();
+    later.planned.own_cells().any(|cell| cells.contains(cell))
 }

@@ -18,10 +18,10 @@ use crate::results::{Error, is_night, is_suite, short_id, write_whole};
 /// How deep below the given directories suite runs are looked for.
 const DEPTH_MAX: usize = 6;
 
-/// Why nothing was merged.
+/// An error that prevents a merge.
 #[derive(Debug, thiserror::Error)]
 pub enum MergeError {
-    /// A path does not exist, or none of them has results.
+    /// An input path does not exist, or no input has results.
     #[error("no suite results found in {0}")]
     NoNight(String),
     /// The inputs belong to different suites or runs.
@@ -32,21 +32,21 @@ pub enum MergeError {
     Files(#[from] Error),
 }
 
-/// The folders of nights among these and below them.
+/// Finds the directories of suite runs in and below these directories.
 pub fn find(dirs: &[PathBuf]) -> Vec<PathBuf> {
-    fn below(dir: &Path, depth: usize, found: &mut Vec<PathBuf>) {
+    fn collect_suite_runs(dir: &Path, depth: usize, found: &mut Vec<PathBuf>) {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         if dir.join(NIGHT).is_file() || is_night(&name) && dir.join(SUMMARY).is_file() {
             found.push(dir.to_owned());
         } else if depth > 0 {
             for name in folders(dir) {
-                below(&dir.join(name), depth - 1, found);
+                collect_suite_runs(&dir.join(name), depth - 1, found);
             }
         }
     }
     let mut found = Vec::new();
     for dir in dirs {
-        below(dir, DEPTH_MAX, &mut found);
+        collect_suite_runs(dir, DEPTH_MAX, &mut found);
     }
     found
 }
@@ -86,15 +86,15 @@ pub fn merge_run(
     };
     let mut skipped: Vec<String> = unidentified.iter().map(describe).collect();
     found.retain(|dir| run_id.is_none() || Identity::read(dir).run_id.as_deref() == run_id);
-    let mut parts = read(found, &mut skipped);
+    let mut parts = read_parts(found, &mut skipped);
     parts.sort_by_key(|part| (part.night.planned.started, part.night.name.clone()));
     let Some(first) = parts.first() else {
         let dirs = dirs.iter().map(|dir| dir.display().to_string());
-        let places: Vec<String> = dirs
+        let searched: Vec<String> = dirs
             .chain(run_id.map(|id| format!("with run id {id}")))
             .chain(skipped)
             .collect();
-        return Err(MergeError::NoNight(places.join(", ")));
+        return Err(MergeError::NoNight(searched.join(", ")));
     };
     let mut target = results
         .join(&first.night.planned.suite)
@@ -104,16 +104,19 @@ pub fn merge_run(
         target.as_mut_os_string().push("m");
     }
     membership::check(&parts).map_err(MergeError::Suites)?;
-    let _lock = lock(&target).map_err(Error::of(&target))?;
-    parts.extend(read(find(std::slice::from_ref(&target)), &mut skipped));
+    let _lock = lock_directory(&target).map_err(Error::of(&target))?;
+    parts.extend(read_parts(
+        find(std::slice::from_ref(&target)),
+        &mut skipped,
+    ));
     membership::check(&parts).map_err(MergeError::Suites)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
     add_runs(&target, &parts)
-        .and_then(|()| promote(&target))
+        .and_then(|()| promote_deciding_runs(&target))
         .map_err(Error::of(&target))?;
     if !skipped.is_empty() {
-        // Whoever reads or merges the result again must not see a pass either.
+        // Record the errors, so that reading or merging the result again cannot yield a pass.
         let distinct = BTreeSet::from_iter(skipped);
         write_whole(
             &target.join(SKIPPED),
@@ -126,7 +129,7 @@ pub fn merge_run(
 }
 
 /// Reads suite runs. One whose names would lead out of the results directory is skipped.
-fn read(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<Part> {
+fn read_parts(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<Part> {
     let mut parts = Vec::new();
     for dir in dirs {
         match Night::read(&dir) {
@@ -144,8 +147,8 @@ fn read(dirs: Vec<PathBuf>, skipped: &mut Vec<String>) -> Vec<Part> {
     parts
 }
 
-/// Creates the merged directory, and keeps other merges out of it while the file is open.
-fn lock(target: &Path) -> io::Result<fs::File> {
+/// Creates the merged directory, and locks out other merges until the returned file is closed.
+fn lock_directory(target: &Path) -> io::Result<fs::File> {
     fs::create_dir_all(target)?;
     let file = fs::File::options()
         .create(true)
@@ -179,7 +182,7 @@ fn merged_plan(parts: &[Part]) -> (SuitePlan, Identity) {
     (planned, identity)
 }
 
-/// Copies the runs that the target does not have yet. Each appears whole or not at all.
+/// Copies the runs that the target lacks. Each run appears atomically.
 fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
     let present = Night::read(target)
         .into_iter()
@@ -191,8 +194,8 @@ fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
         for run in part.night.runs.iter().chain(&part.night.attempts) {
             if present.insert((run.result.cell.clone(), run.result.id.clone())) {
                 let staged = target.with_file_name(format!(".merge-{}", short_id()));
-                copy(&part.dir.join(&run.dir), &staged)
-                    .and_then(|()| move_to_free_place(&staged, target, &run.result.cell))
+                link_or_copy_tree(&part.dir.join(&run.dir), &staged)
+                    .and_then(|()| move_to_next_attempt(&staged, target, &run.result.cell))
                     .inspect_err(|_| drop(fs::remove_dir_all(&staged)))?;
             }
         }
@@ -200,13 +203,13 @@ fn add_runs(target: &Path, parts: &[Part]) -> io::Result<()> {
     Ok(())
 }
 
-/// Moves the run that decides each cell to `<cell>/`, and the one that was there to its place.
-fn promote(target: &Path) -> io::Result<()> {
+/// Swaps the deciding run of each cell with the run that is in `<cell>/`.
+fn promote_deciding_runs(target: &Path) -> io::Result<()> {
     let runs = Night::read(target).into_iter().flat_map(|night| night.runs);
     for run in runs.filter(|run| run.dir != run.result.cell) {
         let (first, attempt) = (target.join(&run.result.cell), target.join(&run.dir));
         if first.join(super::RESULT).exists() {
-            let parked = move_to_free_place(&first, target, &run.result.cell)?;
+            let parked = move_to_next_attempt(&first, target, &run.result.cell)?;
             fs::rename(&attempt, &first)?;
             fs::rename(parked, attempt)?;
         }
@@ -214,7 +217,7 @@ fn promote(target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn move_to_free_place(run: &Path, target: &Path, cell: &str) -> io::Result<PathBuf> {
+fn move_to_next_attempt(run: &Path, target: &Path, cell: &str) -> io::Result<PathBuf> {
     let mut attempt = 1;
     while target.join(place(cell, attempt)).exists() {
         attempt += 1;
@@ -225,15 +228,15 @@ fn move_to_free_place(run: &Path, target: &Path, cell: &str) -> io::Result<PathB
     Ok(free)
 }
 
-/// Copies folders and plain files, without taking up room where the disk is the same.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies directories and regular files, as hard links where possible.
+fn link_or_copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            copy(&from, &to)?;
+            link_or_copy_tree(&from, &to)?;
         } else if kind.is_file() && fs::hard_link(&from, &to).is_err() {
             fs::copy(&from, &to)?;
         }

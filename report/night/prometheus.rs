@@ -7,12 +7,12 @@ use std::fmt::{Display, Write};
 use super::Night;
 use crate::result::Exit;
 
-/// Renders the metrics. `exit` is the exit code that the night ends with.
+/// Renders the metrics. `exit` is the suite run's exit code.
 pub fn render(night: &Night, exit: Exit) -> String {
     let mut out = String::new();
-    let suite = format!("suite=\"{}\"", escaped(&night.planned.suite));
+    let suite = format!("suite=\"{}\"", escape(&night.planned.suite));
     let mut gauge = |name: &str, help: &str, samples: &[(String, &dyn Display)]| {
-        // A String takes everything.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
         for (labels, value) in samples {
             let _ = writeln!(out, "{name}{{{labels}}} {value}");
@@ -51,8 +51,8 @@ pub fn render(night: &Night, exit: Exit) -> String {
     out
 }
 
-/// The value of a label.
-fn escaped(text: &str) -> String {
+/// Escapes a label value.
+fn escape(text: &str) -> String {
     let text = text.replace('\\', "\\\\");
     text.replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -6,18 +6,17 @@ use super::Night;
 use crate::result::{Outcome, RunResult};
 use crate::text;
 
-/// So many of so many runs.
+/// How often a violation occurred in a number of runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Rate {
-    /// In how many it was seen.
+    /// The number of runs with the violation.
     pub times: u64,
-    /// Of how many that decided anything.
+    /// The number of conclusive runs.
     pub runs: u64,
 }
 
 impl Rate {
-    /// Between which percentages the rate lies with 95 % confidence, by Wilson's score interval
-    /// (1927).
+    /// The 95 % confidence interval in percent: Wilson's score interval (1927).
     pub fn interval(self) -> (f64, f64) {
         const Z: f64 = 1.959_964;
         if self.runs == 0 {
@@ -45,11 +44,11 @@ impl fmt::Display for Rate {
 pub struct ViolationRate<'a> {
     /// The cell.
     pub cell: &'a str,
-    /// Which violation; `None` if there was none in any run.
+    /// The violation; `None` if no run had one.
     pub fingerprint: Option<&'a str>,
-    /// How often.
+    /// How often it occurred.
     pub rate: Rate,
-    /// How long the runs up to the first that showed it took together, that one included.
+    /// The total duration of the runs up to and including the first occurrence.
     pub first_after_ms: Option<u64>,
 }
 
@@ -70,13 +69,13 @@ impl fmt::Display for ViolationRate<'_> {
 }
 
 impl Night {
-    /// What each cell showed that ran more than once, and how often.
+    /// The violation rates of all cells that ran more than once.
     pub fn shown(&self) -> Vec<ViolationRate<'_>> {
         let cells = self.runs.iter().map(|run| run.result.cell.as_str());
         cells.flat_map(|cell| self.shown_by(cell)).collect()
     }
 
-    /// The same of one cell; nothing if it ran once.
+    /// The violation rates of one cell; empty if it ran only once.
     pub fn shown_by<'a>(&'a self, cell: &'a str) -> Vec<ViolationRate<'a>> {
         if self.attempts_of(cell).next().is_none() {
             return Vec::new();
@@ -121,7 +120,7 @@ impl Night {
     }
 }
 
-/// Whether a run says anything about violations.
+/// Whether a run was conclusive: it passed or found a violation.
 pub fn is_decided(run: &RunResult) -> bool {
     matches!(
         run.outcome,
@@ -137,7 +136,7 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn a_rate_has_an_interval_that_holds_it() {
+    fn confidence_intervals_match_known_values() {
         for (times, runs, low, high) in [
             (0, 10, 0.0, 27.8),
             (10, 10, 72.2, 100.0),
@@ -153,8 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_repeated_cell_showed_is_counted_with_the_time_to_its_first() {
-        // A run of 10 s each, one after the other.
+    fn a_repeated_cell_reports_its_rate_and_time_to_first_violation() {
+        // Consecutive runs of 10 s each.
         let runs = |outcomes: &[Outcome]| {
             let run = |(number, outcome): (usize, &Outcome)| {
                 let (mut run, _) = match outcome {
@@ -171,7 +170,7 @@ mod tests {
             fixtures::night(outcomes.iter().enumerate().map(run).collect())
         };
         use Outcome::{HarnessFailed, Passed, Violation};
-        let said = |outcomes: &[Outcome]| {
+        let describe_rates = |outcomes: &[Outcome]| {
             let night = runs(outcomes);
             let shown = night.shown();
             shown
@@ -179,13 +178,13 @@ mod tests {
                 .map(ViolationRate::to_string)
                 .collect::<Vec<_>>()
         };
-        assert!(said(&[Violation]).is_empty());
+        assert!(describe_rates(&[Violation]).is_empty());
         assert_eq!(
-            said(&[Passed, HarnessFailed, Violation, Passed, Violation]),
+            describe_rates(&[Passed, HarnessFailed, Violation, Passed, Violation]),
             ["stale-writes in 2 of 4 runs (15 to 85 %), first after 20.00 s"]
         );
         assert_eq!(
-            said(&[Passed; 10]),
+            describe_rates(&[Passed; 10]),
             ["a violation in 0 of 10 runs (0 to 28 %)"]
         );
     }

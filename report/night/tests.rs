@@ -14,8 +14,8 @@ fn run(cell: &str, outcome: Outcome, id: &str) -> RunResult {
     run
 }
 
-/// A folder with these runs in the folders of their cells.
-fn folder(runs: &[RunResult]) -> tempfile::TempDir {
+/// Creates a suite run's directory with these results.
+fn suite_run_dir(runs: &[RunResult]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for run in runs {
         fs::create_dir_all(dir.path().join(&run.cell)).unwrap();
@@ -33,10 +33,10 @@ fn planned(cells: &[&str], shard: Option<&str>) -> SuitePlan {
 }
 
 #[test]
-fn a_shard_has_every_so_many_th_cell_and_all_have_each_once() {
+fn each_cell_belongs_to_exactly_one_shard() {
     let shards: Vec<Shard> = (1..=3).map(|n| format!("{n}/3").parse().unwrap()).collect();
-    for place in 0..20 {
-        assert_eq!(shards.iter().filter(|shard| shard.has(place)).count(), 1);
+    for index in 0..20 {
+        assert_eq!(shards.iter().filter(|shard| shard.has(index)).count(), 1);
     }
     for bad in ["", "1", "0/3", "4/3", "1/0", "-1/2", "a/b", "1/2/3"] {
         assert!(bad.parse::<Shard>().is_err(), "{bad}");
@@ -44,8 +44,8 @@ fn a_shard_has_every_so_many_th_cell_and_all_have_each_once() {
 }
 
 #[test]
-fn what_was_planned_and_is_absent_is_a_failure_of_the_harness() {
-    let dir = folder(&[
+fn a_planned_cell_without_a_result_is_a_harness_failure() {
+    let dir = suite_run_dir(&[
         run("a", Outcome::Passed, "1"),
         run("b/x", Outcome::Passed, "2"),
     ]);
@@ -61,7 +61,7 @@ fn what_was_planned_and_is_absent_is_a_failure_of_the_harness() {
         (night.exit(), night.absent()),
         (Exit::Harness, vec!["c", "d"])
     );
-    // Those of other shards are absent there, not here.
+    // Cells of other shards do not count as absent.
     planned(&["a", "c", "b/x", "d"], Some("1/2"))
         .write(dir.path())
         .unwrap();
@@ -69,7 +69,7 @@ fn what_was_planned_and_is_absent_is_a_failure_of_the_harness() {
 }
 
 #[test]
-fn a_violation_is_not_retried_away_and_a_failure_of_the_harness_is() {
+fn a_retry_overrides_a_harness_failure_but_not_a_violation() {
     use Outcome::{HarnessFailed, Inconclusive, Passed, Violation};
     for (outcomes, exit) in [
         ([HarnessFailed, Passed], Exit::Passed),
@@ -89,15 +89,15 @@ fn a_violation_is_not_retried_away_and_a_failure_of_the_harness_is() {
 }
 
 #[test]
-fn a_negative_control_needs_to_show_its_violation_once() {
-    let came = |id: &str, outcome, as_expected| RunResult {
+fn an_expected_violation_needs_to_occur_only_once() {
+    let attempt = |id: &str, outcome, as_expected| RunResult {
         expect: Some("invalid:linearizable".to_owned()),
         as_expected: Some(as_expected),
         ..run("a", outcome, id)
     };
-    let missed = came("1", Outcome::Passed, false);
-    let found = came("2", Outcome::Violation, true);
-    let surprise = came("3", Outcome::Violation, false);
+    let missed = attempt("1", Outcome::Passed, false);
+    let found = attempt("2", Outcome::Violation, true);
+    let surprise = attempt("3", Outcome::Violation, false);
     for (runs, exit) in [
         (vec![missed.clone()], Exit::Violation),
         (vec![missed.clone(), found.clone()], Exit::Passed),
@@ -105,17 +105,17 @@ fn a_negative_control_needs_to_show_its_violation_once() {
     ] {
         let night = fixtures::night(runs);
         assert_eq!(night.exit(), exit);
-        // What was missed in one run is told only where that run counts.
+        // A missed violation is reported only for the deciding run.
         let missed = night
-            .telling()
+            .reportable_runs()
             .filter(|run| run.result.missed_its_violation());
         assert_eq!(missed.count(), usize::from(night.attempts.is_empty()));
     }
 }
 
 #[test]
-fn spoilt_files_are_named_and_nothing_else_happens() {
-    let dir = folder(
+fn corrupt_files_are_listed_and_skipped() {
+    let dir = suite_run_dir(
         &["good", "torn", "foreign", "moved", "binary"]
             .map(|cell| run(cell, Outcome::Passed, cell)),
     );
@@ -125,7 +125,7 @@ fn spoilt_files_are_named_and_nothing_else_happens() {
     fs::write(at("foreign"), "{\"tests\": []}").unwrap();
     fs::write(at("moved"), &whole).unwrap();
     fs::write(at("binary"), [0xff, 0, 0x80]).unwrap();
-    // A pipe would block whoever reads it, and a link may lead anywhere.
+    // Reading a FIFO would block, and a symlink could lead out of the directory.
     fs::create_dir(dir.path().join("pipe")).unwrap();
     nix::unistd::mkfifo(&at("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
     symlink("/", dir.path().join("root")).unwrap();
@@ -140,7 +140,7 @@ fn spoilt_files_are_named_and_nothing_else_happens() {
 }
 
 #[test]
-fn times_that_cannot_be_do_no_harm() {
+fn summaries_render_with_overflowing_times() {
     let mut result = run("a", Outcome::Passed, "1");
     result.duration_ms = u64::MAX;
     result.started = DateTime::<Utc>::MAX_UTC;
@@ -149,8 +149,8 @@ fn times_that_cannot_be_do_no_harm() {
     assert!(junit::render(&night).is_ok());
 }
 
-/// Replaces one value somewhere in the document.
-fn spoil(value: &mut serde_json::Value, by: &serde_json::Value) {
+/// Replaces a randomly chosen value in the document.
+fn replace_random_value(value: &mut serde_json::Value, by: &serde_json::Value) {
     let inner: Vec<&mut serde_json::Value> = match value {
         serde_json::Value::Array(items) => items.iter_mut().collect(),
         serde_json::Value::Object(map) => map.values_mut().collect(),
@@ -158,13 +158,13 @@ fn spoil(value: &mut serde_json::Value, by: &serde_json::Value) {
     };
     let chosen = rand::random_range(0..=inner.len());
     match inner.into_iter().nth(chosen) {
-        Some(inner) => spoil(inner, by),
+        Some(inner) => replace_random_value(inner, by),
         None => *value = by.clone(),
     }
 }
 
 #[test]
-fn whatever_a_result_says_everything_can_be_drawn() {
+fn summaries_render_from_randomly_corrupted_results() {
     let odd = [
         serde_json::json!(u64::MAX),
         serde_json::json!(0),
@@ -186,7 +186,7 @@ fn whatever_a_result_says_everything_can_be_drawn() {
     for round in 0..3000 {
         let mut value = serde_json::to_value(&good).unwrap();
         for _ in 0..=round % 3 {
-            spoil(&mut value, &odd[rand::random_range(0..odd.len())]);
+            replace_random_value(&mut value, &odd[rand::random_range(0..odd.len())]);
         }
         fs::write(night.join("a").join(RESULT), value.to_string()).unwrap();
         let Some(night) = Night::read(&night) else {
@@ -195,7 +195,7 @@ fn whatever_a_result_says_everything_can_be_drawn() {
         read += night.runs.len();
         let exit = night.exit();
         let trends = crate::trends::Trends::read(dir.path(), 9);
-        let said = std::panic::catch_unwind(|| {
+        let rendered = std::panic::catch_unwind(|| {
             json::render(&night, exit).unwrap();
             junit::render(&night).unwrap();
             prometheus::render(&night, exit);
@@ -203,13 +203,13 @@ fn whatever_a_result_says_everything_can_be_drawn() {
             crate::index::render(&night, exit, &trends, None);
             crate::compare::cells(&night, &night);
         });
-        assert!(said.is_ok(), "{value:#}");
+        assert!(rendered.is_ok(), "{value:#}");
     }
     assert!(read > 300, "only {read} of them were results");
 }
 
 #[test]
-fn what_would_lead_out_of_the_results_is_not_merged() {
+fn merge_skips_names_that_escape_the_results_directory() {
     let dir = tempfile::tempdir().unwrap();
     let at = |path: &str| dir.path().join(path);
     let plan = |night: &str, suite: &str| {

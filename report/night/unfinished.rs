@@ -7,19 +7,19 @@ use chrono::{DateTime, TimeDelta, Utc};
 
 use super::Night;
 
-/// The file that is written when a night is over.
+/// The file that is written when a suite run ends.
 pub const SUMMARY: &str = "summary.json";
-/// No stage of a run says nothing for longer.
+/// No stage of a run goes longer than this without writing a file.
 const QUIET_MINUTES_MAX: i64 = 6;
 
 /// The progress of a suite run that has no summary yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SuiteProgress {
-    /// Cells that began and have no result: since when.
+    /// The cells that started but have no result, with their start times.
     pub begun: Vec<(String, DateTime<Utc>)>,
-    /// When anything was written last.
+    /// The time of the latest file modification.
     pub last_sign: DateTime<Utc>,
-    /// Whether it still runs, as far as its files tell.
+    /// Whether the suite run appears to be running, judging by its files.
     pub is_going_on: bool,
 }
 
@@ -28,26 +28,28 @@ pub struct SuiteProgress {
 pub type Unfinished = SuiteProgress;
 
 impl SuiteProgress {
-    /// Looks into the folder of a night; `None` if it is over.
+    /// Reads the progress from the directory of a suite run; `None` if it has finished.
     pub fn of(dir: &Path, night: &Night, now: DateTime<Utc>) -> Option<SuiteProgress> {
         if dir.join(SUMMARY).exists() {
             return None;
         }
         let mut last_sign = night.finished();
         let mut begun = Vec::new();
-        // Whoever wrote the plan, it names nothing outside.
+        // The plan is untrusted: ignore cell ids that lead out of the directory.
         let is_inside = |cell: &&str| {
             let mut parts = Path::new(cell).components();
             parts.all(|part| matches!(part, Component::Normal(_)))
         };
         for cell in night.absent().into_iter().filter(is_inside) {
-            let folder = dir.join(cell);
-            let Some(since) = written(&folder.join("nodes")).or_else(|| written(&folder)) else {
+            let cell_dir = dir.join(cell);
+            let Some(since) =
+                modified_time(&cell_dir.join("nodes")).or_else(|| modified_time(&cell_dir))
+            else {
                 continue;
             };
-            let files = fs::read_dir(&folder).into_iter().flatten().flatten();
-            let signs = files.filter_map(|file| written(&file.path()));
-            last_sign = signs.chain([since]).fold(last_sign, DateTime::max);
+            let files = fs::read_dir(&cell_dir).into_iter().flatten().flatten();
+            let modified = files.filter_map(|file| modified_time(&file.path()));
+            last_sign = modified.chain([since]).fold(last_sign, DateTime::max);
             begun.push((cell.to_owned(), since));
         }
         let is_going_on = now - last_sign < TimeDelta::minutes(QUIET_MINUTES_MAX);
@@ -59,7 +61,7 @@ impl SuiteProgress {
     }
 }
 
-fn written(path: &Path) -> Option<DateTime<Utc>> {
+fn modified_time(path: &Path) -> Option<DateTime<Utc>> {
     let file = fs::symlink_metadata(path).ok()?;
     Some(file.modified().ok()?.into())
 }

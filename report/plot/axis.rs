@@ -7,20 +7,20 @@ use maud::{Markup, html};
 use crate::text;
 use crate::timeline::{Band, Timeline};
 
-/// Width of every picture in its own units.
+/// The width of every chart, in SVG units.
 pub(super) const WIDTH: f64 = 1000.0;
-/// Where the time axis begins; names are to the left of it.
+/// The x coordinate at which the time axis starts; labels are to its left.
 pub(super) const LEFT: f64 = 96.0;
-/// Where it ends.
+/// The x coordinate at which the time axis ends.
 pub(super) const RIGHT: f64 = 992.0;
-/// More bands than this cannot be told apart, and are drawn as one for each kind.
+/// With more fault bands than this, each kind of fault is drawn as one path.
 const BANDS_MAX: usize = 300;
-/// How many styles there are for kinds of faults.
+/// The number of CSS classes for fault kinds.
 const FAULT_STYLES: usize = 6;
 
-/// The time axis, shared by all pictures of a run.
+/// The time axis that all charts of a run share.
 pub struct Axis<'a> {
-    /// The run.
+    /// The run's timeline.
     pub timeline: &'a Timeline,
     /// Times of violations, ns, in order.
     pub violations: &'a [u64],
@@ -28,7 +28,7 @@ pub struct Axis<'a> {
 }
 
 impl<'a> Axis<'a> {
-    /// The axis of a run with the times at which promises were broken.
+    /// Creates the axis from a timeline and the times of violations.
     pub fn new(timeline: &'a Timeline, violations: &'a [u64]) -> Axis<'a> {
         let mut kinds: Vec<&str> = Vec::new();
         for band in &timeline.bands {
@@ -43,13 +43,13 @@ impl<'a> Axis<'a> {
         }
     }
 
-    /// The place of a time.
+    /// The x coordinate of a time.
     pub(super) fn x(&self, at: u64) -> f64 {
         let share = at as f64 / self.timeline.end as f64;
         LEFT + (RIGHT - LEFT) * share.clamp(0.0, 1.0)
     }
 
-    /// The style of a kind of fault.
+    /// The CSS class for a kind of fault.
     pub fn fault_class(&self, fault: &str) -> String {
         let kind = self
             .kinds
@@ -65,26 +65,26 @@ impl<'a> Axis<'a> {
         if drawn.len() > BANDS_MAX {
             return self.dense_bands(top, bottom);
         }
-        let room = with_room(drawn.iter().map(|band| self.x(band.begin)), 30.0);
-        let height = fixed(bottom - top);
+        let room = labels_that_fit(drawn.iter().map(|band| self.x(band.begin)), 30.0);
+        let height = format_decimal(bottom - top);
         html! {
             @for (band, has_room) in drawn.iter().zip(room) {
                 @let from = self.x(band.begin);
                 @let to = self.x(band.end.unwrap_or(self.timeline.end)).max(from + 1.5);
                 rect class={ "band " (self.fault_class(&band.fault)) @if !band.landed { " missed" } }
-                    x=(fixed(from)) y=(fixed(top)) width=(fixed(to - from)) height=(height) {
+                    x=(format_decimal(from)) y=(format_decimal(top)) width=(format_decimal(to - from)) height=(height) {
                     title { (band_title(band)) }
                 }
                 @if numbers && has_room {
-                    text class="num" x=(fixed(from + 1.0)) y=(fixed(top - 3.0)) { "#" (band.id) }
+                    text class="num" x=(format_decimal(from + 1.0)) y=(format_decimal(top - 3.0)) { "#" (band.id) }
                 }
             }
         }
     }
 
-    /// So many faults that each kind is one path: where at least one of it was in force.
+    /// Draws one path per kind of fault, covering the times at which one was active.
     fn dense_bands(&self, top: f64, bottom: f64) -> Markup {
-        let (y, height) = (fixed(top), fixed(bottom - top));
+        let (y, height) = (format_decimal(top), format_decimal(bottom - top));
         let paths = self.kinds.iter().map(|&kind| {
             let mut columns = vec![false; WIDTH as usize + 1];
             for band in self
@@ -102,7 +102,7 @@ impl<'a> Axis<'a> {
             for run in columns.chunk_by(|a, b| a == b) {
                 if run[0] {
                     let width = run.len();
-                    draw(
+                    append_to_path(
                         &mut path,
                         format_args!("M{from} {y}h{width}v{height}h-{width}z"),
                     );
@@ -118,30 +118,30 @@ impl<'a> Axis<'a> {
         }
     }
 
-    /// Lines at round times from `top` to `bottom`, and the times below.
+    /// Grid lines at round times from `top` to `bottom`, with labels below.
     pub(super) fn ticks(&self, top: f64, bottom: f64) -> Markup {
         let step = tick_step(self.timeline.end);
         html! {
             @for tick in 0..=self.timeline.end / step {
-                @let x = fixed(self.x(tick * step));
-                line class="grid at" x1=(x) x2=(x) y1=(fixed(top)) y2=(fixed(bottom)) {}
+                @let x = format_decimal(self.x(tick * step));
+                line class="grid at" x1=(x) x2=(x) y1=(format_decimal(top)) y2=(format_decimal(bottom)) {}
                 @let last = self.x(tick * step) > RIGHT - 14.0;
-                text class={ "tick" @if last { " last" } } x=(x) y=(fixed(bottom + 12.0)) { (tick_label(tick * step)) }
+                text class={ "tick" @if last { " last" } } x=(x) y=(format_decimal(bottom + 12.0)) { (tick_label(tick * step)) }
             }
         }
     }
 
-    /// Lines where promises were broken; with the time above them if there is room.
-    pub(super) fn marks(&self, top: f64, bottom: f64, label_y: Option<f64>) -> Markup {
-        let room = with_room(self.violations.iter().map(|&at| self.x(at)), 110.0);
+    /// Vertical lines at the violations, labelled with their times if there is room.
+    pub(super) fn violation_marks(&self, top: f64, bottom: f64, label_y: Option<f64>) -> Markup {
+        let room = labels_that_fit(self.violations.iter().map(|&at| self.x(at)), 110.0);
         html! {
             @for (&at, has_room) in self.violations.iter().zip(room) {
                 @let x = self.x(at);
-                line class="broken" x1=(fixed(x)) x2=(fixed(x)) y1=(fixed(top)) y2=(fixed(bottom)) {}
+                line class="broken" x1=(format_decimal(x)) x2=(format_decimal(x)) y1=(format_decimal(top)) y2=(format_decimal(bottom)) {}
                 @if let Some(y) = label_y.filter(|_| has_room) {
                     @let left = x > RIGHT - 110.0;
                     text class={ "broken" @if left { " left" } }
-                        x=(fixed(if left { x - 4.0 } else { x + 4.0 })) y=(fixed(y)) {
+                        x=(format_decimal(if left { x - 4.0 } else { x + 4.0 })) y=(format_decimal(y)) {
                         "✗ violation " (text::clock(at)) " s"
                     }
                 }
@@ -150,11 +150,11 @@ impl<'a> Axis<'a> {
     }
 }
 
-/// A picture of this height with a description for those who cannot see it.
-pub(super) fn picture(height: f64, about: &str, axis: &Axis<'_>, content: &Markup) -> Markup {
+/// Wraps content in an SVG of this height, with a description for screen readers.
+pub(super) fn chart(height: f64, about: &str, axis: &Axis<'_>, content: &Markup) -> Markup {
     html! {
-        svg.plot viewBox={ "0 0 " (fixed(WIDTH)) " " (fixed(height)) } role="img" aria-label=(about)
-            data-end=(axis.timeline.end) data-left=(fixed(LEFT)) data-right=(fixed(RIGHT)) {
+        svg.plot viewBox={ "0 0 " (format_decimal(WIDTH)) " " (format_decimal(height)) } role="img" aria-label=(about)
+            data-end=(axis.timeline.end) data-left=(format_decimal(LEFT)) data-right=(format_decimal(RIGHT)) {
             (content)
         }
     }
@@ -177,10 +177,10 @@ fn band_title(band: &Band) -> String {
     )
 }
 
-/// Which of these labels of a width can be written without touching the one before.
-fn with_room(places: impl Iterator<Item = f64>, width: f64) -> Vec<bool> {
+/// For each label at these x positions, whether it fits without overlapping the previous one.
+fn labels_that_fit(positions: impl Iterator<Item = f64>, width: f64) -> Vec<bool> {
     let mut free = f64::MIN;
-    places
+    positions
         .map(|x| {
             let fits = x >= free;
             if fits {
@@ -191,7 +191,7 @@ fn with_room(places: impl Iterator<Item = f64>, width: f64) -> Vec<bool> {
         .collect()
 }
 
-/// The distance of ticks, ns: round, and at most twelve of them.
+/// A round distance between ticks, in ns, that gives at most twelve ticks.
 fn tick_step(end: u64) -> u64 {
     const MS: u64 = 1_000_000;
     const STEPS_MS: &[u64] = &[
@@ -213,17 +213,16 @@ fn tick_label(at: u64) -> String {
     }
 }
 
-/// A number with at most two digits after the point: enough for a picture that is looked at
-/// closely, and short.
-pub(super) fn fixed(number: f64) -> String {
+/// Formats a number with at most two decimals, which is precise enough for a zoomed chart.
+pub(super) fn format_decimal(number: f64) -> String {
     let text = format!("{number:.2}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// Adds a piece of a path.
-pub(super) fn draw(path: &mut String, piece: std::fmt::Arguments<'_>) {
+/// Appends commands to an SVG path.
+pub(super) fn append_to_path(path: &mut String, piece: std::fmt::Arguments<'_>) {
     path.write_fmt(piece)
-        .expect("a string takes all that is written to it");
+        .expect("writing to a String cannot fail");
 }
 
 #[cfg(test)]
@@ -243,7 +242,7 @@ mod tests {
             assert!(end / step <= 25, "{end}: {step}");
         }
         assert_eq!(tick_step(60_000_000_000), 10_000_000_000);
-        assert_eq!(fixed(2.004), "2");
-        assert_eq!(fixed(20.456), "20.46");
+        assert_eq!(format_decimal(2.004), "2");
+        assert_eq!(format_decimal(20.456), "20.46");
     }
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, WIDTH, draw, fixed, picture};
+use super::axis::{Axis, LEFT, RIGHT, WIDTH, append_to_path, chart, format_decimal};
 use crate::text;
 use crate::timeline::{Lane, Segment, State, Timeline};
 
@@ -10,7 +10,7 @@ const TOP: f64 = 32.0;
 const LANE: f64 = 18.0;
 const STEP: f64 = 24.0;
 const GROUP_GAP: f64 = 10.0;
-/// A lane with more stretches than this is drawn pixel by pixel, without words on it.
+/// A lane with more segments than this is drawn per pixel, without labels.
 const SEGMENTS_MAX: usize = 120;
 const CHAR_WIDTH: f64 = 6.1;
 
@@ -35,18 +35,18 @@ pub fn lanes(axis: &Axis<'_>) -> Markup {
             (draw_lane(axis, lane, TOP + STEP * at as f64))
         }
         @if gap > 0.0 && servers > 0.0 {
-            @let y = fixed(TOP + STEP * servers + gap / 2.0 - 3.0);
-            line class="rule" x1="6" x2=(fixed(RIGHT)) y1=(y) y2=(y) {}
+            @let y = format_decimal(TOP + STEP * servers + gap / 2.0 - 3.0);
+            line class="rule" x1="6" x2=(format_decimal(RIGHT)) y1=(y) y2=(y) {}
         }
         @for (at, lane) in timeline.holders.iter().enumerate() {
             (draw_lane(axis, lane, TOP + STEP * (servers + at as f64) + gap))
         }
-        (axis.marks(14.0, bottom, Some(26.0)))
+        (axis.violation_marks(14.0, bottom, Some(26.0)))
     };
-    picture(bottom + 16.0, &describe(timeline), axis, &content)
+    chart(bottom + 16.0, &describe(timeline), axis, &content)
 }
 
-/// The states that appear on any lane, for the legend; what was not observed only if it is long.
+/// The states that appear on any lane, for the legend. Unobserved time counts only if it is long.
 pub fn states(timeline: &Timeline) -> Vec<State> {
     let is_long = |segment: &Segment| (segment.to - segment.from) >= timeline.end / 100;
     let all = || {
@@ -62,7 +62,7 @@ pub fn states(timeline: &Timeline) -> Vec<State> {
         .collect()
 }
 
-/// What the picture shows, for those who cannot see it. The table of elections says the same.
+/// Describes the chart for screen readers. The elections table has the same information.
 fn describe(timeline: &Timeline) -> String {
     let leaders: Vec<String> = timeline
         .leaderships
@@ -90,24 +90,24 @@ fn describe(timeline: &Timeline) -> String {
 
 fn draw_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     html! {
-        text class="name" x=(fixed(LEFT - 8.0)) y=(fixed(y + 13.0)) { (short_name(&lane.name)) }
-        rect class="lane" x=(fixed(LEFT)) y=(fixed(y)) width=(fixed(RIGHT - LEFT))
-            height=(fixed(LANE)) {}
+        text class="name" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 13.0)) { (short_name(&lane.name)) }
+        rect class="lane" x=(format_decimal(LEFT)) y=(format_decimal(y)) width=(format_decimal(RIGHT - LEFT))
+            height=(format_decimal(LANE)) {}
         @if lane.segments.len() > SEGMENTS_MAX {
-            (dense(axis, lane, y))
+            (draw_dense_lane(axis, lane, y))
         } @else {
-            @for segment in &lane.segments { (one(axis, segment, y)) }
+            @for segment in &lane.segments { (draw_segment(axis, segment, y)) }
         }
-        @for &over in &lane.outlived {
-            @let x = fixed(axis.x(over));
-            line class="lease" x1=(x) x2=(x) y1=(fixed(y - 2.0)) y2=(fixed(y + LANE + 2.0)) {
-                title { "the lease of " (lane.name) " expired at " (text::clock(over)) " s" }
+        @for &expiry in &lane.outlived {
+            @let x = format_decimal(axis.x(expiry));
+            line class="lease" x1=(x) x2=(x) y1=(format_decimal(y - 2.0)) y2=(format_decimal(y + LANE + 2.0)) {
+                title { "the lease of " (lane.name) " expired at " (text::clock(expiry)) " s" }
             }
         }
     }
 }
 
-fn one(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
+fn draw_segment(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
     let x = axis.x(segment.from);
     let width = (axis.x(segment.to) - x).max(1.0);
     let title = format!(
@@ -120,25 +120,25 @@ fn one(axis: &Axis<'_>, segment: &Segment, y: f64) -> Markup {
         text::clock(segment.from),
         text::clock(segment.to)
     );
-    let label = fitting(segment, width);
+    let label = fitting_label(segment, width);
     html! {
         @if segment.state != State::Unseen {
-            rect class={ "seg " (class(segment.state)) } x=(fixed(x)) y=(fixed(y))
-                width=(fixed(width)) height=(fixed(LANE)) { title { (title) } }
-            @if hatched(segment.state) {
-                rect fill="url(#hatch)" pointer-events="none" x=(fixed(x)) y=(fixed(y))
-                    width=(fixed(width)) height=(fixed(LANE)) {}
+            rect class={ "seg " (class(segment.state)) } x=(format_decimal(x)) y=(format_decimal(y))
+                width=(format_decimal(width)) height=(format_decimal(LANE)) { title { (title) } }
+            @if is_hatched(segment.state) {
+                rect fill="url(#hatch)" pointer-events="none" x=(format_decimal(x)) y=(format_decimal(y))
+                    width=(format_decimal(width)) height=(format_decimal(LANE)) {}
             }
         }
         @if let Some(label) = label {
-            text class={ "on " (class(segment.state)) } x=(fixed(x + 4.0)) y=(fixed(y + 13.0))
+            text class={ "on " (class(segment.state)) } x=(format_decimal(x + 4.0)) y=(format_decimal(y + 13.0))
                 pointer-events="none" { (label) }
         }
     }
 }
 
-/// The longest wording that fits the stretch.
-fn fitting(segment: &Segment, width: f64) -> Option<String> {
+/// The longest label that fits the segment.
+fn fitting_label(segment: &Segment, width: f64) -> Option<String> {
     let short = match segment.label.rsplit_once(' ') {
         Some((_, number)) if number.bytes().all(|b| b.is_ascii_digit()) => number,
         _ => "",
@@ -150,8 +150,8 @@ fn fitting(segment: &Segment, width: f64) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// One column a pixel, each with the most remarkable state in it: one path for each state.
-fn dense(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
+/// Draws a lane as one path per state. Each pixel column shows its most significant state.
+fn draw_dense_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
     let mut columns = vec![State::Unseen; WIDTH as usize];
     for segment in &lane.segments {
         let from = axis.x(segment.from) as usize;
@@ -172,20 +172,20 @@ fn dense(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
                     paths.len() - 1
                 });
             let width = run.len();
-            let piece = format_args!("M{from} {}h{width}v{LANE}h-{width}z", fixed(y));
-            draw(&mut paths[at].1, piece);
+            let piece = format_args!("M{from} {}h{width}v{LANE}h-{width}z", format_decimal(y));
+            append_to_path(&mut paths[at].1, piece);
         }
         from += run.len();
     }
     html! {
         @for (state, path) in &paths {
             path class={ "seg " (class(*state)) } d=(path) { title { (state.word()) } }
-            @if hatched(*state) { path fill="url(#hatch)" pointer-events="none" d=(path) {} }
+            @if is_hatched(*state) { path fill="url(#hatch)" pointer-events="none" d=(path) {} }
         }
     }
 }
 
-/// The style of a state.
+/// The CSS class of a state.
 pub fn class(state: State) -> &'static str {
     match state {
         State::Unseen => "unseen",
@@ -200,8 +200,8 @@ pub fn class(state: State) -> &'static str {
     }
 }
 
-/// Whether a state is hatched, so that it can be told without colours.
-pub fn hatched(state: State) -> bool {
+/// Whether a state is hatched, so that it is recognizable without colour.
+pub fn is_hatched(state: State) -> bool {
     matches!(
         state,
         State::StaleHolder | State::StaleLeader | State::Split

@@ -6,22 +6,22 @@ use std::collections::HashSet;
 use history::Outcome;
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, draw, fixed, picture};
+use super::axis::{Axis, LEFT, RIGHT, append_to_path, chart, format_decimal};
 use crate::samples::{OUTCOMES, STYLES, Samples};
 use crate::text;
 
 const TOP: f64 = 28.0;
 const BOTTOM: f64 = 180.0;
-/// Where operations without an answer are marked.
+/// The y coordinate of operations without a response.
 const UNANSWERED_Y: f64 = 11.0;
-/// A bin of time must have so many operations for its quantiles to be drawn.
-const LEAST: u32 = 20;
-/// In so much room, one mark stands for all of its kind.
-const MARK_ROOM: (f64, f64) = (14.0, 9.0);
-/// Shades of a bin by its share of the fullest one.
+/// The fewest operations that a time bin needs for its quantiles to be drawn.
+const QUANTILE_OPERATIONS_MIN: u32 = 20;
+/// The width and height of an area in which equal marks are drawn only once.
+const MARK_SPACING: (f64, f64) = (14.0, 9.0);
+/// The thresholds of the shades, as fractions of the fullest bin.
 const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
-/// Draws latencies; `None` if no operation was answered.
+/// Draws the latency chart; `None` if no operation completed.
 pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
     let scale = Scale::of(samples)?;
     let content = html! {
@@ -29,17 +29,17 @@ pub fn latency(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
         (axis.ticks(TOP - 26.0, BOTTOM))
         @for decade in scale.low..=scale.high {
             @let y = scale.y(10f64.powi(decade));
-            line class="grid" x1=(fixed(LEFT)) x2=(fixed(RIGHT)) y1=(fixed(y)) y2=(fixed(y)) {}
-            text class="axis" x=(fixed(LEFT - 8.0)) y=(fixed(y + 4.0)) { (decade_label(decade)) }
+            line class="grid" x1=(format_decimal(LEFT)) x2=(format_decimal(RIGHT)) y1=(format_decimal(y)) y2=(format_decimal(y)) {}
+            text class="axis" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 4.0)) { (decade_label(decade)) }
         }
         @if samples.unanswered.iter().any(|&number| number > 0) {
-            text class="axis" x=(fixed(LEFT - 8.0)) y=(fixed(UNANSWERED_Y + 4.0)) { "no response" }
+            text class="axis" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(UNANSWERED_Y + 4.0)) { "no response" }
         }
-        @if samples.is_binned() { (binned(axis, samples, &scale)) }
-        (points(axis, samples, &scale))
-        (axis.marks(TOP - 26.0, BOTTOM, None))
+        @if samples.is_binned() { (draw_bins(axis, samples, &scale)) }
+        (draw_points(axis, samples, &scale))
+        (axis.violation_marks(TOP - 26.0, BOTTOM, None))
     };
-    Some(picture(BOTTOM + 16.0, &describe(samples), axis, &content))
+    Some(chart(BOTTOM + 16.0, &describe(samples), axis, &content))
 }
 
 /// The logarithmic scale: powers of ten, ns.
@@ -69,7 +69,7 @@ fn decade_label(decade: i32) -> String {
     format!("{} {unit}", 10u64.pow(power.unsigned_abs()))
 }
 
-/// The style of an outcome.
+/// The CSS class of an outcome.
 pub(super) fn class(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Ok => "ok",
@@ -78,22 +78,22 @@ pub(super) fn class(outcome: Outcome) -> &'static str {
     }
 }
 
-/// A mark whose shape alone tells the outcome: a dot, a cross, a triangle.
-fn mark(path: &mut String, outcome: Outcome, x: f64, y: f64) {
-    let (x, y) = (fixed(x), format!("{y:.0}"));
+/// Appends a mark whose shape shows the outcome: a dot, a cross or a triangle.
+fn append_mark(path: &mut String, outcome: Outcome, x: f64, y: f64) {
+    let (x, y) = (format_decimal(x), format!("{y:.0}"));
     match outcome {
-        Outcome::Ok => draw(path, format_args!("M{x} {y}h0")),
-        Outcome::Fail => draw(path, format_args!("M{x} {y}m-2.5-2.5l5 5m0-5l-5 5")),
-        Outcome::Info => draw(path, format_args!("M{x} {y}m0-3l3 6l-6 0z")),
+        Outcome::Ok => append_to_path(path, format_args!("M{x} {y}h0")),
+        Outcome::Fail => append_to_path(path, format_args!("M{x} {y}m-2.5-2.5l5 5m0-5l-5 5")),
+        Outcome::Info => append_to_path(path, format_args!("M{x} {y}m0-3l3 6l-6 0z")),
     }
 }
 
-/// Every operation that is known by itself. Where there are others, only a closer look shows them.
-fn points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
+/// Draws individual operations. In a binned chart they are visible only after zooming in.
+fn draw_points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     let mut paths = vec![[String::new(), String::new(), String::new()]; STYLES];
     for point in &samples.points {
         let y = point.latency.map_or(UNANSWERED_Y, |ns| scale.y(ns as f64));
-        mark(
+        append_mark(
             &mut paths[point.style][point.outcome],
             OUTCOMES[point.outcome],
             axis.x(point.at),
@@ -103,7 +103,7 @@ fn points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     let near = samples.near.as_ref();
     let near = near.map(|near| format!("{} {}", near.start, near.end));
     html! {
-        // What was ok is drawn last, on top of what was not.
+        // Successful operations are drawn last, on top of the others.
         @for (outcome, kind) in OUTCOMES.into_iter().enumerate().rev() {
             @for (style, path) in paths.iter().map(|paths| &paths[outcome]).enumerate() {
                 @if !path.is_empty() {
@@ -115,8 +115,8 @@ fn points(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     }
 }
 
-/// What a picture can show of very many operations.
-fn binned(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
+/// Draws a large run as a heat map with quantile lines.
+fn draw_bins(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
     let width = axis.x(samples.bin_len()) - LEFT;
     let height = (BOTTOM - TOP) / f64::from((scale.high - scale.low) * 8);
     let styles = samples.styles().len();
@@ -130,33 +130,38 @@ fn binned(axis: &Axis<'_>, samples: &Samples, scale: &Scale) -> Markup {
             .rposition(|&least| share >= least)
             .unwrap_or(0);
         let (x, y) = (axis.x(at) - width / 2.0, scale.y(ns as f64));
-        draw(
+        append_to_path(
             &mut shades[shade],
-            format_args!("M{} {}h{}", fixed(x), fixed(y), fixed(width)),
+            format_args!(
+                "M{} {}h{}",
+                format_decimal(x),
+                format_decimal(y),
+                format_decimal(width)
+            ),
         );
     }
     html! {
         @for (shade, path) in shades.iter().enumerate() {
-            path class={ "far heat s" (shade) } stroke-width=(fixed(height)) d=(path) {}
+            path class={ "far heat s" (shade) } stroke-width=(format_decimal(height)) d=(path) {}
         }
         @for style in 0..styles {
             @for (share, name) in [(0.5, "p50"), (0.99, "p99")] {
-                @let path = line(axis, samples, scale, style, share);
+                @let path = quantile_path(axis, samples, scale, style, share);
                 @if !path.is_empty() { path class={ "far quantile " (name) " g" (style) } d=(path) {} }
             }
             @for outcome in [1, 2] {
-                @let path = sparse(axis, samples, scale, style, outcome);
+                @let path = thinned_marks(axis, samples, scale, style, outcome);
                 @if !path.is_empty() {
                     path class={ "far mark " (class(OUTCOMES[outcome])) " g" (style) } d=(path) {}
                 }
             }
         }
-        path class="far mark info" d=(unanswered(axis, samples)) {}
+        path class="far mark info" d=(unanswered_marks(axis, samples)) {}
     }
 }
 
-/// What was not ok of a style, one mark for many.
-fn sparse(
+/// The path of failure or unknown marks for one style, with nearby marks merged.
+fn thinned_marks(
     axis: &Axis<'_>,
     samples: &Samples,
     scale: &Scale,
@@ -166,36 +171,44 @@ fn sparse(
     let (mut path, mut drawn) = (String::new(), HashSet::new());
     for (at, ns, _) in samples.cells(style..style + 1, outcome) {
         let (x, y) = (axis.x(at), scale.y(ns as f64));
-        if drawn.insert(((x / MARK_ROOM.0) as u32, (y / MARK_ROOM.1) as u32)) {
-            mark(&mut path, OUTCOMES[outcome], x, y);
+        if drawn.insert(((x / MARK_SPACING.0) as u32, (y / MARK_SPACING.1) as u32)) {
+            append_mark(&mut path, OUTCOMES[outcome], x, y);
         }
     }
     path
 }
 
-fn unanswered(axis: &Axis<'_>, samples: &Samples) -> String {
+fn unanswered_marks(axis: &Axis<'_>, samples: &Samples) -> String {
     let mut path = String::new();
     for (bin, &number) in samples.unanswered.iter().enumerate() {
         if number > 0 {
             let x = axis.x(samples.bin_middle(bin));
-            mark(&mut path, Outcome::Info, x, UNANSWERED_Y);
+            append_mark(&mut path, Outcome::Info, x, UNANSWERED_Y);
         }
     }
     path
 }
 
-/// A quantile over time, broken where there are too few operations.
-fn line(axis: &Axis<'_>, samples: &Samples, scale: &Scale, style: usize, share: f64) -> String {
+/// The path of a quantile over time, with gaps where there are too few operations.
+fn quantile_path(
+    axis: &Axis<'_>,
+    samples: &Samples,
+    scale: &Scale,
+    style: usize,
+    share: f64,
+) -> String {
     let mut path = String::new();
     let mut pen_down = false;
-    let quantiles = samples.quantiles(style, share, LEAST).into_iter();
+    let quantiles = samples
+        .quantiles(style, share, QUANTILE_OPERATIONS_MIN)
+        .into_iter();
     for (bin, quantile) in quantiles.enumerate() {
         if let Some(ns) = quantile {
             let (x, y) = (axis.x(samples.bin_middle(bin)), scale.y(ns as f64));
             let command = if pen_down { "L" } else { "M" };
-            draw(
+            append_to_path(
                 &mut path,
-                format_args!("{command}{} {}", fixed(x), fixed(y)),
+                format_args!("{command}{} {}", format_decimal(x), format_decimal(y)),
             );
         }
         pen_down = quantile.is_some();
@@ -203,7 +216,7 @@ fn line(axis: &Axis<'_>, samples: &Samples, scale: &Scale, style: usize, share: 
     path
 }
 
-/// What the picture shows, for those who cannot see it; the table of operations has the numbers.
+/// Describes the chart for screen readers. The operations table has the numbers.
 fn describe(samples: &Samples) -> String {
     let [ok, fail, info] = samples.totals();
     format!(

@@ -3,7 +3,7 @@
 use history::Outcome;
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, draw, fixed, picture};
+use super::axis::{Axis, LEFT, RIGHT, append_to_path, chart, format_decimal};
 use super::latency::class;
 use crate::samples::{OUTCOMES, Samples};
 use crate::text;
@@ -11,7 +11,7 @@ use crate::text;
 const TOP: f64 = 8.0;
 const BOTTOM: f64 = 104.0;
 
-/// Draws rates.
+/// Draws the rate chart.
 pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
     let rates = samples.rates();
     let bins = rates.len();
@@ -26,7 +26,7 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
     let most = rates.iter().flatten().copied().max().unwrap_or(0);
     let top = round_up(per_second(most));
     let y = |rate: f64| BOTTOM - (BOTTOM - TOP) * (rate / top).clamp(0.0, 1.0);
-    // A line that lies on the axis says nothing, so those of failures are broken there.
+    // Failure lines are omitted where they would lie on the axis.
     let steps = |outcome: usize, broken: bool| {
         let mut path = String::new();
         let mut pen_down = false;
@@ -43,10 +43,14 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
             let from = LEFT + (RIGHT - LEFT) * bin as f64 / bins as f64;
             let to = LEFT + (RIGHT - LEFT) * (bin + 1) as f64 / bins as f64;
             let command = if pen_down { "L" } else { "M" };
-            let height = fixed(y(per_second(number(Some(bin)))));
-            draw(
+            let height = format_decimal(y(per_second(number(Some(bin)))));
+            append_to_path(
                 &mut path,
-                format_args!("{command}{} {height}H{}", fixed(from), fixed(to)),
+                format_args!(
+                    "{command}{} {height}H{}",
+                    format_decimal(from),
+                    format_decimal(to)
+                ),
             );
             pen_down = true;
         }
@@ -57,23 +61,23 @@ pub fn rate(axis: &Axis<'_>, samples: &Samples) -> Markup {
         (axis.ticks(TOP - 6.0, BOTTOM))
         @for share in [0.0, 0.5, 1.0] {
             @let height = y(top * share);
-            line class="grid" x1=(fixed(LEFT)) x2=(fixed(RIGHT)) y1=(fixed(height)) y2=(fixed(height)) {}
-            text class="axis" x=(fixed(LEFT - 8.0)) y=(fixed(height + 4.0)) { (label(top * share)) }
+            line class="grid" x1=(format_decimal(LEFT)) x2=(format_decimal(RIGHT)) y1=(format_decimal(height)) y2=(format_decimal(height)) {}
+            text class="axis" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(height + 4.0)) { (label(top * share)) }
         }
-        path class="area" d={ (steps(0, false)) "V" (fixed(BOTTOM)) "H" (fixed(LEFT)) "z" } {}
+        path class="area" d={ (steps(0, false)) "V" (format_decimal(BOTTOM)) "H" (format_decimal(LEFT)) "z" } {}
         @for (at, outcome) in OUTCOMES.into_iter().enumerate() {
             @if rates.iter().any(|rates| rates[at] > 0) || outcome == Outcome::Ok {
                 path class={ "line " (class(outcome)) } d=(steps(at, outcome != Outcome::Ok)) {}
             }
         }
-        (axis.marks(TOP - 6.0, BOTTOM, None))
+        (axis.violation_marks(TOP - 6.0, BOTTOM, None))
     };
     let about = format!(
         "Operations per second over time; at most {} of one outcome in a bin of {}.",
         label(per_second(most)),
         text::span(samples.end / bins.max(1) as u64)
     );
-    picture(BOTTOM + 16.0, &about, axis, &content)
+    chart(BOTTOM + 16.0, &about, axis, &content)
 }
 
 /// The next round number: 1, 2 or 5 times a power of ten.
@@ -98,7 +102,7 @@ fn label(rate: f64) -> String {
     if rate == 0.0 || rate >= 10.0 {
         text::thousands(rate.round() as u64)
     } else {
-        fixed(rate)
+        format_decimal(rate)
     }
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use checkers::Verdict;
 
-use super::document::{Block, Line, Span, bad, good, line, open, titles};
+use super::document::{Block, Line, Span, failure_span, line, pass_span, titles, warning_span};
 use super::facts::Claim;
 use super::report::Report;
-use super::runs::{plan, rests_on};
+use super::runs::{evidence_totals, plan_link};
 use super::trials::plan_key;
 use crate::result::{Property, RunResult};
 use crate::text;
@@ -18,10 +18,14 @@ impl Report {
             let claims = facts.claims.iter();
             claims.map(move |claim| (system, claim))
         });
-        let claims = claims.filter(|(system, claim)| self.has_tried(system, claim));
+        let claims = claims.filter(|(system, claim)| self.is_tested(system, claim));
         let rows = claims.map(|(system, claim)| {
             let by = claim.property.as_deref().unwrap_or("–");
-            vec![said(system, claim), line(by), self.result(system, claim)]
+            vec![
+                quotation(system, claim),
+                line(by),
+                self.result(system, claim),
+            ]
         });
         let rows: Vec<Vec<Line>> = rows.collect();
         vec![match rows.is_empty() {
@@ -30,10 +34,11 @@ impl Report {
         }]
     }
 
-    /// Whether a run was about a claim, or none can be: one for other suites is left out.
-    fn has_tried(&self, system: &str, claim: &Claim) -> bool {
-        let runs = self.runs.iter().map(|kept| &kept.run);
-        let mut runs = runs.filter(|run| run.system.name == system && claim.is_about(&run.cell));
+    /// Whether a run tested the claim, or the claim is untestable or withheld. Claims for other
+    /// suites are omitted.
+    fn is_tested(&self, system: &str, claim: &Claim) -> bool {
+        let runs = self.runs.iter().map(|entry| &entry.run);
+        let mut runs = runs.filter(|run| run.system.name == system && claim.applies_to(&run.cell));
         self.is_withheld(claim)
             || claim.property.as_ref().is_none_or(|name| {
                 let asserts = |it: &Property| it.asserted && it.name == *name;
@@ -42,44 +47,44 @@ impl Report {
     }
 
     fn is_withheld(&self, claim: &Claim) -> bool {
-        self.withheld.iter().any(|cell| claim.is_about(cell))
+        self.withheld.iter().any(|cell| claim.applies_to(cell))
     }
 
-    /// What the runs that bear on a claim show.
+    /// Summarizes the results of the runs that test a claim.
     fn result(&self, system: &str, claim: &Claim) -> Line {
         let runs = self
             .runs
             .iter()
-            .filter(|kept| kept.run.system.name == system && claim.is_about(&kept.run.cell));
-        let checks = runs.filter_map(|kept| {
-            let mut properties = kept.run.properties.iter();
+            .filter(|entry| entry.run.system.name == system && claim.applies_to(&entry.run.cell));
+        let checks = runs.filter_map(|entry| {
+            let mut properties = entry.run.properties.iter();
             let property =
                 properties.find(|property| claim.property.as_ref() == Some(&property.name))?;
-            Some((kept, property))
+            Some((entry, property))
         });
-        let (checks, uncounted): (Vec<_>, Vec<_>) = checks.partition(|(kept, property)| {
-            kept.is_decided()
+        let (checks, uncounted): (Vec<_>, Vec<_>) = checks.partition(|(entry, property)| {
+            entry.is_decided()
                 && property.asserted
                 && !matches!(property.checked.verdict, Verdict::Unknown(_))
         });
-        let is_open = self.is_withheld(claim)
+        let is_unsettled = self.is_withheld(claim)
             || uncounted
                 .iter()
                 .any(|(_, property)| property.checked.verdict == Verdict::Invalid);
         let checks: Vec<(&RunResult, &Property)> = checks
             .into_iter()
-            .map(|(kept, property)| (&kept.run, property))
+            .map(|(entry, property)| (&entry.run, property))
             .collect();
-        let mut broken = checks.iter().filter(|(_, property)| property.is_violated());
+        let mut violated = checks.iter().filter(|(_, property)| property.is_violated());
         // Runs of different plans are not added up.
         let plans: BTreeSet<_> = checks.iter().map(|(run, _)| plan_key(run)).collect();
         let (times, all) = match plans.len() {
             1 => (
-                broken.clone().count(),
+                violated.clone().count(),
                 text::plural(checks.len() as u64, "run"),
             ),
             tests => (
-                broken
+                violated
                     .clone()
                     .map(|(run, _)| plan_key(run))
                     .collect::<BTreeSet<_>>()
@@ -88,41 +93,41 @@ impl Report {
             ),
         };
         let seen = Span::Text(format!("in {times} of {all}"));
-        match (checks.first(), broken.next(), claim.warns) {
-            (_, None, _) if is_open => vec![
-                open("not settled"),
+        match (checks.first(), violated.next(), claim.warns) {
+            (_, None, _) if is_unsettled => vec![
+                warning_span("not settled"),
                 Span::Below("relevant results are withheld or not counted".to_owned()),
             ],
-            (None, ..) => vec![open("not settled")],
+            (None, ..) => vec![warning_span("not settled")],
             (_, Some((run, _)), true) => vec![
                 Span::Text("violated, as documented,".to_owned()),
                 seen,
-                plan(run),
+                plan_link(run),
             ],
-            (_, Some((run, _)), false) => vec![bad("contradicted"), seen, plan(run)],
-            (_, None, true) => vec![open("not seen"), seen],
+            (_, Some((run, _)), false) => vec![failure_span("contradicted"), seen, plan_link(run)],
+            (_, None, true) => vec![warning_span("not seen"), seen],
             (Some((_, property)), None, false) => {
                 let passes = checks.iter().map(|(_, property)| &property.checked);
-                let rests_on = rests_on(&property.name, passes);
+                let evidence_totals = evidence_totals(&property.name, passes);
                 vec![
-                    good("not contradicted"),
+                    pass_span("not contradicted"),
                     Span::Text(format!("in {all}")),
-                    Span::Below(rests_on),
+                    Span::Below(evidence_totals),
                 ]
             }
         }
     }
 }
 
-fn said(system: &str, claim: &Claim) -> Line {
+fn quotation(system: &str, claim: &Claim) -> Line {
     let source = format!("documentation of {system} {}", claim.version);
-    let mut said = vec![
+    let mut quotation = vec![
         Span::Quote(claim.quote.clone()),
         Span::Below(String::new()),
         Span::Link(source, claim.url.clone()),
     ];
     if !claim.note.is_empty() {
-        said.push(Span::Below(claim.note.clone()));
+        quotation.push(Span::Below(claim.note.clone()));
     }
-    said
+    quotation
 }

@@ -8,20 +8,20 @@ use crate::markdown;
 #[derive(Debug, Clone)]
 pub(super) enum Span {
     Text(String),
-    /// In small letters, on a line of its own.
+    /// Small text on a line of its own.
     Below(String),
     Code(String),
-    /// What somebody else wrote, word for word.
+    /// A verbatim quotation.
     Quote(String),
-    /// A text and where it leads: an address, or `#` and the id of a [`Block::Fold`].
+    /// A text and its target: a URL, or `#` and the id of a [`Block::Fold`].
     Link(String, String),
-    /// A sign with words, and a style of the style sheet.
+    /// A CSS class, and a symbol with text.
     Verdict(&'static str, String),
 }
 
 pub(super) type Line = Vec<Span>;
 
-/// A text as a line.
+/// A line of plain text.
 pub(super) fn line(text: impl Into<String>) -> Line {
     vec![Span::Text(text.into())]
 }
@@ -30,34 +30,34 @@ pub(super) fn titles(titles: &[&str]) -> Vec<String> {
     titles.iter().map(|&title| title.to_owned()).collect()
 }
 
-pub(super) fn good(words: impl Into<String>) -> Span {
+pub(super) fn pass_span(words: impl Into<String>) -> Span {
     Span::Verdict("good", format!("✓ {}", words.into()))
 }
 
-pub(super) fn bad(words: impl Into<String>) -> Span {
+pub(super) fn failure_span(words: impl Into<String>) -> Span {
     Span::Verdict("bad", format!("✗ {}", words.into()))
 }
 
-pub(super) fn open(words: impl Into<String>) -> Span {
+pub(super) fn warning_span(words: impl Into<String>) -> Span {
     Span::Verdict("warn", format!("? {}", words.into()))
 }
 
 pub(super) enum Block {
-    /// A section that is folded away: its title, the id that links lead to, and its content.
+    /// A collapsed section with an id that links can target.
     Fold {
         title: String,
         id: String,
         blocks: Vec<Block>,
     },
-    /// A heading within a part.
+    /// A heading within a section.
     Heading(String),
     Text(Line),
     List(Vec<Line>),
-    /// The first cell of each row is its head.
+    /// Column titles and rows. The first cell of each row is its header.
     Table(Vec<String>, Vec<Vec<Line>>),
-    /// A program's text to copy.
+    /// Code for the reader to copy.
     Code(String),
-    /// What happened, line by line.
+    /// The events of a counterexample, one per line.
     Story(Vec<String>),
 }
 
@@ -72,8 +72,8 @@ pub(super) fn fold(title: impl Into<String>, id: impl Into<String>, blocks: Vec<
 fn html_table(head: &[String], rows: &[Vec<Line>]) -> Markup {
     html! { table.wide.told {
         @if head.iter().any(|title| !title.is_empty()) { thead { tr { @for title in head { th scope="col" { (title) } } } } }
-        tbody { @for row in rows { tr { @for (place, (title, cell)) in head.iter().zip(row).enumerate() {
-            @if place == 0 { th scope="row" { (html_line(cell)) } }
+        tbody { @for row in rows { tr { @for (index, (title, cell)) in head.iter().zip(row).enumerate() {
+            @if index == 0 { th scope="row" { (html_line(cell)) } }
             @else { td data-title=(title) { (html_line(cell)) } }
         } } } }
     } }
@@ -90,22 +90,22 @@ fn html_block(block: &Block) -> Markup {
         Block::List(items) => ul { @for item in items { li { (html_line(item)) } } },
         Block::Code(text) => pre { code data-copy { (text) } },
         Block::Story(lines) => pre { (lines.join("\n")) },
-        // Browsers open it for a link to what is in it.
+        // Browsers expand it when a link targets its content.
         Block::Fold { title, id, blocks } => details.part {
             summary { (title) }
             div id=(id) { (self::html(blocks)) }
         },
-        // Where it is too narrow for columns, each cell stands below the others, under its title.
+        // On a narrow screen, the cells are stacked under their column titles.
         Block::Table(head, rows) => (html_table(head, rows)),
     } }
 }
 
 fn html_line(line: &[Span]) -> Markup {
-    html! { @for (place, span) in line.iter().enumerate() {
-        @if place > 0 { " " }
+    html! { @for (index, span) in line.iter().enumerate() {
+        @if index > 0 { " " }
         @match span {
             Span::Text(text) => (text),
-            Span::Below(text) => { @if place > 0 { br; } small { (text) } },
+            Span::Below(text) => { @if index > 0 { br; } small { (text) } },
             Span::Code(text) => code { (text) },
             Span::Quote(text) => q { (text) },
             Span::Link(text, address) => a href=(address) { (text) },
@@ -137,8 +137,8 @@ fn markdown_block(block: &Block) -> String {
                 .map(|item| format!("- {}\n", markdown_line(item)));
             items.collect()
         }
-        Block::Code(text) => format!("{}\n", markdown::fenced(text)),
-        Block::Story(lines) => format!("{}\n", markdown::fenced(&lines.join("\n"))),
+        Block::Code(text) => format!("{}\n", markdown::code_block(text)),
+        Block::Story(lines) => format!("{}\n", markdown::code_block(&lines.join("\n"))),
         Block::Fold { title, id, blocks } => format!(
             "<details>{}\n\n{}</details>\n",
             html! { summary { (title) } a id=(id) {} }
@@ -159,8 +159,8 @@ fn markdown_block(block: &Block) -> String {
 
 fn markdown_line(line: &[Span]) -> String {
     let mut out = String::new();
-    for (place, span) in line.iter().enumerate() {
-        if place > 0 {
+    for (index, span) in line.iter().enumerate() {
+        if index > 0 {
             out.push_str(if matches!(span, Span::Below(_)) {
                 "<br>"
             } else {

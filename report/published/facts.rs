@@ -7,43 +7,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::result::{Property, RunResult};
 
-/// What is publicly known of a system: the `claims.toml` in its folder.
+/// Public facts about a system: the `claims.toml` in its directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Facts {
-    /// Whether its violations were planted: it makes mistakes when it is told to.
+    /// Whether the system's violations come from seeded bugs.
     #[serde(default)]
     pub planted: bool,
-    /// What its makers say of it.
+    /// Claims from the system's documentation.
     #[serde(default, rename = "claim")]
     pub claims: Vec<Claim>,
     /// Violations that are publicly known. Others are not published.
     #[serde(default, rename = "finding")]
     pub findings: Vec<Finding>,
-    /// Settings that differ from its makers' defaults in every run.
+    /// Settings that differ from the upstream defaults in every run.
     #[serde(default, rename = "setting")]
     pub settings: Vec<Setting>,
 }
 
-/// A sentence of the documentation, and what settles it.
+/// A sentence from the system's documentation, and the property that tests it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Claim {
-    /// The sentence, word for word.
+    /// The sentence, verbatim.
     pub quote: String,
-    /// Where it stands.
+    /// The URL of the source.
     pub url: String,
-    /// The version that this documentation is of.
+    /// The version that the documentation describes.
     pub version: String,
-    /// The property that settles it; none does if it is not given.
+    /// The property that tests the claim; `None` if it is untested.
     pub property: Option<String>,
-    /// Only runs of cells whose id contains one of these; all if there is none.
+    /// Restricts the claim to cells whose id contains one of these strings; empty for all cells.
     #[serde(default)]
     pub cells: Vec<String>,
-    /// Whether it says that the property is *not* kept, as where a maker warns.
+    /// Whether the sentence warns that the property does *not* hold.
     #[serde(default)]
     pub warns: bool,
-    /// What else a reader should know, such as why it is not settled.
+    /// A note for the reader, such as why the claim is untested.
     #[serde(default)]
     pub note: String,
 }
@@ -52,87 +52,87 @@ pub struct Claim {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Finding {
-    /// Which violations, as reports of runs name them; the name of a property means all of it.
+    /// The fingerprints of the violations. A property's name matches all its violations.
     pub fingerprints: Vec<String>,
-    /// Only in cells whose id contains one of these; in all if there is none.
+    /// Restricts the finding to cells whose id contains one of these strings; empty for all cells.
     #[serde(default)]
     pub cells: Vec<String>,
-    /// What happens, in a few words.
+    /// A short description of the violation.
     pub title: String,
-    /// Whom it hurts, and how.
+    /// The effect on users.
     pub impact: String,
-    /// Why it happens.
+    /// The root cause.
     pub cause: String,
-    /// What its makers say or did.
+    /// The maintainers' response.
     pub upstream: String,
-    /// Where that stands.
+    /// The URL of the upstream issue or documentation.
     pub url: String,
-    /// The first version without it, if it was a mistake and not a limit.
+    /// The first fixed version, if the violation is a bug and not a documented limit.
     pub fixed_in: Option<String>,
 }
 
-/// A setting that is not what its makers chose.
+/// A setting that differs from the upstream default.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Setting {
-    /// Its name.
+    /// The setting's name.
     pub name: String,
-    /// What it is if nobody sets it.
+    /// The upstream default.
     pub default: String,
-    /// What it was here.
+    /// The tested value.
     pub here: String,
-    /// Why.
+    /// The reason for the difference.
     pub why: String,
 }
 
-/// What a report is about: the `about.toml` in its folder.
+/// The author's description of a report: the `about.toml` in its directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct About {
-    /// Its title.
+    /// The report's title.
     #[serde(default)]
     pub title: String,
-    /// What a reader should know first, a paragraph each.
+    /// The introductory paragraphs.
     #[serde(default)]
     pub summary: Vec<String>,
-    /// What speaks for and against the harness, beside what is counted.
+    /// Remarks on the reliability of the harness, in addition to the generated ones.
     #[serde(default)]
     pub doubts: Vec<String>,
-    /// What was not tested.
+    /// Cases that were not tested.
     #[serde(default)]
     pub untested: Vec<String>,
-    /// Runs that do not count, by their ids, and why.
+    /// The reasons why runs do not count, by run id.
     #[serde(default)]
     pub voided: BTreeMap<String, String>,
 }
 
-/// Whether a list of parts of ids means this cell.
-fn means(cells: &[String], cell: &str) -> bool {
+/// Whether a cell's id contains one of the filters, or there are none.
+fn matches_filters(cells: &[String], cell: &str) -> bool {
     cells.is_empty() || cells.iter().any(|part| cell.contains(part.as_str()))
 }
 
 impl Claim {
-    /// Whether runs of this cell have a say.
-    pub(super) fn is_about(&self, cell: &str) -> bool {
-        means(&self.cells, cell)
+    /// Whether the claim applies to this cell.
+    pub(super) fn applies_to(&self, cell: &str) -> bool {
+        matches_filters(&self.cells, cell)
     }
 }
 
 impl Finding {
-    /// Whether a violation in this cell is this one.
-    pub(super) fn is(&self, cell: &str, fingerprint: &str) -> bool {
+    /// Whether the finding covers a violation with this fingerprint in this cell.
+    pub(super) fn covers_violation(&self, cell: &str, fingerprint: &str) -> bool {
         let is_known = |known: &String| {
             fingerprint.split(':').next() == Some(known) || policy::covers(known, fingerprint)
         };
-        means(&self.cells, cell) && self.fingerprints.iter().any(is_known)
+        matches_filters(&self.cells, cell) && self.fingerprints.iter().any(is_known)
     }
 
-    /// The violation of a run that is this one.
-    pub(super) fn in_run<'r>(&self, run: &'r RunResult) -> Option<&'r Property> {
+    /// The run's violation that the finding covers, if any.
+    pub(super) fn violation_in<'r>(&self, run: &'r RunResult) -> Option<&'r Property> {
         let mut violated = run.properties.iter().filter(|it| it.is_violated());
         violated.find(|it| {
             let fingerprint = it.fingerprint.as_deref();
-            fingerprint.is_some_and(|fingerprint| self.is(&run.cell, fingerprint))
+            fingerprint.is_some_and(|fingerprint| self.covers_violation(&run.cell, fingerprint))
         })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::layout::{ABOUT, PACKED, RUNS, SUMS, history_of};
+use super::layout::{ABOUT, COMPRESSED_HISTORY, RUNS, SUMS, history_of};
 use super::manifest::{MANIFEST, Manifest, PAGES};
 use super::replay;
 use super::report::PublishedRun;
@@ -14,7 +14,7 @@ use crate::results::{Error, digest, read_result, write_whole};
 
 const PLAN: &str = "plan.toml";
 
-/// The files that are as an earlier `publish` left them.
+/// The files that an earlier `publish` wrote and that are unchanged.
 fn own_files(report: &Path) -> BTreeSet<String> {
     let is_ours = |page: &&str| {
         fs::read_to_string(report.join(page)).is_ok_and(|text| text.contains("schism verify"))
@@ -25,7 +25,7 @@ fn own_files(report: &Path) -> BTreeSet<String> {
     }
     let same = files
         .into_iter()
-        .filter(|(_, fate)| *fate == FileStatus::Same);
+        .filter(|(_, status)| *status == FileStatus::Same);
     same.map(|(name, _)| name)
         .chain([SUMS.to_owned()])
         .collect()
@@ -52,10 +52,10 @@ pub fn foreign_file(report: &Path, runs: &[PublishedRun]) -> Option<PathBuf> {
         .find(|path| path.symlink_metadata().is_ok())
 }
 
-/// Removes the runs of an earlier report that are not among these.
+/// Removes the previously published runs that are not in `runs`.
 ///
 /// # Errors
-/// The folder and what went wrong.
+/// If a file cannot be removed.
 pub fn forget_others(report: &Path, runs: &[PublishedRun]) -> Result<(), Error> {
     let own = own_files(report);
     for dir in kept(report) {
@@ -70,30 +70,30 @@ pub fn forget_others(report: &Path, runs: &[PublishedRun]) -> Result<(), Error> 
             continue;
         }
         // A history may have been recompressed since.
-        for file in [PACKED, PLAN, RESULT]
+        for file in [COMPRESSED_HISTORY, PLAN, RESULT]
             .into_iter()
-            .filter(|&file| file == PACKED || is_own(file))
+            .filter(|&file| file == COMPRESSED_HISTORY || is_own(file))
         {
             let path = dir.join(file);
             if path.exists() {
                 fs::remove_file(&path).map_err(Error::of(&path))?;
             }
         }
-        // It stays if somebody has added a file.
+        // The directory stays if a user has added a file.
         let _ = fs::remove_dir(&dir);
     }
     Ok(())
 }
 
-/// Copies a run into the folder of a report, its history only if it is small enough when it is
-/// packed.
+/// Copies a run into a report's directory. The history is included only if its compressed size is
+/// at most `bytes_max`.
 ///
 /// # Errors
-/// The file and what went wrong.
+/// If a file cannot be read or written.
 pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Result<(), Error> {
     let dir = report.join(RUNS).join(&run.id);
     fs::create_dir_all(&dir).map_err(Error::of(&dir))?;
-    // How it was called names folders of the machine, which are nobody's business.
+    // The command line contains private paths of the host.
     let run = RunResult {
         argv: Vec::new(),
         ..run.clone()
@@ -101,14 +101,14 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
     write_whole(&dir.join(RESULT), &serde_json::to_vec(&run)?)?;
     write_whole(
         &dir.join(PLAN),
-        replay::from_run_directory(&run.plan).as_bytes(),
+        replay::relative_to_run_directory(&run.plan).as_bytes(),
     )?;
     let Some(history) = history_of(from) else {
         return Ok(());
     };
     let text = history::read_unpacked(&history).map_err(Error::of(&history))?;
-    let packed = dir.join(PACKED);
-    // Somebody may have packed it better since.
+    let packed = dir.join(COMPRESSED_HISTORY);
+    // Keep an existing copy, which may be compressed better.
     if !history::read_unpacked(&packed).is_ok_and(|kept| kept == text) {
         write_whole(&packed, &history::pack(&text))?;
     }
@@ -122,10 +122,10 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
 /// Writes the digests of the files of a report.
 ///
 /// # Errors
-/// The file and what went wrong.
+/// If a file cannot be read or written.
 pub fn write_sums(report: &Path) -> Result<(), Error> {
     let mut files = Vec::new();
-    list(report, "", &mut files)?;
+    collect_files(report, "", &mut files)?;
     let own = [ABOUT, MANIFEST, RUNS, replay::SYSTEMS]
         .into_iter()
         .chain(PAGES);
@@ -141,13 +141,17 @@ pub fn write_sums(report: &Path) -> Result<(), Error> {
 }
 
 /// Collects the files below a directory, without following links.
-pub(super) fn list(report: &Path, below: &str, files: &mut Vec<String>) -> Result<(), Error> {
+pub(super) fn collect_files(
+    report: &Path,
+    below: &str,
+    files: &mut Vec<String>,
+) -> Result<(), Error> {
     let dir = report.join(below);
     for entry in fs::read_dir(&dir).map_err(Error::of(&dir))? {
         let entry = entry.map_err(Error::of(&dir))?;
         let name = format!("{below}{}", entry.file_name().to_string_lossy());
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            list(report, &format!("{name}/"), files)?;
+            collect_files(report, &format!("{name}/"), files)?;
         } else if name != SUMS && entry.file_type().is_ok_and(|kind| kind.is_file()) {
             files.push(name);
         }
@@ -158,36 +162,35 @@ pub(super) fn list(report: &Path, below: &str, files: &mut Vec<String>) -> Resul
 /// The result of comparing a file with its recorded digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileStatus {
-    /// It is as it was.
+    /// The file matches its digest.
     Same,
-    /// It says something else.
+    /// The file does not match its digest.
     Changed,
-    /// It is not there.
+    /// The file is missing or unreadable.
     Gone,
 }
 
-/// Compares the files of a report with their digests. A line that names a file elsewhere is
-/// ignored.
+/// Compares the files of a report with their digests. Paths outside the report are ignored.
 ///
 /// # Errors
-/// If there are no digests.
+/// If `SHA256SUMS` cannot be read.
 pub fn compare_sums(report: &Path) -> Result<Vec<(String, FileStatus)>, Error> {
     let path = report.join(SUMS);
     let sums = fs::read_to_string(&path).map_err(Error::of(&path))?;
     let lines = sums.lines().filter_map(|line| line.split_once("  "));
     let is_here = |name: &str| !name.split('/').any(|part| part == "..") && !name.starts_with('/');
     let files = lines.filter(|(_, name)| is_here(name)).map(|(sum, name)| {
-        let fate = match digest(&report.join(name)) {
+        let status = match digest(&report.join(name)) {
             Ok(digest) if digest == sum => FileStatus::Same,
             Ok(_) => FileStatus::Changed,
             Err(_) => FileStatus::Gone,
         };
-        (name.to_owned(), fate)
+        (name.to_owned(), status)
     });
     Ok(files.collect())
 }
 
-/// The runs that are kept in the folder of a report, by their folders.
+/// The directories of the runs in a published report.
 pub fn kept(report: &Path) -> Vec<PathBuf> {
     let runs = report.join(RUNS);
     let names = crate::night::folders(&runs).into_iter();

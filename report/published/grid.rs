@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use super::document::{Block, Line, Span, line, open, titles};
+use super::document::{Block, Line, Span, line, titles, warning_span};
 use super::report::{NO_RESULT, OTHER_SHARD, Report};
 use super::runs::{faults, system};
 use super::trials::Trial;
 use crate::text;
 
-/// The first part of an id.
-fn first(id: &str) -> &str {
+/// The first component of a cell id.
+fn first_component(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
 }
 
-/// The items without repetitions, in their order.
-fn distinct<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+/// The items in order, without duplicates.
+fn deduplicate<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut seen = BTreeSet::new();
     items.filter(|item| seen.insert(*item)).collect()
 }
@@ -31,11 +31,11 @@ impl Report {
             .iter()
             .map(|trial| &trial.first().cell)
             .chain(&self.withheld);
-        let ids = distinct(cells.map(String::as_str));
+        let ids = deduplicate(cells.map(String::as_str));
         let parts: Vec<(&str, &str)> = ids.iter().filter_map(|id| id.rsplit_once('/')).collect();
         let (rows, columns) = (
-            distinct(parts.iter().map(|part| part.0)),
-            distinct(parts.iter().map(|part| part.1)),
+            deduplicate(parts.iter().map(|part| part.0)),
+            deduplicate(parts.iter().map(|part| part.1)),
         );
         let is_matrix = parts.len() == ids.len()
             && rows.len() > 1
@@ -56,16 +56,16 @@ impl Report {
                 table.collect(),
             )
         } else {
-            self.list(trials)
+            self.list_table(trials)
         };
         let excluded = self.absent.iter().filter(|(_, why)| is_exclusion(why));
-        let reasons = distinct(excluded.map(|(_, why)| why.as_str())).join("; ");
+        let reasons = deduplicate(excluded.map(|(_, why)| why.as_str())).join("; ");
         let note = (!reasons.is_empty())
             .then(|| Block::Text(vec![Span::Below(format!("Not applicable: {reasons}."))]));
         std::iter::once(table).chain(note).collect()
     }
 
-    fn list(&self, trials: &[Trial<'_>]) -> Block {
+    fn list_table(&self, trials: &[Trial<'_>]) -> Block {
         let rows = trials.iter().map(|trial| {
             let title = vec![
                 Span::Text(trial.first().cell.clone()),
@@ -76,7 +76,7 @@ impl Report {
         let withheld = self
             .withheld
             .iter()
-            .map(|cell| vec![line(cell), vec![open("withheld")], Vec::new()]);
+            .map(|cell| vec![line(cell), vec![warning_span("withheld")], Vec::new()]);
         Block::Table(
             titles(&["test", "result", "evidence"]),
             rows.chain(withheld).collect(),
@@ -102,23 +102,23 @@ impl Report {
         }
         match self.absent.iter().find(|(start, _)| id.starts_with(*start)) {
             _ if !cell.is_empty() => cell,
-            _ if self.withheld.contains(&id) => vec![open("withheld")],
+            _ if self.withheld.contains(&id) => vec![warning_span("withheld")],
             Some((_, why)) if is_exclusion(why) => vec![Span::Below("not applicable".to_owned())],
-            _ => vec![open("not run")],
+            _ => vec![warning_span("not run")],
         }
     }
 }
 
-/// `etcd 3.4.23, naive`.
+/// The title of a matrix row: `etcd 3.4.23, naive`.
 fn row_title(row: &str, trials: &[Trial<'_>]) -> Line {
-    let runs = trials
-        .iter()
-        .map(Trial::first)
-        .filter(|run| first(&run.cell) == first(row) && run.system.name == first(row));
+    let runs = trials.iter().map(Trial::first).filter(|run| {
+        first_component(&run.cell) == first_component(row)
+            && run.system.name == first_component(row)
+    });
     let systems = Vec::from_iter(runs.map(system).collect::<BTreeSet<_>>());
     let title = match systems.is_empty() {
         true => row.to_owned(),
-        false => row.replacen(first(row), &systems.join(" and "), 1),
+        false => row.replacen(first_component(row), &systems.join(" and "), 1),
     };
     line(title.replace('/', ", "))
 }

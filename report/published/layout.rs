@@ -2,22 +2,22 @@
 
 use std::path::{Path, PathBuf};
 
-/// What people write of a report.
+/// The file with the author's description of a report.
 pub const ABOUT: &str = "about.toml";
-/// What people write of a system.
+/// The file with the public claims and findings of a system.
 pub const CLAIMS: &str = "claims.toml";
-/// The file of a run that has the path of the user's system directory.
+/// The file in a run's directory that holds the path of the user's system directory.
 pub const SYSTEM_SOURCE: &str = "system.path";
-/// The runs that a report rests on.
+/// The directory with a report's runs.
 pub const RUNS: &str = "runs";
-/// The digests of all files of a report.
+/// The file with the digests of a report's files.
 pub const SUMS: &str = "SHA256SUMS";
-/// A history as a run leaves it, and as a report keeps it.
+/// The file name of an uncompressed history.
 pub const HISTORY: &str = "history.jsonl";
-pub(super) const PACKED: &str = "history.jsonl.zst";
+pub(super) const COMPRESSED_HISTORY: &str = "history.jsonl.zst";
 
-/// The history of a run, as the run left it or as a report keeps it.
+/// The path of a run's history, compressed or not.
 pub fn history_of(run: &Path) -> Option<PathBuf> {
-    let places = [PACKED, HISTORY].map(|name| run.join(name));
-    places.into_iter().find(|path| path.is_file())
+    let candidates = [COMPRESSED_HISTORY, HISTORY].map(|name| run.join(name));
+    candidates.into_iter().find(|path| path.is_file())
 }

@@ -1,5 +1,5 @@
-//! `report.json`: what the pages of a report are made from besides its runs and `about.toml`.
-//! With it, `schism verify` renders the pages again and compares them.
+//! `report.json`: the inputs of a report's pages besides its runs and `about.toml`. With it,
+//! `schism verify` renders the pages again and compares them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,13 +12,13 @@ use super::layout::{RUNS, history_of};
 use super::report::{PublishedRun, Report};
 use crate::results::{Error, write_whole};
 
-/// The name of the file.
+/// The manifest's file name.
 pub const MANIFEST: &str = "report.json";
 /// The pages of a report: HTML and Markdown.
 pub const PAGES: [&str; 2] = ["index.html", "report.md"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The content of the file.
+/// The content of `report.json`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {
     /// The version of schism that rendered the pages.
@@ -38,9 +38,9 @@ impl Report {
     /// Writes the pages and the manifest into a directory that has the runs.
     ///
     /// # Errors
-    /// The file and what went wrong.
+    /// If a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), Error> {
-        let runs = || self.runs.iter().map(|kept| (kept.run.id.clone(), kept));
+        let runs = || self.runs.iter().map(|entry| (entry.run.id.clone(), entry));
         let without_history =
             runs().filter(|(id, _)| history_of(&dir.join(RUNS).join(id)).is_none());
         let manifest = Manifest {
@@ -50,10 +50,10 @@ impl Report {
             absent: self.absent.clone(),
             withheld: self.withheld.clone(),
             doubts: runs()
-                .filter_map(|(id, kept)| Some((id, kept.doubt.clone()?)))
+                .filter_map(|(id, entry)| Some((id, entry.doubt.clone()?)))
                 .collect(),
             stories: without_history
-                .map(|(id, kept)| (id, kept.stories.clone()))
+                .map(|(id, entry)| (id, entry.stories.clone()))
                 .collect(),
         };
         write_whole(&dir.join(MANIFEST), &serde_json::to_vec_pretty(&manifest)?)?;
@@ -63,10 +63,10 @@ impl Report {
 }
 
 impl Manifest {
-    /// Reads it; `None` for a report of an earlier release, which has none.
+    /// Reads the manifest; `None` for a report of an earlier release, which has none.
     ///
     /// # Errors
-    /// If it is malformed.
+    /// If the manifest is malformed.
     pub fn read(dir: &Path) -> Result<Option<Manifest>, Error> {
         let text = std::fs::read(dir.join(MANIFEST)).ok();
         Ok(text.map(|text| serde_json::from_slice(&text)).transpose()?)
@@ -77,19 +77,19 @@ impl Manifest {
         self.schism == VERSION
     }
 
-    /// Renders the pages from these runs, and describes where the published ones differ. Of pages
-    /// that another version rendered, only the verdicts and the numbers are compared.
+    /// Renders the pages from these runs, and describes where the published ones differ. If another
+    /// version rendered them, only verdicts and numbers are compared.
     pub fn differences(
         mut self,
         dir: &Path,
         about: About,
         mut runs: Vec<PublishedRun>,
     ) -> Vec<(&'static str, String)> {
-        for kept in &mut runs {
-            kept.voided = about.voided.get(&kept.run.id).cloned();
-            kept.doubt = self.doubts.remove(&kept.run.id);
-            if kept.stories.is_empty() {
-                kept.stories = self.stories.remove(&kept.run.id).unwrap_or_default();
+        for entry in &mut runs {
+            entry.voided = about.voided.get(&entry.run.id).cloned();
+            entry.doubt = self.doubts.remove(&entry.run.id);
+            if entry.stories.is_empty() {
+                entry.stories = self.stories.remove(&entry.run.id).unwrap_or_default();
             }
         }
         let unit = match self.is_current() {
@@ -106,7 +106,8 @@ impl Manifest {
         let pages = PAGES.into_iter().zip([report.html(), report.markdown()]);
         let differences = pages.filter_map(|(name, computed)| {
             let published = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
-            let [stated, right] = [&published, &computed].map(|page| statements(page, unit));
+            let [stated, right] =
+                [&published, &computed].map(|page| extract_statements(page, unit));
             let (stated, right) = stated
                 .iter()
                 .zip(&right)
@@ -125,7 +126,7 @@ impl Manifest {
 }
 
 /// The pieces of a page that match `unit`, without its style sheet and script.
-fn statements(page: &str, unit: &str) -> Vec<String> {
+fn extract_statements(page: &str, unit: &str) -> Vec<String> {
     let text = pattern(r"(?s)<style>.*?</style>|<script>.*?</script>").replacen(page, 2, "");
     let unit = pattern(unit);
     let found = unit.find_iter(&text).map(|found| found.as_str());

@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use super::files::list;
+use super::files::collect_files;
 use super::layout::CLAIMS;
 use crate::night::folders;
 use crate::results::{Error, digest, digest_of};
 
-/// The directory of a report that has them, each under the digest of its files.
+/// The report's directory for definitions, each of which is stored under its content digest.
 pub(super) const SYSTEMS: &str = "systems";
 
-/// The directories to publish: their sources, by their paths in the report.
+/// The system and resource directories to publish: source paths, keyed by path in the report.
 #[derive(Debug, Default)]
 pub struct Definitions(BTreeMap<String, PathBuf>);
 
 impl Definitions {
-    /// Adds those of a run, and returns its plan with paths relative to the report.
+    /// Adds the definitions of a run, and returns its plan with paths relative to the report.
     ///
     /// # Errors
-    /// If the run lacks its copy of one.
+    /// If the run's copy of a definition is missing.
     pub fn add(&mut self, run: &Path, plan: &str) -> Result<String, Error> {
         let mut failure = None;
-        let plan = with_paths(plan, |path| {
+        let plan = map_paths(plan, |path| {
             let is_inside = Path::new(path)
                 .components()
                 .all(|part| matches!(part, Component::Normal(_)));
-            // A run of a published report has it two levels up.
+            // In a published report, the definition is two levels above the run.
             let source = [run.join(path), run.join("../..").join(path)]
                 .into_iter()
                 .find(|dir| is_inside && dir.is_dir());
@@ -49,15 +49,15 @@ impl Definitions {
         failure.map_or(Ok(plan), Err)
     }
 
-    /// The paths of their files in the report.
+    /// The paths of all definition files within the report.
     ///
     /// # Errors
-    /// The directory that cannot be read.
+    /// If a directory cannot be read.
     pub fn files(&self) -> Result<Vec<String>, Error> {
         let mut all = Vec::new();
         for (published, source) in &self.0 {
             all.extend(
-                files(source)?
+                publishable_files(source)?
                     .iter()
                     .map(|file| format!("{published}/{file}")),
             );
@@ -65,13 +65,13 @@ impl Definitions {
         Ok(all)
     }
 
-    /// Copies them into a report, and removes unchanged copies that it no longer needs.
+    /// Copies the definitions into a report, and removes unchanged copies that it no longer needs.
     ///
     /// # Errors
-    /// The file and what went wrong.
+    /// If a file cannot be copied or removed.
     pub fn write(&self, report: &Path) -> Result<(), Error> {
         for (published, source) in &self.0 {
-            for file in files(source)? {
+            for file in publishable_files(source)? {
                 let to = report.join(published).join(&file);
                 if !to.exists() {
                     fs::create_dir_all(to.parent().unwrap_or(report))
@@ -85,7 +85,7 @@ impl Definitions {
                 let published = format!("{SYSTEMS}/{hash}/{name}");
                 let dir = report.join(&published);
                 if !self.0.contains_key(&published) && content_digest(&dir)? == hash {
-                    for file in files(&dir)? {
+                    for file in publishable_files(&dir)? {
                         fs::remove_file(dir.join(file)).map_err(Error::of(&dir))?;
                     }
                     let _ = fs::remove_dir(&dir)
@@ -97,13 +97,13 @@ impl Definitions {
     }
 }
 
-/// A plan whose paths are relative to the report, as it is stored in `runs/<id>/`.
-pub(super) fn from_run_directory(plan: &str) -> String {
-    with_paths(plan, |path| format!("../../{path}"))
+/// Rewrites a plan's paths from relative to the report to relative to `runs/<id>/`.
+pub(super) fn relative_to_run_directory(plan: &str) -> String {
+    map_paths(plan, |path| format!("../../{path}"))
 }
 
 /// Changes the paths of a plan's custom system and resource, given without their leading `./`.
-fn with_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
+fn map_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
     let mut table = plan.parse::<toml::Table>().unwrap_or_default();
     let Some(cell) = table.get_mut("cell").and_then(|cells| cells.get_mut(0)) else {
         return plan.to_owned();
@@ -120,9 +120,9 @@ fn with_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
 
 /// The files to publish. Hidden files and links may hold secrets, and `claims.toml` may describe
 /// findings that are withheld.
-fn files(dir: &Path) -> Result<Vec<String>, Error> {
+fn publishable_files(dir: &Path) -> Result<Vec<String>, Error> {
     let mut files = Vec::new();
-    list(dir, "", &mut files)?;
+    collect_files(dir, "", &mut files)?;
     files.retain(|file| {
         file != CLAIMS
             && !file
@@ -135,7 +135,7 @@ fn files(dir: &Path) -> Result<Vec<String>, Error> {
 
 fn content_digest(dir: &Path) -> Result<String, Error> {
     let mut listing = String::new();
-    for file in files(dir)? {
+    for file in publishable_files(dir)? {
         listing += &format!(
             "{} {file}\n",
             digest(&dir.join(&file)).map_err(Error::of(dir))?

@@ -21,18 +21,18 @@ pub const OTHER_SHARD: &str = "it belongs to another shard";
 /// A run included in a published report.
 #[derive(Debug, Clone)]
 pub struct PublishedRun {
-    /// What it left.
+    /// The run's result.
     pub run: RunResult,
-    /// Why its verdict does not stand, if its history says something else today.
+    /// Why the stored verdict is in doubt, if checking the history again did not confirm it.
     pub doubt: Option<String>,
-    /// Why somebody says that it does not count.
+    /// The author's reason for excluding the run.
     pub voided: Option<String>,
-    /// What happened, by the properties that were violated: a line for each event.
+    /// The counterexample of each violated property, one line per event.
     pub stories: BTreeMap<String, Vec<String>>,
 }
 
 impl PublishedRun {
-    /// A run of which nothing else is known yet.
+    /// Wraps a result, without doubts or counterexamples.
     pub fn new(run: RunResult) -> PublishedRun {
         PublishedRun {
             run,
@@ -42,11 +42,11 @@ impl PublishedRun {
         }
     }
 
-    /// Tells what was violated by the history of the run.
+    /// Formats the run's counterexamples from its history.
     pub fn tell(&mut self, history: &History) {
         let stories = self.violated().filter_map(|property| {
-            let told = property.checked.counterexample.as_ref()?;
-            let story = Story::of(told, history, None);
+            let counterexample = property.checked.counterexample.as_ref()?;
+            let story = Story::of(counterexample, history, None);
             Some((property.name.clone(), story.lines()))
         });
         let stories: Vec<_> = stories.collect();
@@ -54,18 +54,19 @@ impl PublishedRun {
         self.stories = stories.into_iter().rev().collect();
     }
 
-    /// Whether it says anything about what was tested.
+    /// Whether the run is conclusive and not excluded.
     pub(super) fn is_decided(&self) -> bool {
         let decided = [Outcome::Passed, Outcome::Violation, Outcome::KnownViolation];
-        self.why_void().is_none() && (decided.contains(&self.run.outcome) || self.is_violated())
+        self.exclusion_reason().is_none()
+            && (decided.contains(&self.run.outcome) || self.is_violated())
     }
 
-    /// Why it does not count, whatever it came to.
-    pub(super) fn why_void(&self) -> Option<&String> {
+    /// Why the run is excluded, regardless of its outcome.
+    pub(super) fn exclusion_reason(&self) -> Option<&String> {
         self.voided.as_ref().or(self.doubt.as_ref())
     }
 
-    /// The asserted properties that it shows to be violated.
+    /// The asserted properties that the run violated.
     pub(super) fn violated(&self) -> impl Iterator<Item = &Property> {
         let properties = self.run.properties.iter();
         properties.filter(|property| property.is_violated())
@@ -76,36 +77,38 @@ impl PublishedRun {
     }
 }
 
-/// Everything that a report is made of.
+/// The content of a published report.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What people wrote of it.
+    /// The author's description.
     pub about: About,
-    /// What is publicly known of each system, by its name.
+    /// The public facts about each system, by name.
     pub facts: BTreeMap<String, Facts>,
     /// The runs, in the order of their suites.
     pub runs: Vec<PublishedRun>,
-    /// Cells that left nothing, or that cannot exist, with the reason. Of the latter it may be what
-    /// the ids of several begin with.
+    /// Cells that have no result or are excluded, with the reason. An exclusion's key may be an id
+    /// prefix.
     pub absent: BTreeMap<String, String>,
-    /// Cells whose runs are left out, because one shows what is not publicly known.
+    /// Cells whose runs are omitted because one has a violation that is not publicly known.
     pub withheld: BTreeSet<String>,
 }
 
 impl Report {
-    /// Takes out the cells that show what no finding explains, and says what it is: a person
-    /// reproduces that first, and tells the project. What else such a cell came to would mislead.
+    /// Removes the cells with a violation that no finding covers, and returns their ids and
+    /// fingerprints. Such a violation must first be reproduced and reported upstream. The cell's
+    /// other runs are removed too, because they alone would mislead.
     pub fn withhold(&mut self) -> BTreeSet<(String, String)> {
         let mut new = BTreeSet::new();
-        for kept in &self.runs {
-            let (run, known) = (&kept.run, self.facts.get(&kept.run.system.name));
-            // What was violated, but not asserted, stands in the result, too.
+        for entry in &self.runs {
+            let (run, known) = (&entry.run, self.facts.get(&entry.run.system.name));
+            // The published result would reveal unasserted violations too.
             let properties = run.properties.iter();
             for property in properties.filter(|it| it.checked.verdict == Verdict::Invalid) {
                 let fingerprint = property.fingerprint.as_deref().unwrap_or(&property.name);
                 let is_known = known.is_some_and(|known| {
                     let mut findings = known.findings.iter();
-                    known.planted || findings.any(|finding| finding.is(&run.cell, fingerprint))
+                    known.planted
+                        || findings.any(|finding| finding.covers_violation(&run.cell, fingerprint))
                 });
                 if !is_known {
                     new.insert((run.cell.clone(), fingerprint.to_owned()));
@@ -114,17 +117,18 @@ impl Report {
         }
         self.withheld = new.iter().map(|(cell, _)| cell.clone()).collect();
         let withheld = &self.withheld;
-        self.runs.retain(|kept| !withheld.contains(&kept.run.cell));
+        self.runs
+            .retain(|entry| !withheld.contains(&entry.run.cell));
         new
     }
 
-    /// The page.
+    /// Renders the report as HTML.
     pub fn html(&self) -> String {
         let title = self.title();
         let body = html! {
-            header.(if self.withheld.is_empty() && self.of_other_shards() == 0 { "dull" } else { "warn" }) { div {
+            header.(if self.withheld.is_empty() && self.cells_in_other_shards() == 0 { "dull" } else { "warn" }) { div {
                 h1 { (title) }
-                p { (self.tally()) }
+                p { (self.subtitle()) }
             } }
             main {
                 (document::html(&self.blocks()))
@@ -135,15 +139,15 @@ impl Report {
         page::document(&format!("{title} · schism"), &body).into_string()
     }
 
-    /// The same as Markdown.
+    /// Renders the report as Markdown.
     pub fn markdown(&self) -> String {
         let blocks = document::markdown(&self.blocks());
         let title = crate::markdown::text(&self.title());
-        format!("# {title}\n\n{}\n\n{blocks}", self.tally())
+        format!("# {title}\n\n{}\n\n{blocks}", self.subtitle())
     }
 
     /// How many cells are missing because only some shards were published.
-    pub(super) fn of_other_shards(&self) -> usize {
+    pub(super) fn cells_in_other_shards(&self) -> usize {
         self.absent
             .values()
             .filter(|why| *why == OTHER_SHARD)
@@ -154,7 +158,7 @@ impl Report {
         if !self.about.title.is_empty() {
             return self.about.title.clone();
         }
-        let suites = self.runs.iter().map(|kept| kept.run.suite.as_str());
+        let suites = self.runs.iter().map(|entry| entry.run.suite.as_str());
         let suites: BTreeSet<&str> = suites.collect();
         match suites.is_empty() {
             true => "Test report".to_owned(),
@@ -163,10 +167,10 @@ impl Report {
     }
 
     /// `84 runs of 7 systems, 2026-12-19`.
-    fn tally(&self) -> String {
-        let systems = self.runs.iter().map(|kept| &kept.run.system.name);
+    fn subtitle(&self) -> String {
+        let systems = self.runs.iter().map(|entry| &entry.run.system.name);
         let systems: BTreeSet<&String> = systems.collect();
-        let days = self.runs.iter().map(|kept| kept.run.started.date_naive());
+        let days = self.runs.iter().map(|entry| entry.run.started.date_naive());
         let (first, last) = (days.clone().min(), days.max());
         let days = match (first, last) {
             (Some(first), Some(last)) if first == last => first.to_string(),

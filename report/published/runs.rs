@@ -9,20 +9,20 @@ use super::layout::RUNS;
 use crate::result::RunResult;
 use crate::text;
 
-/// A link to the plan of a run, which paper shows, too.
-pub(super) fn plan(run: &RunResult) -> Span {
+/// A link to a run's plan. Its text has the run id, which remains visible in print.
+pub(super) fn plan_link(run: &RunResult) -> Span {
     Span::Link(
         format!("plan {}", run.id),
         format!("{RUNS}/{}/plan.toml", run.id),
     )
 }
 
-/// `etcd 3.4.23`.
+/// The system's name and version: `etcd 3.4.23`.
 pub(super) fn system(run: &RunResult) -> String {
     format!("{} {}", run.system.name, run.system.version)
 }
 
-/// `cut isolate, freeze holder`.
+/// The run's distinct faults: `cut isolate, freeze holder`.
 pub(super) fn faults(run: &RunResult) -> String {
     let faults = run
         .faults
@@ -35,8 +35,8 @@ pub(super) fn faults(run: &RunResult) -> String {
     }
 }
 
-/// What passes of a checker rest on, summed up: `1,204 writes that were accepted`.
-pub(super) fn rests_on<'a>(name: &str, passes: impl Iterator<Item = &'a Checked>) -> String {
+/// Sums the evidence counts of a checker's passes: `1,204 writes that were accepted`.
+pub(super) fn evidence_totals<'a>(name: &str, passes: impl Iterator<Item = &'a Checked>) -> String {
     let Some(checker) = checkers::find(name) else {
         return String::new();
     };

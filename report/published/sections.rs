@@ -8,9 +8,9 @@ use crate::text;
 impl Report {
     pub(super) fn blocks(&self) -> Vec<Block> {
         let trials = self.trials();
-        let mut blocks = self.answer(&trials);
+        let mut blocks = self.conclusions(&trials);
         blocks.extend(self.grid(&trials));
-        let findings = self.findings().into_iter().chain(self.known_mistakes());
+        let findings = self.findings().into_iter().chain(self.known_bugs());
         blocks.extend([
             fold("Findings", "findings", findings.collect()),
             fold("Documented claims", "claims", self.claims()),
@@ -19,27 +19,31 @@ impl Report {
                 "evidence",
                 trials.iter().map(Trial::details).collect(),
             ),
-            fold("Versions and settings", "versions", self.tested()),
-            fold("Limits of this report", "limits", self.doubts()),
-            fold("Verify and reproduce", "verify", instructions()),
+            fold(
+                "Versions and settings",
+                "versions",
+                self.versions_and_settings(),
+            ),
+            fold("Limits of this report", "limits", self.limits()),
+            fold("Verify and reproduce", "verify", verify_instructions()),
         ]);
         blocks
     }
 
     pub(super) fn decided(&self) -> impl Iterator<Item = &PublishedRun> {
-        self.runs.iter().filter(|kept| kept.is_decided())
+        self.runs.iter().filter(|entry| entry.is_decided())
     }
 
-    fn doubts(&self) -> Vec<Block> {
-        let voided = self.runs.iter().filter(|kept| !kept.is_decided());
-        let voided = voided.map(|kept| {
-            let run = &kept.run;
-            let why = text::clip(kept.why_void().unwrap_or(&run.sentence));
+    fn limits(&self) -> Vec<Block> {
+        let voided = self.runs.iter().filter(|entry| !entry.is_decided());
+        let voided = voided.map(|entry| {
+            let run = &entry.run;
+            let why = text::clip(entry.exclusion_reason().unwrap_or(&run.sentence));
             vec![line(&run.cell), vec![Span::Code(run.id.clone())], line(why)]
         });
         let voided: Vec<Vec<Line>> = voided.collect();
         vec![
-            Block::List(self.harness()),
+            Block::List(self.harness_notes()),
             Block::Heading("What was not tested".to_owned()),
             Block::List(self.untested()),
             Block::Heading("Runs that do not count".to_owned()),
@@ -50,12 +54,16 @@ impl Report {
         ]
     }
 
-    fn harness(&self) -> Vec<Line> {
-        let stand = self.runs.iter().filter(|kept| kept.doubt.is_none()).count();
-        let faults = self.decided().flat_map(|kept| &kept.run.faults);
+    fn harness_notes(&self) -> Vec<Line> {
+        let confirmed = self
+            .runs
+            .iter()
+            .filter(|entry| entry.doubt.is_none())
+            .count();
+        let faults = self.decided().flat_map(|entry| &entry.run.faults);
         let landed: Vec<bool> = faults.map(|fault| fault.landed && fault.healed).collect();
-        let again = format!(
-            "The verdicts of {stand} of {} runs were recomputed from their histories for this report.",
+        let recomputed = format!(
+            "The verdicts of {confirmed} of {} runs were recomputed from their histories for this report.",
             self.runs.len()
         );
         let faults = format!(
@@ -63,9 +71,10 @@ impl Report {
             landed.iter().filter(|landed| **landed).count(),
             text::plural(landed.len() as u64, "planned fault")
         );
-        let machine = "The evidence for each run includes the load of the host.".to_owned();
-        let said = [again, faults, machine].into_iter();
-        said.chain(self.about.doubts.iter().cloned())
+        let host_note = "The evidence for each run includes the load of the host.".to_owned();
+        let notes = [recomputed, faults, host_note].into_iter();
+        notes
+            .chain(self.about.doubts.iter().cloned())
             .map(line)
             .collect()
     }
@@ -80,7 +89,7 @@ impl Report {
     }
 }
 
-fn instructions() -> Vec<Block> {
+fn verify_instructions() -> Vec<Block> {
     vec![
         Block::Text(line(
             "In the directory of this report, this checks every history again and compares the verdicts and counts with these pages:",

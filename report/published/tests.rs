@@ -16,7 +16,7 @@ fn finding(fingerprint: &str) -> Finding {
     }
 }
 
-/// A report of one violation, and of what is known of its system.
+/// A report with one violation, and a finding with the fingerprint `known`.
 fn report(known: &str) -> Report {
     let (run, history) = fixtures::frozen_holder();
     let mut frozen = PublishedRun::new(run);
@@ -48,7 +48,7 @@ fn report(known: &str) -> Report {
 }
 
 #[test]
-fn what_is_not_publicly_known_stays_out() {
+fn a_violation_that_is_not_publicly_known_is_withheld() {
     let leaves_out = |report: &mut Report| {
         let left_out = report.withhold();
         left_out.iter().any(|(_, it)| it == "stale-writes:x")
@@ -65,7 +65,7 @@ fn what_is_not_publicly_known_stays_out() {
 }
 
 #[test]
-fn claims_findings_and_voided_runs_are_told() {
+fn a_report_shows_claims_findings_and_voided_runs() {
     let report = report("stale-writes:x");
     let page = report.markdown();
     for part in [

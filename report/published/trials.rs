@@ -6,15 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::Verdict;
 
-use super::document::{Block, Line, Span, bad, fold, good, line, open, titles};
+use super::document::{
+    Block, Line, Span, failure_span, fold, line, pass_span, titles, warning_span,
+};
 use super::layout::RUNS;
 use super::report::{PublishedRun, Report};
-use super::runs::{faults, plan, rests_on, system};
+use super::runs::{evidence_totals, faults, plan_link, system};
 use crate::night::RESULT;
 use crate::result::{HOST, Property, RunResult};
 use crate::{settings, text};
 
-/// A pass that rests on fewer runs, or a lock test with fewer handovers, is marked as weak.
+/// A pass with fewer runs, or a lock test with fewer handovers, is marked as weak.
 const RUNS_MIN: usize = 5;
 const HANDOVERS_MIN: u64 = 20;
 
@@ -23,9 +25,9 @@ pub(super) struct Trial<'r> {
     pub(super) runs: Vec<&'r PublishedRun>,
 }
 
-/// What runs must have in common to be pooled.
+/// The key that runs must share to be pooled.
 pub(super) fn plan_key(run: &RunResult) -> (&str, &str, BTreeMap<String, String>) {
-    let mut settings = settings::of(&run.plan);
+    let mut settings = settings::of_plan(&run.plan);
     settings.retain(|name, _| !name.ends_with("].at") && name != "workload-params.handovers");
     (&run.cell, &run.system.version, settings)
 }
@@ -34,12 +36,12 @@ impl Report {
     /// All trials, in the order of their first runs.
     pub(super) fn trials(&self) -> Vec<Trial<'_>> {
         let mut trials: Vec<Trial<'_>> = Vec::new();
-        let mut places = BTreeMap::new();
-        for kept in &self.runs {
-            let place = *places.entry(plan_key(&kept.run)).or_insert(trials.len());
-            match trials.get_mut(place) {
-                Some(trial) => trial.runs.push(kept),
-                None => trials.push(Trial { runs: vec![kept] }),
+        let mut indices = BTreeMap::new();
+        for entry in &self.runs {
+            let index = *indices.entry(plan_key(&entry.run)).or_insert(trials.len());
+            match trials.get_mut(index) {
+                Some(trial) => trial.runs.push(entry),
+                None => trials.push(Trial { runs: vec![entry] }),
             }
         }
         trials
@@ -52,25 +54,25 @@ impl<'r> Trial<'r> {
     }
 
     pub(super) fn decided(&self) -> impl Iterator<Item = &'r PublishedRun> {
-        self.runs.iter().copied().filter(|kept| kept.is_decided())
+        self.runs.iter().copied().filter(|entry| entry.is_decided())
     }
 
     pub(super) fn violations(&self) -> impl Iterator<Item = &'r Property> {
         self.decided().flat_map(PublishedRun::violated)
     }
 
-    /// Whether it passed. Voiding a run that found a violation does not make it pass, and
+    /// Whether the trial passed. Voiding a run that found a violation does not make it pass, and
     /// neither does missing an expected violation.
     pub(super) fn passed(&self) -> bool {
         self.decided().next().is_some()
             && !self.first().is_control()
-            && !self.runs.iter().any(|kept| kept.is_violated())
+            && !self.runs.iter().any(|entry| entry.is_violated())
     }
 
-    /// Whether its only violations are stale writes to a resource that checks no fencing token,
-    /// by holders whose lease had properly ended.
+    /// Whether the only violations are stale writes to a resource that checks no fencing token, by
+    /// holders whose lease had properly ended.
     pub(super) fn is_unfenced_lease(&self) -> bool {
-        let settings = settings::of(&self.first().plan);
+        let settings = settings::of_plan(&self.first().plan);
         let is_unfenced = settings
             .get("resource-params.fencing")
             .is_some_and(|fencing| fencing == "false");
@@ -78,7 +80,7 @@ impl<'r> Trial<'r> {
             .violations()
             .map(|property| property.fingerprint.as_deref())
             .collect();
-        let mut all = self.decided().flat_map(|kept| &kept.run.properties);
+        let mut all = self.decided().flat_map(|entry| &entry.run.properties);
         let had_two_holders = all.any(|property| {
             property.name == "mutual-exclusion" && property.checked.verdict == Verdict::Invalid
         });
@@ -87,7 +89,7 @@ impl<'r> Trial<'r> {
             && kinds == [Some("stale-writes:stale-write-accepted")].into()
     }
 
-    /// A link to its details.
+    /// A link to the trial's details.
     pub(super) fn link(&self, text: impl Into<String>) -> Span {
         Span::Link(text.into(), format!("#run-{}", self.first().id))
     }
@@ -102,7 +104,7 @@ impl<'r> Trial<'r> {
         let runs = text::plural(decided as u64, "run");
         let violated = format!(
             "{} of {runs}",
-            self.decided().filter(|kept| kept.is_violated()).count()
+            self.decided().filter(|entry| entry.is_violated()).count()
         );
         if self.is_unfenced_lease() {
             vec![
@@ -110,39 +112,42 @@ impl<'r> Trial<'r> {
                 self.link(violated),
             ]
         } else if !names.is_empty() {
-            vec![bad(Vec::from_iter(names).join(", ")), self.link(violated)]
+            vec![
+                failure_span(Vec::from_iter(names).join(", ")),
+                self.link(violated),
+            ]
         } else if self.passed() {
             let is_weak =
                 decided < RUNS_MIN || self.handovers().is_some_and(|count| count < HANDOVERS_MIN);
             let weak = is_weak.then(|| Span::Below("weak evidence".to_owned()));
-            [good("passed"), self.link(runs)]
+            [pass_span("passed"), self.link(runs)]
                 .into_iter()
                 .chain(weak)
                 .collect()
         } else {
-            vec![open("not settled"), self.link("why")]
+            vec![warning_span("not settled"), self.link("why")]
         }
     }
 
-    /// Its counts, properties, runs and plan.
+    /// The section with the trial's counts, properties, runs and plan.
     pub(super) fn details(&self) -> Block {
         let first = self.first();
-        let runs = self.runs.iter().map(|kept| {
-            let run = &kept.run;
+        let runs = self.runs.iter().map(|entry| {
+            let run = &entry.run;
             let mut links = vec![
                 Span::Link(run.id.clone(), format!("{RUNS}/{}/{RESULT}", run.id)),
-                plan(run),
+                plan_link(run),
             ];
             let start = run.faults.first().and_then(|fault| fault.begin_ms);
             links.extend(
                 start.map(|ms| Span::Below(format!("first fault at {}", text::span_ms(ms)))),
             );
-            let mut result = match kept.is_violated() || !kept.is_decided() || run.is_control() {
+            let mut result = match entry.is_violated() || !entry.is_decided() || run.is_control() {
                 true => line(text::clip(&run.sentence)),
                 false => line("Passed."),
             };
-            let notes = kept
-                .why_void()
+            let notes = entry
+                .exclusion_reason()
                 .into_iter()
                 .chain(run.coverage_notes())
                 .chain(&run.power)
@@ -173,28 +178,28 @@ impl<'r> Trial<'r> {
         fold(&first.cell, format!("run-{}", first.id), blocks)
     }
 
-    fn counted(&self, name: &str) -> u64 {
+    fn total_count(&self, name: &str) -> u64 {
         self.decided()
-            .filter_map(|kept| kept.run.coverage.counted(name))
+            .filter_map(|entry| entry.run.coverage.counted(name))
             .sum()
     }
 
     fn lock_operations(&self) -> u64 {
-        let counts = self.decided().flat_map(|kept| &kept.run.coverage.counts);
+        let counts = self.decided().flat_map(|entry| &entry.run.coverage.counts);
         let of_lock = counts
             .filter(|count| matches!(count.of.as_deref(), Some("acquire" | "renew" | "release")));
         of_lock.map(|count| count.number).sum()
     }
 
-    /// `None` unless it tests a lock.
+    /// The total number of handovers; `None` unless the trial tests a lock.
     pub(super) fn handovers(&self) -> Option<u64> {
-        (self.lock_operations() > 0).then(|| self.counted("handovers"))
+        (self.lock_operations() > 0).then(|| self.total_count("handovers"))
     }
 
-    /// What its decided runs did in all.
+    /// Describes the total operations, handovers and leader changes of the conclusive runs.
     pub(super) fn counts(&self) -> String {
-        let (ok, on_lock) = (self.counted("ok"), self.lock_operations());
-        let changes = text::plural(self.counted("leader_changes"), "leader change");
+        let (ok, on_lock) = (self.total_count("ok"), self.lock_operations());
+        let changes = text::plural(self.total_count("leader_changes"), "leader change");
         match self.handovers() {
             Some(handovers) => format!(
                 "{}, {} on the lock service and {} on the resource, {changes}",
@@ -208,9 +213,9 @@ impl<'r> Trial<'r> {
 
     fn properties(&self) -> Vec<Vec<Line>> {
         let mut by_name: BTreeMap<&str, Vec<&Property>> = BTreeMap::new();
-        for kept in self.decided() {
+        for entry in self.decided() {
             let mut seen = BTreeSet::new();
-            for property in kept
+            for property in entry
                 .run
                 .properties
                 .iter()
@@ -230,13 +235,13 @@ impl<'r> Trial<'r> {
             let is_asserted = results.iter().any(|result| result.asserted);
             let result = match (with(Verdict::Invalid).count(), with(Verdict::Valid).count()) {
                 (0, _) if !is_asserted => return None,
-                (0, 0) => vec![open("not settled")],
+                (0, 0) => vec![warning_span("not settled")],
                 (0, held) => vec![
-                    good(format!("passed in {held} of {runs}")),
-                    Span::Below(rests_on(name, with(Verdict::Valid))),
+                    pass_span(format!("passed in {held} of {runs}")),
+                    Span::Below(evidence_totals(name, with(Verdict::Valid))),
                 ],
                 (violated, _) if is_asserted => {
-                    vec![bad(format!("violated in {violated} of {runs}"))]
+                    vec![failure_span(format!("violated in {violated} of {runs}"))]
                 }
                 (violated, _) => line(format!("not asserted; violated in {violated} of {runs}")),
             };

@@ -59,14 +59,16 @@ fn migrate_checked(checked: &mut Value) -> Result<(), Error> {
     }
     if let Some(counts) = fields.get_mut("counts") {
         let pairs: Vec<(String, u64)> = serde_json::from_value(counts.take())?;
-        let migrated = pairs.iter().map(|(name, number)| count(name, *number));
+        let migrated = pairs
+            .iter()
+            .map(|(name, number)| migrate_count(name, *number));
         *counts = serde_json::to_value(migrated.collect::<Vec<_>>())?;
     }
     Ok(())
 }
 
 /// Schema 1 has the unit and the subject in the name: `early_ms_max`, `ok_before:put`.
-fn count(label: &str, number: u64) -> Count {
+fn migrate_count(label: &str, number: u64) -> Count {
     let (name, of) = match label.split_once(':') {
         Some((name, of)) => (name, Some(of.to_owned())),
         None => (label, None),

@@ -10,23 +10,23 @@ use crate::text;
 /// One fault that began.
 #[derive(Debug, Clone)]
 pub struct Band {
-    /// Its number in the plan.
+    /// The fault's number in the plan.
     pub id: u64,
     /// The fault: `freeze`.
     pub fault: String,
-    /// What it struck: `c2`.
+    /// The resolved target: `c2`.
     pub target: String,
     /// Begin, ns.
     pub begin: u64,
-    /// End, ns; `None` if nobody recorded one.
+    /// End, ns; `None` if none was recorded.
     pub end: Option<u64>,
-    /// Whether the evidence says that it landed.
+    /// Whether the fault was verified.
     pub landed: bool,
-    /// Whether it ends the programs of what it struck.
+    /// Whether the fault terminates its targets' programs.
     pub ends_programs: bool,
-    /// Whether it moves their clocks.
+    /// Whether the fault skews its targets' clocks.
     pub moves_clocks: bool,
-    /// Its trigger, the members that it left, and whether it damaged data.
+    /// The fault's trigger, the resulting membership and any data damage, as text.
     pub details: Vec<String>,
 }
 
@@ -36,25 +36,25 @@ impl Band {
         format!("#{} {} {}", self.id, self.fault, self.target)
     }
 
-    /// The last time at which something is known of it.
+    /// The end of the fault, or its begin if no end was recorded.
     pub fn last_known(&self) -> u64 {
         self.end.unwrap_or(self.begin)
     }
 
-    /// Whether it was in force at some time between these two.
-    pub fn touches(&self, from: u64, to: u64) -> bool {
+    /// Whether the fault was active at any time from `from` to `to`.
+    pub fn overlaps(&self, from: u64, to: u64) -> bool {
         self.landed && self.begin <= to && self.end.is_none_or(|end| end >= from)
     }
 
-    /// `#1 freeze c2 healed 15 ms ago`, if that is so at this time.
+    /// `#1 freeze c2 healed 15 ms ago`, if the fault was healed shortly before this time.
     pub fn healed_just_before(&self, time: u64) -> Option<String> {
         const JUST_NS: u64 = 2_000_000_000;
         let ago = time.checked_sub(self.end.filter(|_| self.landed)?)?;
         (ago < JUST_NS).then(|| format!("{} healed {} ago", self.name(), text::span(ago)))
     }
 
-    /// Whether it struck this node, alone or among others.
-    pub fn strikes(&self, node: &str) -> bool {
+    /// Whether this node is among the fault's targets.
+    pub fn targets_node(&self, node: &str) -> bool {
         self.target
             .split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '.')
             .any(|part| part == node)
@@ -62,7 +62,7 @@ impl Band {
 }
 
 /// The faults that began, by number.
-pub fn of(run: &RunResult, history: &History) -> Vec<Band> {
+pub fn fault_bands(run: &RunResult, history: &History) -> Vec<Band> {
     let recorded = history.faults();
     let by_id: HashMap<u64, &RecordedFault<'_>> = recorded
         .iter()
@@ -86,7 +86,7 @@ pub fn of(run: &RunResult, history: &History) -> Vec<Band> {
         })
         .collect();
     if bands.is_empty() {
-        bands = recorded.iter().filter_map(of_history).collect();
+        bands = recorded.iter().filter_map(band_from_history).collect();
     }
     for band in &mut bands {
         let Some(fault) = by_id.get(&band.id) else {
@@ -106,7 +106,7 @@ pub fn of(run: &RunResult, history: &History) -> Vec<Band> {
     bands
 }
 
-/// The start of a fault that does its work during injection, before the ledger says that it began.
+/// The start of a fault that acts during its injection, before the ledger records its begin.
 fn gradual_since(begin: ValueRef<'_>) -> Option<u64> {
     let programs = begin.get("programs")?.as_str()?;
     let is_gradual = matches!(programs, "degraded" | "running") || begin.get("data").is_some();
@@ -120,14 +120,18 @@ fn details(begin: ValueRef<'_>) -> Vec<String> {
     let data = begin
         .get("data")
         .map(|data| format!("data {}", text::value(data)));
-    [begin.get("trigger").and_then(trigger), members, data]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        begin.get("trigger").and_then(describe_trigger),
+        members,
+        data,
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// `triggered by leader-change on n2 at 4.12 s`.
-fn trigger(trigger: ValueRef<'_>) -> Option<String> {
+fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
     let event = trigger.get("event")?;
     let kinds = [
         ("log", "a log line matching"),
@@ -152,7 +156,7 @@ fn trigger(trigger: ValueRef<'_>) -> Option<String> {
 }
 
 /// The band of a fault that has a number, for a run without a ledger.
-fn of_history(fault: &RecordedFault<'_>) -> Option<Band> {
+fn band_from_history(fault: &RecordedFault<'_>) -> Option<Band> {
     let target = fault.begin.value().get("target");
     Some(Band {
         id: fault.id()?,

@@ -9,12 +9,13 @@ use std::collections::{HashMap, HashSet};
 use checkers::Actors;
 use history::{EventRef, History, Kind, Meaning, NONE, ValueRef, is_grant};
 
-use super::{Band, Lane, Segment, State, extend};
+use super::{Band, Lane, Segment, State, push_segment};
 use crate::text;
 
-/// More lanes than this cannot be read.
+/// The most holder lanes that are drawn.
 const LANES_MAX: usize = 12;
-/// The failures that tell a holder that it holds no longer, besides one without a reason.
+/// The error codes that tell a holder that it lost the lock. A failed renewal without a code does
+/// too.
 const LOSSES: &[&str] = &["not-held", "stale-token", "deadline-passed"];
 
 /// The lanes of holders that are drawn.
@@ -27,18 +28,18 @@ struct Track {
     process: u32,
     key: u32,
     segments: Vec<Segment>,
-    /// Since when it holds, with which words, and as what.
+    /// The start time, label and state of the current hold.
     open: Option<(u64, String, State)>,
-    /// When the lease is over that it has, if it is never renewed again.
+    /// When the current lease expires unless it is renewed.
     lease: Option<u64>,
-    /// When leases were over under which it went on.
+    /// The expiry times of leases that the holder outlived.
     outlived: Vec<u64>,
 }
 
 impl Track {
     fn close(&mut self, at: u64) {
         if let Some((from, label, state)) = self.open.take() {
-            extend(&mut self.segments, from, at, state, &label);
+            push_segment(&mut self.segments, from, at, state, &label);
         }
     }
 
@@ -47,16 +48,16 @@ impl Track {
         self.open = Some((at, label, state));
     }
 
-    /// It holds no longer, and knows it.
+    /// Ends the current hold, and records an outlived lease.
     fn end(&mut self, at: u64) {
         self.close(at);
         self.outlived
-            .extend(self.lease.take().filter(|&over| over < at));
+            .extend(self.lease.take().filter(|&expiry| expiry < at));
     }
 }
 
-/// Follows all holds. The locks of `keys` are drawn before others.
-pub fn of(
+/// Computes the holder lanes. The locks in `keys` take priority.
+pub fn holder_lanes(
     history: &History,
     meanings: &[Meaning],
     bands: &[Band],
@@ -65,8 +66,8 @@ pub fn of(
 ) -> Holders {
     let actors = Actors::of(history);
     let mut tracks: Vec<Track> = Vec::new();
-    let mut place: HashMap<(u32, u32), usize> = HashMap::new();
-    // The tracks of each key that hold it now: seldom more than two.
+    let mut indices: HashMap<(u32, u32), usize> = HashMap::new();
+    // The tracks that currently hold each key; rarely more than two.
     let mut holding: HashMap<u32, Vec<usize>> = HashMap::new();
     let mut kills = bands
         .iter()
@@ -76,7 +77,7 @@ pub fn of(
         while let Some(kill) = kills.next_if(|kill| kill.begin < event.time()) {
             for track in &mut tracks {
                 let node = checkers::node_of_process(history, history.process_name(track.process));
-                if node.is_some_and(|(node, _)| kill.strikes(node)) {
+                if node.is_some_and(|(node, _)| kill.targets_node(node)) {
                     track.end(kill.begin);
                 }
             }
@@ -85,11 +86,11 @@ pub fn of(
             continue;
         }
         let key = event.key_id().unwrap_or(NONE);
-        // A client goes on under a new process number after an operation that nobody answered.
+        // A client continues under a new process number after an operation with an unknown outcome.
         let holder = (actors.of_process(event.process_id()), key);
         match (meanings[event.f_id() as usize], event.kind()) {
             (Meaning::Acquire, Kind::Ok) if is_grant(event.value()) => {
-                let at = *place.entry(holder).or_insert_with(|| {
+                let at = *indices.entry(holder).or_insert_with(|| {
                     tracks.push(Track {
                         process: event.process_id(),
                         key,
@@ -102,23 +103,23 @@ pub fn of(
                 });
                 let others = holding.entry(key).or_default();
                 for &other in others.iter().filter(|&&other| other != at) {
-                    outdate(&mut tracks[other], event.time());
+                    mark_stale(&mut tracks[other], event.time());
                 }
                 if !others.contains(&at) {
                     others.push(at);
                 }
                 tracks[at].begin(event.time(), label("holder", event), State::Holder);
-                tracks[at].lease = lease(history, event);
+                tracks[at].lease = lease_expiry(history, event);
             }
             (Meaning::Renew, Kind::Ok) => {
-                if let Some(&at) = place.get(&holder)
+                if let Some(&at) = indices.get(&holder)
                     && tracks[at].open.is_some()
                 {
-                    tracks[at].lease = lease(history, event).or(tracks[at].lease);
+                    tracks[at].lease = lease_expiry(history, event).or(tracks[at].lease);
                 }
             }
-            (meaning, kind) if ends(meaning, kind, event.error()) => {
-                let Some(&at) = place.get(&holder) else {
+            (meaning, kind) if ends_hold(meaning, kind, event.error()) => {
+                let Some(&at) = indices.get(&holder) else {
                     continue;
                 };
                 tracks[at].end(event.time());
@@ -132,11 +133,11 @@ pub fn of(
     for track in &mut tracks {
         track.end(end);
     }
-    choose(history, tracks, keys)
+    select_lanes(history, tracks, keys)
 }
 
-/// Whether a holder gives up its lock here, or is told that it is gone.
-fn ends(meaning: Meaning, kind: Kind, error: Option<&str>) -> bool {
+/// Whether this event releases a lock, or tells the holder that it is lost.
+fn ends_hold(meaning: Meaning, kind: Kind, error: Option<&str>) -> bool {
     let error = error.and_then(|error| error.split(':').next());
     match (meaning, kind) {
         (Meaning::Release | Meaning::Acquire, Kind::Invoke) | (Meaning::Lost, Kind::Info) => true,
@@ -146,13 +147,13 @@ fn ends(meaning: Meaning, kind: Kind, error: Option<&str>) -> bool {
     }
 }
 
-/// When a lease is over that was granted or renewed by this answer: its ttl after the request.
-fn lease(history: &History, answer: EventRef<'_>) -> Option<u64> {
-    let asked = answer.partner()?;
+/// The expiry of the lease that this response grants or renews: the request time plus the TTL.
+fn lease_expiry(history: &History, response: EventRef<'_>) -> Option<u64> {
+    let request = response.partner()?;
     let ttl = |value: ValueRef<'_>| value.get("ttl_ms").and_then(ValueRef::as_u64);
-    let ttl = ttl(asked.value()).map(|ms| ms.saturating_mul(1_000_000));
+    let ttl = ttl(request.value()).map(|ms| ms.saturating_mul(1_000_000));
     let ttl = ttl.or_else(|| history.header.param_ms("ttl_ms"))?;
-    Some(asked.time().saturating_add(ttl))
+    Some(request.time().saturating_add(ttl))
 }
 
 fn label(word: &str, event: EventRef<'_>) -> String {
@@ -162,17 +163,17 @@ fn label(word: &str, event: EventRef<'_>) -> String {
     }
 }
 
-/// Somebody else was granted the lock: from now on this one only thinks that it holds it.
-fn outdate(track: &mut Track, at: u64) {
+/// Marks the holder as stale from `at`, when another client was granted its lock.
+fn mark_stale(track: &mut Track, at: u64) {
     if let Some((_, label, State::Holder)) = &track.open {
         let label = label.replacen("holder", "stale holder", 1);
         track.begin(at, label, State::StaleHolder);
     }
 }
 
-/// Names the lanes; if there are too many, those of `keys` come first, and then those on which two
-/// believed.
-fn choose(history: &History, tracks: Vec<Track>, keys: &HashSet<u32>) -> Holders {
+/// Selects and names the lanes. If there are too many, the locks in `keys` come first, then lanes
+/// with a stale holder.
+fn select_lanes(history: &History, tracks: Vec<Track>, keys: &HashSet<u32>) -> Holders {
     let mut held: Vec<Track> = tracks
         .into_iter()
         .filter(|track| !track.segments.is_empty())
@@ -181,8 +182,8 @@ fn choose(history: &History, tracks: Vec<Track>, keys: &HashSet<u32>) -> Holders
     if left_out > 0 {
         let is_stale = |segment: &Segment| segment.state == State::StaleHolder;
         held.sort_by_key(|track| {
-            let two_believed = track.segments.iter().any(is_stale);
-            (!keys.contains(&track.key), !two_believed)
+            let has_stale_holder = track.segments.iter().any(is_stale);
+            (!keys.contains(&track.key), !has_stale_holder)
         });
         held.truncate(LANES_MAX);
     }

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use checkers::leaders::{Leaders, View, sampling, views};
 use history::{History, Kind, Meaning};
 
-use super::{Band, Lane, Segment, State, extend};
+use super::{Band, Lane, Segment, State, push_segment};
 use crate::text;
 
 /// A leadership: one node in one term.
@@ -17,17 +17,18 @@ use crate::text;
 pub struct Leadership {
     /// The node.
     pub leader: String,
-    /// The term, if the nodes told one.
+    /// The term, if the nodes reported one.
     pub term: Option<u64>,
-    /// When it was first seen to lead, ns.
+    /// When the node was first observed as the leader, in ns.
     pub first: u64,
-    /// When it last said so before another did, ns.
+    /// The node's last claim to lead before its successor's first, in ns.
     last: u64,
-    /// When anybody last said so before another did, and before it denied it, ns.
+    /// The last time that any node named it as the leader, before it stepped down or was replaced,
+    /// in ns.
     last_named: u64,
-    /// Whether its own last answer was that it does not lead.
+    /// Whether the node's own last response was that it does not lead.
     denies: bool,
-    /// For how long it said so after another had been elected, ns.
+    /// How long the node kept claiming leadership after another was elected, in ns.
     deposed: u64,
 }
 
@@ -41,23 +42,23 @@ impl Leadership {
     }
 }
 
-/// The time from the last answer of one leader to the first of the next.
+/// The time from one leader's last response to the next leader's first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
-    /// The leader before.
+    /// The previous leader.
     pub from: String,
-    /// The leader after; `None` if there was none until the end of the run.
+    /// The next leader; `None` if there was none until the end of the run.
     pub to: Option<String>,
     /// Begin, ns.
     pub begin: u64,
     /// End, ns.
     pub end: u64,
-    /// For how long the old one still said that it leads after the new one did, ns.
+    /// How long the old leader's claim overlapped the new leader's, in ns.
     pub both_led: u64,
-    /// The longest time without an `ok` of a write that touches the gap, ns; `None` if the
+    /// The longest interval without a successful write that overlaps the gap, in ns; `None` if the
     /// workload never wrote.
     pub no_write: Option<u64>,
-    /// Landed faults that were in force in the gap, or had just been healed.
+    /// The verified faults that were active in the gap, or had just been healed.
     pub cause: String,
 }
 
@@ -75,19 +76,19 @@ impl Gap {
     }
 }
 
-/// What one node said, one entry for each change.
+/// The leaders that one node reported, with one entry per change.
 pub struct Views {
     pub node: String,
-    said: Vec<(u64, String)>,
+    reported: Vec<(u64, String)>,
 }
 
 impl Views {
-    /// What it had said last before this time.
+    /// The node's last report at or before this time.
     pub fn at(&self, time: u64) -> Option<String> {
-        let next = self.said.partition_point(|(at, _)| *at <= time);
-        self.said
+        let next = self.reported.partition_point(|(at, _)| *at <= time);
+        self.reported
             .get(next.checked_sub(1)?)
-            .map(|(_, said)| said.clone())
+            .map(|(_, reported)| reported.clone())
     }
 }
 
@@ -100,17 +101,17 @@ pub struct LeaderTimeline {
     pub sampling: u64,
 }
 
-/// Whom an answer names, in words.
-fn named(view: &View<'_>) -> Option<String> {
+/// The leader that a status response names, as text.
+fn named_leader(view: &View<'_>) -> Option<String> {
     let leader = view.event.value().get("leader");
     leader.filter(|_| view.leader.is_some()).map(text::value)
 }
 
-/// A node's lane while it is being made.
+/// A node's lane under construction.
 struct Track {
     views: Views,
     segments: Vec<Segment>,
-    /// What the last answer said, and when the node was asked.
+    /// The poll time, state and label of the latest response.
     now: Option<(u64, State, String)>,
 }
 
@@ -119,27 +120,27 @@ impl Track {
         Track {
             views: Views {
                 node: node.to_owned(),
-                said: Vec::new(),
+                reported: Vec::new(),
             },
             segments: Vec::new(),
             now: None,
         }
     }
 
-    /// Draws what was said last up to `at`, or as long as it can be believed.
+    /// Extends the latest state up to `at`, but for at most `hold` ns; the rest is unobserved.
     fn advance(&mut self, at: u64, hold: u64) {
         let drawn = self.segments.last().map_or(0, |last| last.to);
         match &self.now {
-            None => extend(&mut self.segments, drawn, at, State::Unseen, ""),
+            None => push_segment(&mut self.segments, drawn, at, State::Unseen, ""),
             Some((since, state, label)) => {
                 let until = at.min(since.saturating_add(hold));
-                extend(&mut self.segments, drawn, until, *state, label);
-                extend(&mut self.segments, until.max(drawn), at, State::Unseen, "");
+                push_segment(&mut self.segments, drawn, until, *state, label);
+                push_segment(&mut self.segments, until.max(drawn), at, State::Unseen, "");
             }
         }
     }
 
-    fn see(&mut self, view: &View<'_>, state: State, hold: u64) {
+    fn record_status(&mut self, view: &View<'_>, state: State, hold: u64) {
         self.advance(view.asked, hold);
         let group = view.group_suffix();
         let label = match (state, view.term) {
@@ -150,19 +151,24 @@ impl Track {
             }
             _ => state.word().to_owned(),
         };
-        let said = match (named(view), view.term) {
+        let reported = match (named_leader(view), view.term) {
             _ if view.is_silent() => "no response".to_owned(),
             (Some(leader), Some(term)) => format!("{leader} / term {term}"),
             (Some(leader), None) => leader,
             (None, _) => "none".to_owned(),
         } + &group;
-        if self.views.said.last().is_none_or(|(_, last)| *last != said) {
-            self.views.said.push((view.asked, said));
+        if self
+            .views
+            .reported
+            .last()
+            .is_none_or(|(_, last)| *last != reported)
+        {
+            self.views.reported.push((view.asked, reported));
         }
         self.now = Some((view.asked, state, label));
     }
 
-    /// Since when it has said that it leads, as far as its last answer shows.
+    /// The time of the node's latest response, if it is recent and claims leadership.
     fn claimed_at(&self, hold: u64, now: u64) -> Option<u64> {
         let claims = [State::Leader, State::StaleLeader, State::Split];
         let (at, state, _) = self.now.as_ref()?;
@@ -173,10 +179,10 @@ impl Track {
 /// Matches leaderships with observations, to find when each leader last claimed to lead.
 struct LeadershipTracker<'h> {
     leaders: Leaders<'h>,
-    /// Those that have begun.
+    /// The leaderships that have begun.
     begun: Vec<Leadership>,
     gaps: Vec<Gap>,
-    /// The nodes that are asked; for other leaders those speak who name them.
+    /// The polled nodes. A leader that is not polled is tracked through the nodes that name it.
     asked: HashSet<&'h str>,
     hold: u64,
 }
@@ -203,8 +209,8 @@ impl LeadershipTracker<'_> {
         }
     }
 
-    /// Takes note of what somebody, who may be the leader itself, says of the newest leader.
-    fn hear(&mut self, named: Option<&str>, view: &View<'_>) {
+    /// Records a node's report about the latest leader, which may be the node itself.
+    fn record_report(&mut self, named: Option<&str>, view: &View<'_>) {
         let Some(newest) = self.begun.last_mut() else {
             return;
         };
@@ -224,7 +230,7 @@ impl LeadershipTracker<'_> {
         }
     }
 
-    /// What a claim to lead makes of its node, which made the last one at `before`.
+    /// The state of a node that claims leadership. `before` is the time of its previous claim.
     fn claim(&mut self, node: &str, view: &View<'_>, before: Option<u64>) -> State {
         let is_newest = self.begun.last().is_some_and(|last| last.leader == node);
         if !is_newest && let Some(before) = before {
@@ -242,8 +248,8 @@ impl LeadershipTracker<'_> {
         }
     }
 
-    /// Adds a gap that never ended, and says for how long two said that they lead.
-    fn finish(mut self, last_answer: u64) -> (Vec<Leadership>, Vec<Gap>) {
+    /// Computes the overlaps between leaders, and adds a final gap if the run ended without one.
+    fn finish(mut self, last_poll: u64) -> (Vec<Leadership>, Vec<Gap>) {
         let mut old = self.begun.iter();
         for gap in &mut self.gaps {
             if gap.to.as_deref() != Some(gap.from.as_str()) {
@@ -251,16 +257,16 @@ impl LeadershipTracker<'_> {
             }
         }
         if let Some(newest) = self.begun.last()
-            && last_answer.saturating_sub(newest.last_named) > self.hold
+            && last_poll.saturating_sub(newest.last_named) > self.hold
         {
-            self.gaps.push(Gap::new(newest, None, last_answer));
+            self.gaps.push(Gap::new(newest, None, last_poll));
         }
         (self.begun, self.gaps)
     }
 }
 
-/// Follows all observations.
-pub fn of(
+/// Computes the server lanes, leaderships and gaps from the leader observations.
+pub fn leader_timeline(
     servers: &[String],
     history: &History,
     meanings: &[Meaning],
@@ -268,44 +274,44 @@ pub fn of(
     end: u64,
 ) -> LeaderTimeline {
     let mut tracks: Vec<Track> = servers.iter().map(|node| Track::new(node)).collect();
-    let places = servers.iter().cloned().enumerate();
-    let mut places: HashMap<String, usize> = places.map(|(at, node)| (node, at)).collect();
+    let indices = servers.iter().cloned().enumerate();
+    let mut indices: HashMap<String, usize> = indices.map(|(at, node)| (node, at)).collect();
     let (hold, sampling) = sampling(history);
-    let mut reigns = LeadershipTracker {
+    let mut tracker = LeadershipTracker {
         leaders: Leaders::of(history),
         begun: Vec::new(),
         gaps: Vec::new(),
         asked: views(history).map(|view| view.node()).collect(),
         hold,
     };
-    let mut last_answer = 0;
+    let mut last_poll = 0;
     for view in views(history).filter(|view| view.event.node().is_some()) {
-        if !reigns.leaders.includes(&view) {
+        if !tracker.leaders.includes(&view) {
             continue;
         }
         let node = view.node();
-        let at = *places.entry(node.to_owned()).or_insert_with(|| {
+        let at = *indices.entry(node.to_owned()).or_insert_with(|| {
             tracks.push(Track::new(node));
             tracks.len() - 1
         });
-        reigns.advance(view.asked);
-        let leader = named(&view);
-        reigns.hear(leader.as_deref(), &view);
+        tracker.advance(view.asked);
+        let leader = named_leader(&view);
+        tracker.record_report(leader.as_deref(), &view);
         let state = if view.is_silent() {
             down_or_silent(bands, &view)
         } else if view.is_claim() {
             let before = tracks[at].claimed_at(hold, view.asked);
-            reigns.claim(node, &view, before)
+            tracker.claim(node, &view, before)
         } else if leader.is_some() {
             State::Follower
         } else {
             State::NoLeader
         };
-        tracks[at].see(&view, state, hold);
-        last_answer = view.asked;
+        tracks[at].record_status(&view, state, hold);
+        last_poll = view.asked;
     }
-    let (leaderships, mut gaps) = reigns.finish(last_answer);
-    measure(&mut gaps, history, meanings, bands);
+    let (leaderships, mut gaps) = tracker.finish(last_poll);
+    annotate_gaps(&mut gaps, history, meanings, bands);
     let membership = checkers::Membership::of(history);
     let mut lanes = Vec::with_capacity(tracks.len());
     let mut views = Vec::with_capacity(tracks.len());
@@ -328,7 +334,7 @@ pub fn of(
     }
 }
 
-/// Relabels the silence of a node while it was not a member. Its responses stay visible.
+/// Relabels a node's unresponsive time while it was not a member. Its responses stay visible.
 fn mark_absences(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment> {
     let mut marked = Vec::with_capacity(segments.len());
     for Segment {
@@ -341,32 +347,32 @@ fn mark_absences(segments: Vec<Segment>, absences: &[(u64, u64)]) -> Vec<Segment
         if matches!(state, State::Unseen | State::Silent) {
             for &(left, joined) in absences {
                 let (left, joined) = (left.clamp(from, to), joined.clamp(from, to));
-                extend(&mut marked, from, left, state, &label);
-                extend(&mut marked, left, joined, State::Down, "not a member");
+                push_segment(&mut marked, from, left, state, &label);
+                push_segment(&mut marked, left, joined, State::Down, "not a member");
                 from = joined;
             }
         }
-        extend(&mut marked, from, to, state, &label);
+        push_segment(&mut marked, from, to, state, &label);
     }
     marked
 }
 
 fn down_or_silent(bands: &[Band], view: &View<'_>) -> State {
     let (from, to) = (view.asked, view.event.time());
-    let ended = bands
-        .iter()
-        .any(|band| band.ends_programs && band.touches(from, to) && band.strikes(view.node()));
+    let ended = bands.iter().any(|band| {
+        band.ends_programs && band.overlaps(from, to) && band.targets_node(view.node())
+    });
     if ended { State::Down } else { State::Silent }
 }
 
-/// Fills in what was done to the cluster in each gap and how long no write got through: one pass
-/// over the writes, since both they and the gaps are in order.
-fn measure(gaps: &mut [Gap], history: &History, meanings: &[Meaning], bands: &[Band]) {
+/// Fills in each gap's faults and its longest interval without a successful write. One pass
+/// suffices, because writes and gaps are both sorted.
+fn annotate_gaps(gaps: &mut [Gap], history: &History, meanings: &[Meaning], bands: &[Band]) {
     for gap in gaps.iter_mut() {
         let causes: Vec<String> = bands
             .iter()
             .filter_map(|band| {
-                if band.touches(gap.begin, gap.end) {
+                if band.overlaps(gap.begin, gap.end) {
                     return Some(band.name());
                 }
                 band.healed_just_before(gap.begin)
@@ -380,7 +386,7 @@ fn measure(gaps: &mut [Gap], history: &History, meanings: &[Meaning], bands: &[B
     let writes = history
         .events()
         .filter(|event| event.kind() == Kind::Ok)
-        // What does not only look is a write that got through.
+        // Every successful operation other than a read counts as a write.
         .filter(|event| meanings[event.f_id() as usize] != Meaning::Read)
         .map(|event| (event.time(), true))
         .chain(std::iter::once((history.end(), false)));
@@ -400,7 +406,7 @@ fn measure(gaps: &mut [Gap], history: &History, meanings: &[Meaning], bands: &[B
     }
 }
 
-/// What the whole table of gaps says in one line, against a bound if there is one.
+/// Summarizes the gaps in one line, and compares the longest with the bound, if there is one.
 pub fn describe(gaps: &[Gap], bound_ns: Option<u64>) -> String {
     let Some(longest) = gaps.iter().map(|gap| gap.end - gap.begin).max() else {
         return "no gap between leaders was seen".to_owned();

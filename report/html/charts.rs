@@ -8,11 +8,11 @@ use crate::samples::Samples;
 use crate::text;
 use crate::timeline::{Band, State};
 
-/// With more faults than this, the legend names kinds and not each fault.
+/// With more faults than this, the legend lists fault kinds instead of single faults.
 const FAULTS_NAMED_MAX: usize = 9;
 
 impl Page<'_> {
-    pub(super) fn pictures(&self) -> Markup {
+    pub(super) fn charts(&self) -> Markup {
         if self.history.is_empty() {
             return html! {
                 h2 id="timeline" { "Timeline" }
@@ -22,7 +22,7 @@ impl Page<'_> {
         let axis = Axis::new(&self.timeline, &self.violations);
         html! {
             h2 id="timeline" { "Timeline" }
-            // The script puts the keys for zooming here.
+            // The script adds the zoom buttons here.
             div id="zoom" data-moment=[self.violations.first()] {}
             (self.fault_legend(&axis))
             figure {
@@ -44,7 +44,7 @@ impl Page<'_> {
             figure {
                 figcaption { (latency_legend(&self.samples)) }
                 @match plot::latency(&axis, &self.samples) {
-                    Some(picture) => div.scroll { (picture) },
+                    Some(chart) => div.scroll { (chart) },
                     None => p { "No operation completed." },
                 }
             }
@@ -61,7 +61,7 @@ impl Page<'_> {
 
     fn lanes_caption(&self) -> String {
         let timeline = &self.timeline;
-        let mut said = if timeline.sampling == 0 {
+        let mut caption = if timeline.sampling == 0 {
             "Leadership was not polled in this run.".to_owned()
         } else {
             format!(
@@ -70,15 +70,15 @@ impl Page<'_> {
             )
         };
         if !timeline.holders.is_empty() {
-            said.push_str(" Below, when each client believed that it held a lock.");
+            caption.push_str(" Below, when each client believed that it held a lock.");
         }
         if timeline.holders_left_out > 0 {
-            said.push_str(&format!(
+            caption.push_str(&format!(
                 " {} not shown.",
                 text::plural(timeline.holders_left_out as u64, "more holder")
             ));
         }
-        said
+        caption
     }
 
     fn fault_legend(&self, axis: &Axis<'_>) -> Markup {
@@ -86,10 +86,10 @@ impl Page<'_> {
         let entries: Vec<(String, bool, String)> = if bands.len() <= FAULTS_NAMED_MAX {
             bands
                 .iter()
-                .map(|band| (axis.fault_class(&band.fault), band.landed, told(band)))
+                .map(|band| (axis.fault_class(&band.fault), band.landed, band_label(band)))
                 .collect()
         } else {
-            by_kind(bands)
+            count_by_kind(bands)
                 .into_iter()
                 .map(|(fault, number)| {
                     (axis.fault_class(fault), true, format!("{fault} × {number}"))
@@ -116,7 +116,7 @@ impl Page<'_> {
     }
 }
 
-fn told(band: &Band) -> String {
+fn band_label(band: &Band) -> String {
     let end = band
         .end
         .map_or_else(|| "end unknown".to_owned(), text::clock);
@@ -128,7 +128,7 @@ fn told(band: &Band) -> String {
     )
 }
 
-fn by_kind(bands: &[Band]) -> Vec<(&str, usize)> {
+fn count_by_kind(bands: &[Band]) -> Vec<(&str, usize)> {
     let mut kinds: Vec<(&str, usize)> = Vec::new();
     for band in bands {
         match kinds.iter_mut().find(|(fault, _)| *fault == band.fault) {
@@ -144,7 +144,7 @@ fn state_legend(state: State) -> Markup {
         span {
             svg viewBox="0 0 16 12" aria-hidden="true" {
                 rect class={ "seg " (plot::class(state)) } x="0.5" y="0.5" width="15" height="11" {}
-                @if plot::hatched(state) {
+                @if plot::is_hatched(state) {
                     rect fill="url(#hatch)" x="0.5" y="0.5" width="15" height="11" {}
                 }
             }
@@ -153,7 +153,7 @@ fn state_legend(state: State) -> Markup {
     }
 }
 
-/// What the colours and the shapes of latencies mean.
+/// The legend for the colours and shapes of the latency chart.
 fn latency_legend(samples: &Samples) -> Markup {
     let mark = |class: &str, path: &'static str, words: &str| {
         html! {

@@ -3,52 +3,55 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Block, Line, Span, bad, good, line, titles};
+use super::document::{Block, Line, Span, failure_span, line, pass_span, titles};
 use super::facts::Finding;
 use super::report::{PublishedRun, Report};
-use super::runs::{plan, system};
+use super::runs::{plan_link, system};
 use super::trials::plan_key;
 use crate::night::rates::Rate;
 use crate::result::{Property, RunResult};
 use crate::text;
 
 impl Report {
-    /// The findings that runs show, each with these runs: the smallest plan first.
-    fn found(&self) -> Vec<(&Finding, Vec<&PublishedRun>)> {
+    /// The findings that occurred, each with its runs, smallest plan first.
+    fn observed_findings(&self) -> Vec<(&Finding, Vec<&PublishedRun>)> {
         let findings = self.facts.iter().flat_map(|(name, facts)| {
             let findings = facts.findings.iter();
             findings.map(move |finding| (name, finding))
         });
         let found = findings.map(|(name, finding)| {
-            let shows = |kept: &&PublishedRun| {
-                kept.run.system.name == *name && finding.in_run(&kept.run).is_some()
+            let shows = |entry: &&PublishedRun| {
+                entry.run.system.name == *name && finding.violation_in(&entry.run).is_some()
             };
             let mut runs: Vec<&PublishedRun> = self.decided().filter(shows).collect();
-            runs.sort_by_key(|kept| (kept.run.faults.len(), kept.run.duration_ms));
+            runs.sort_by_key(|entry| (entry.run.faults.len(), entry.run.duration_ms));
             (finding, runs)
         });
         found.filter(|(_, runs)| !runs.is_empty()).collect()
     }
 
-    pub(super) fn known_mistakes(&self) -> Vec<Block> {
-        let again = self.found().into_iter().filter_map(|(finding, runs)| {
-            Some(vec![
-                vec![Span::Link(finding.title.clone(), finding.url.clone())],
-                line(system(&runs[0].run)),
-                line(finding.fixed_in.clone()?),
-                vec![Span::Text(self.rate(&runs)), plan(&runs[0].run)],
-            ])
-        });
-        let again: Vec<Vec<Line>> = again.collect();
+    pub(super) fn known_bugs(&self) -> Vec<Block> {
+        let reproduced = self
+            .observed_findings()
+            .into_iter()
+            .filter_map(|(finding, runs)| {
+                Some(vec![
+                    vec![Span::Link(finding.title.clone(), finding.url.clone())],
+                    line(system(&runs[0].run)),
+                    line(finding.fixed_in.clone()?),
+                    vec![Span::Text(self.rate(&runs)), plan_link(&runs[0].run)],
+                ])
+            });
+        let reproduced: Vec<Vec<Line>> = reproduced.collect();
         let mut blocks = Vec::new();
-        if !again.is_empty() {
+        if !reproduced.is_empty() {
             blocks.push(Block::Heading("Known bugs that were reproduced".to_owned()));
             blocks.push(Block::Table(
                 titles(&["bug", "found in", "fixed in", "how often"]),
-                again,
+                reproduced,
             ));
         }
-        let planted = self.planted();
+        let planted = self.seeded_bug_rows();
         if !planted.is_empty() {
             blocks.push(Block::Heading(
                 "Expected violations in the reference system".to_owned(),
@@ -61,10 +64,10 @@ impl Report {
         blocks
     }
 
-    /// What must be found because somebody put it there.
-    fn planted(&self) -> Vec<Vec<Line>> {
+    /// The table rows for the expected violations of seeded bugs.
+    fn seeded_bug_rows(&self) -> Vec<Vec<Line>> {
         let mut cells: BTreeMap<(&str, &str), Vec<&RunResult>> = BTreeMap::new();
-        for run in self.decided().map(|kept| &kept.run) {
+        for run in self.decided().map(|entry| &entry.run) {
             let is_planted = self
                 .facts
                 .get(&run.system.name)
@@ -80,11 +83,11 @@ impl Report {
                 .filter(|run| run.as_expected == Some(true))
                 .count();
             let verdict = match found {
-                0 => bad("missed"),
-                _ => good("found"),
+                0 => failure_span("missed"),
+                _ => pass_span("found"),
             };
             let times = format!("in {found} of {}", text::plural(runs.len() as u64, "run"));
-            let result = vec![verdict, Span::Text(times), plan(runs[0])];
+            let result = vec![verdict, Span::Text(times), plan_link(runs[0])];
             vec![line(cell), line(violated), result]
         });
         rows.collect()
@@ -94,7 +97,7 @@ impl Report {
     fn rate(&self, runs: &[&PublishedRun]) -> String {
         let (first, key) = (&runs[0].run, plan_key(&runs[0].run));
         let has_plan =
-            |kept: &&PublishedRun| kept.run.cell == first.cell && plan_key(&kept.run) == key;
+            |entry: &&PublishedRun| entry.run.cell == first.cell && plan_key(&entry.run) == key;
         let times = runs.iter().copied().filter(has_plan).count() as u64;
         Rate {
             times,
@@ -103,24 +106,27 @@ impl Report {
         .to_string()
     }
 
-    /// The first run of each system and kind of violation that no finding describes.
-    fn undescribed(&self) -> Vec<Block> {
+    /// Describes the first run of each system and kind of violation that no finding covers.
+    fn unlisted_violations(&self) -> Vec<Block> {
         let (mut blocks, mut seen) = (Vec::new(), BTreeSet::new());
-        for kept in self.decided() {
-            let run = &kept.run;
-            for violated in kept.violated() {
+        for entry in self.decided() {
+            let run = &entry.run;
+            for violated in entry.violated() {
                 let kind = violated.fingerprint.as_ref().unwrap_or(&violated.name);
                 let mut findings = self
                     .facts
                     .get(&run.system.name)
                     .into_iter()
                     .flat_map(|facts| &facts.findings);
-                if !findings.any(|finding| finding.is(&run.cell, kind))
+                if !findings.any(|finding| finding.covers_violation(&run.cell, kind))
                     && seen.insert((&run.system.name, kind))
                 {
                     blocks.push(Block::Heading(format!("{}: {kind}", system(run))));
-                    blocks.extend(counterexample(kept, violated));
-                    blocks.push(Block::Text(vec![Span::Code(run.cell.clone()), plan(run)]));
+                    blocks.extend(counterexample(entry, violated));
+                    blocks.push(Block::Text(vec![
+                        Span::Code(run.cell.clone()),
+                        plan_link(run),
+                    ]));
                 }
             }
         }
@@ -128,8 +134,8 @@ impl Report {
     }
 
     pub(super) fn findings(&self) -> Vec<Block> {
-        let mut blocks = self.undescribed();
-        let found = self.found();
+        let mut blocks = self.unlisted_violations();
+        let found = self.observed_findings();
         if found.is_empty() && blocks.is_empty() {
             let is_complete =
                 self.withheld.is_empty() && self.runs.iter().all(PublishedRun::is_decided);
@@ -142,7 +148,7 @@ impl Report {
             let run = &runs[0].run;
             let title = format!("{}: {}", system(run), finding.title);
             blocks.push(Block::Heading(title));
-            if let Some(violated) = finding.in_run(run) {
+            if let Some(violated) = finding.violation_in(run) {
                 blocks.extend(counterexample(runs[0], violated));
             }
             let upstream = vec![
@@ -152,7 +158,7 @@ impl Report {
             let rate = vec![
                 Span::Text(format!("{} of", self.rate(&runs))),
                 Span::Code(run.cell.clone()),
-                plan(run),
+                plan_link(run),
             ];
             let rows = [
                 ("impact", line(&finding.impact)),
@@ -160,7 +166,7 @@ impl Report {
                 ("upstream", upstream),
                 ("seen in", rate),
             ];
-            let rows = rows.map(|(name, said)| vec![line(name), said]);
+            let rows = rows.map(|(name, content)| vec![line(name), content]);
             blocks.push(Block::Table(titles(&["", ""]), rows.into()));
         }
         blocks
@@ -168,16 +174,16 @@ impl Report {
 }
 
 /// The summary of a violation, and its events if it is the first of its property.
-fn counterexample(kept: &PublishedRun, violated: &Property) -> impl Iterator<Item = Block> {
+fn counterexample(entry: &PublishedRun, violated: &Property) -> impl Iterator<Item = Block> {
     let summary = violated
         .checked
         .counterexample
         .as_ref()
         .map(|found| text::capitalised(&text::clip(&found.summary)));
-    let first = kept
+    let first = entry
         .violated()
         .find(|property| property.name == violated.name);
-    let story = kept
+    let story = entry
         .stories
         .get(&violated.name)
         .filter(|_| first.is_some_and(|first| first.fingerprint == violated.fingerprint));

@@ -1,4 +1,4 @@
-//! What was tested: versions, programs and settings.
+//! The section on the tested versions, programs and settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,15 +7,15 @@ use super::report::Report;
 use super::runs::system;
 use crate::result::RunResult;
 
-/// What several runs have in common: the values that each name had.
+/// The values that each name had across several runs.
 type Values = BTreeMap<String, BTreeSet<String>>;
 
 impl Report {
-    pub(super) fn tested(&self) -> Vec<Block> {
+    pub(super) fn versions_and_settings(&self) -> Vec<Block> {
         let mut systems: BTreeMap<String, (Values, Values)> = BTreeMap::new();
-        let mut places: BTreeSet<String> = BTreeSet::new();
-        for kept in &self.runs {
-            let run = &kept.run;
+        let mut environments: BTreeSet<String> = BTreeSet::new();
+        for entry in &self.runs {
+            let run = &entry.run;
             let (programs, params) = systems.entry(system(run)).or_default();
             for (name, digest) in &run.system.programs {
                 let digests = programs.entry(name.clone()).or_default();
@@ -27,14 +27,18 @@ impl Report {
                     .map_or_else(|| value.to_string(), str::to_owned);
                 params.entry(name.to_owned()).or_default().insert(value);
             }
-            places.insert(place(run));
+            environments.insert(describe_environment(run));
         }
         let rows = systems.into_iter().map(|(system, (programs, params))| {
             let programs = programs.into_iter().flat_map(|(name, digests)| {
                 let digests = digests.into_iter().map(Span::Code);
                 std::iter::once(Span::Below(name)).chain(digests)
             });
-            vec![line(system), programs.collect(), line(listed(&params))]
+            vec![
+                line(system),
+                programs.collect(),
+                line(format_values(&params)),
+            ]
         });
         let mut blocks = vec![Block::Table(
             titles(&["system", "server executables, SHA-256", "parameters"]),
@@ -52,13 +56,13 @@ impl Report {
             let head = titles(&["setting", "default", "tested", "reason"]);
             blocks.push(Block::Table(head, settings));
         }
-        blocks.push(Block::List(places.into_iter().map(line).collect()));
+        blocks.push(Block::List(environments.into_iter().map(line).collect()));
         blocks
     }
 }
 
-/// Where a run took place.
-fn place(run: &RunResult) -> String {
+/// Describes the schism version, backend and host of a run.
+fn describe_environment(run: &RunResult) -> String {
     let fact = |name: &str| run.environment.get(name).map_or("?", String::as_str);
     format!(
         "schism {}, backend: {}; {}, Linux {}; {}, {}",
@@ -72,7 +76,7 @@ fn place(run: &RunResult) -> String {
 }
 
 /// `pre-vote = false or true, ttl = 3s`.
-fn listed(values: &Values) -> String {
+fn format_values(values: &Values) -> String {
     let each = values.iter().map(|(name, values)| {
         let values: Vec<&str> = values.iter().map(String::as_str).collect();
         format!("{name} = {}", values.join(" or "))

@@ -1,8 +1,8 @@
-//! The top of a report: what was withheld, what was found, and what to do about it.
+//! The top of a report: withheld results, findings and recommendations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::document::{Block, Line, Span, bad, good, line, open};
+use super::document::{Block, Line, Span, failure_span, line, pass_span, warning_span};
 use super::report::{NO_RESULT, Report};
 use super::runs::system;
 use super::trials::Trial;
@@ -11,7 +11,7 @@ use crate::text;
 /// Larger groups of tests are left to the table.
 const TESTS_NAMED_MAX: usize = 3;
 
-/// What a trial says about its system, most serious first.
+/// The conclusion of a trial about its system, most serious first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Conclusion {
     BrokenPromise,
@@ -23,12 +23,12 @@ enum Conclusion {
 }
 
 impl Report {
-    pub(super) fn answer(&self, trials: &[Trial<'_>]) -> Vec<Block> {
+    pub(super) fn conclusions(&self, trials: &[Trial<'_>]) -> Vec<Block> {
         let mut blocks = Vec::new();
-        if let others @ 1.. = self.of_other_shards() {
+        if let others @ 1.. = self.cells_in_other_shards() {
             let cells = text::plural(others as u64, "cell");
             blocks.push(Block::Text(vec![
-                open("This report is partial:"),
+                warning_span("This report is partial:"),
                 Span::Text(format!("it lacks {cells} of other shards.")),
                 Span::Code("schism merge".to_owned()),
                 Span::Text("combines shards.".to_owned()),
@@ -40,7 +40,7 @@ impl Report {
                 "for {cells}, until they are reproduced and disclosed. This report is incomplete and does not show that the system is correct."
             );
             blocks.push(Block::Text(vec![
-                open("Results were withheld"),
+                warning_span("Results were withheld"),
                 Span::Text(text),
             ]));
         }
@@ -68,14 +68,14 @@ impl Report {
                 text::plural(uncounted, "run")
             );
             items.push(vec![
-                open("Not counted:"),
+                warning_span("Not counted:"),
                 Span::Link(runs, "#limits".to_owned()),
             ]);
         }
         let missing = self.absent.values().filter(|why| *why == NO_RESULT).count() as u64;
         if missing > 0 {
             items.push(vec![
-                open("Did not finish:"),
+                warning_span("Did not finish:"),
                 Span::Link(text::plural(missing, "cell"), "#limits".to_owned()),
             ]);
         }
@@ -92,7 +92,7 @@ impl Report {
             .flat_map(|facts| &facts.claims);
         let warnings: BTreeSet<bool> = claims
             .filter(|claim| {
-                claim.is_about(&run.cell)
+                claim.applies_to(&run.cell)
                     && trial
                         .violations()
                         .any(|violated| claim.property.as_ref() == Some(&violated.name))
@@ -116,26 +116,27 @@ fn describe(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
     let systems = Vec::from_iter(systems).join(", ");
     let (label, text) = match conclusion {
         Conclusion::BrokenPromise => (
-            bad("This service broke its promise:"),
+            failure_span("This service broke its promise:"),
             format!(
                 "{systems}, in {tests}. Do not rely on the contradicted claim in this version."
             ),
         ),
         Conclusion::OtherViolation => (
-            bad("Violation outside the quoted claims:"),
+            failure_span("Violation outside the quoted claims:"),
             format!("{systems}, in {tests}."),
         ),
-        Conclusion::DocumentedLimit => {
-            (bad("Documented limit:"), format!("{systems}, in {tests}."))
-        }
+        Conclusion::DocumentedLimit => (
+            failure_span("Documented limit:"),
+            format!("{systems}, in {tests}."),
+        ),
         Conclusion::UnfencedLease => (
             Span::Verdict("warn", "✗ Any unfenced lease does this:".to_owned()),
             format!(
                 "a former holder's write was accepted in {tests}. No lock service can prevent it; have the resource check a fencing token."
             ),
         ),
-        Conclusion::Unsettled => (open("Not settled:"), format!("{tests}.")),
-        Conclusion::Passed => (good("Passed:"), format!("{tests}.")),
+        Conclusion::Unsettled => (warning_span("Not settled:"), format!("{tests}.")),
+        Conclusion::Passed => (pass_span("Passed:"), format!("{tests}.")),
     };
     let is_named = conclusion != Conclusion::Passed && trials.len() <= TESTS_NAMED_MAX;
     let links = trials

@@ -6,12 +6,12 @@ use super::Page;
 use crate::logs::{Line, Log};
 use crate::{link, text};
 
-/// So many files are linked.
+/// At most this many log files are linked.
 const FILES_MAX: usize = 60;
-/// A line of a log is found again by so many of its characters.
-const FOUND_BY_CHARS: usize = 80;
+/// A link locates a log line by at most this many of its characters.
+const FRAGMENT_CHARS_MAX: usize = 80;
 
-/// The files that every run leaves, and what they are for.
+/// The files that every run writes, with their descriptions.
 const FILES: [(&str, &str); 4] = [
     ("history.jsonl", "every operation, fault and observation"),
     ("faults.jsonl", "the fault ledger, with evidence"),
@@ -20,14 +20,14 @@ const FILES: [(&str, &str); 4] = [
 ];
 
 impl Page<'_> {
-    /// What the nodes wrote around the first violation.
+    /// The section with the log lines around the first violation.
     pub(super) fn logs(&self) -> Markup {
         let Some(&moment) = self.violations.first() else {
             return html! {};
         };
         let (lines, logs) = (&self.logs.lines, &self.logs.logs);
         let broken = lines.partition_point(|line| line.at <= moment);
-        let silent: Vec<&Log> = logs.iter().filter(|log| log.trouble.is_some()).collect();
+        let with_warnings: Vec<&Log> = logs.iter().filter(|log| log.warning.is_some()).collect();
         html! {
             @if !logs.is_empty() {
                 h2 id="logs" { "Logs around the violation" small { "all nodes, on the run's time axis" } }
@@ -46,8 +46,8 @@ impl Page<'_> {
                         }
                     } }
                 }
-                @for log in silent {
-                    p.muted { a href=(link::to_path(&log.path)) { (log.path) } ": " (log.trouble.as_deref().unwrap_or_default()) }
+                @for log in with_warnings {
+                    p.muted { a href=(link::to_path(&log.path)) { (log.path) } ": " (log.warning.as_deref().unwrap_or_default()) }
                 }
                 @for band in self.timeline.bands.iter().filter(|band| band.moves_clocks) {
                     p.muted { "The clock of " (band.target) " was skewed from " (text::clock(band.begin))
@@ -57,7 +57,7 @@ impl Page<'_> {
         }
     }
 
-    /// Where everything is.
+    /// The section with links to the run's files and logs.
     pub(super) fn files(&self) -> Markup {
         let Some(dir) = self.dir else {
             return html! {};
@@ -86,13 +86,13 @@ impl Page<'_> {
 }
 
 fn log_row(log: &Log, line: &Line) -> Markup {
-    let start: String = line.text.trim().chars().take(FOUND_BY_CHARS).collect();
-    // What is looked for are whole words.
+    let start: String = line.text.trim().chars().take(FRAGMENT_CHARS_MAX).collect();
+    // Text fragments match only whole words.
     let start = start.rsplit_once(' ').map_or(&*start, |(words, _)| words);
     html! {
         tr {
             td.t { (text::clock(line.at)) }
-            td.w { a href=(link::to_place(&log.path, start)) { (log.node) " " (log.name) ":" (line.number) } }
+            td.w { a href=(link::to_fragment(&log.path, start)) { (log.node) " " (log.name) ":" (line.number) } }
             td { (text::clip(&line.text)) }
         }
     }
