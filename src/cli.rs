@@ -1,6 +1,7 @@
 //! Command-line arguments and their help text.
 
 mod cluster;
+mod help;
 
 use std::path::PathBuf;
 
@@ -20,9 +21,11 @@ pub const ECHO_CLIENT: &str = "echo-client";
 /// kills nodes, then checks the recorded history for split brain, stale writes and linearizability
 /// violations.
 #[derive(Debug, Parser)]
-#[command(name = "schism", version, max_term_width = 100)]
+#[command(name = "schism", version, max_term_width = help::WIDTH_MAX)]
+#[command(help_template = help::template(&Command::augment_subcommands(clap::Command::new("schism"))))]
 #[command(
-    after_help = "Begin with `schism doctor`, then `schism run first`. `schism docs jepsen` has a glossary."
+    after_help = "Begin with `schism doctor`, then `schism run first`. `schism help COMMAND` describes a \
+        command, and `schism docs glossary` defines the terms."
 )]
 pub struct Cli {
     /// The subcommand.
@@ -432,7 +435,7 @@ pub struct ListArgs {
     /// Show details for this item.
     #[arg(add = ArgValueCandidates::new(completion::listed))]
     pub name: Option<String>,
-    /// Print a table in Markdown.
+    /// Print Markdown instead of terminal text.
     #[arg(long)]
     pub markdown: bool,
 }
