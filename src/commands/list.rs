@@ -1,5 +1,7 @@
 //! `schism list`: lists the items of a registry, one per line, or shows details for one item.
 
+mod plain_text;
+
 use std::io::IsTerminal;
 use std::path::Path;
 
@@ -20,6 +22,7 @@ pub fn list(args: &ListArgs) -> Exit {
         return Exit::Passed;
     }
     let (head, rows) = rows(args.what);
+    let width = std::io::stdout().is_terminal().then(terminal::width);
     if let Some(name) = &args.name {
         let name = match args.what {
             ListWhat::Faults => nemeses::canonical_name(name),
@@ -30,14 +33,20 @@ pub fn list(args: &ListArgs) -> Exit {
             output::error(params::Error::unknown(head[0], name, known));
             return Exit::Usage;
         };
-        output::line(details(args.what, name).unwrap_or_else(|| row.join("\n")));
+        match details(args.what, name) {
+            Some(text) if args.markdown => output::line(text),
+            Some(text) => {
+                let width = width.unwrap_or(terminal::WIDTH_DEFAULT);
+                output::print(plain_text::render(&text, width));
+            }
+            None => output::line(row.join("\n")),
+        }
         return Exit::Passed;
     }
     if args.markdown {
         output::print(markdown_table(head, &rows));
         return Exit::Passed;
     }
-    let width = std::io::stdout().is_terminal().then(terminal::width);
     let (templates, rows): (Vec<_>, Vec<_>) = rows
         .into_iter()
         .partition(|row| matches!(args.what, ListWhat::Systems) && systems::is_untested(&row[0]));
