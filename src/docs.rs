@@ -20,83 +20,51 @@ enum Text {
     Written(&'static str),
 }
 
+/// A page that is included from its file in `docs/`.
+macro_rules! written {
+    ($topic:literal, $about:literal) => {
+        Page {
+            topic: $topic,
+            about: $about,
+            text: Text::Written(include_str!(concat!("../docs/", $topic, ".md"))),
+        }
+    };
+}
+
 /// All pages.
 pub static PAGES: &[Page] = &[
-    Page {
-        topic: "tutorial",
-        about: "find and fix a stale write with etcd",
-        text: Text::Written(include_str!("../docs/tutorial.md")),
-    },
-    Page {
-        topic: "verdicts",
-        about: "what a verdict means, and what to do",
-        text: Text::Written(include_str!("../docs/verdicts.md")),
-    },
+    written!("tutorial", "find and fix a stale write with etcd"),
+    written!("verdicts", "what a verdict means, and what to do"),
     Page {
         topic: "suites",
         about: "the keys of a suite file",
         text: Text::Generated(suite::docs::markdown),
     },
-    Page {
-        topic: "applications",
-        about: "test an unmodified application that elects a leader",
-        text: Text::Written(include_str!("../docs/applications.md")),
-    },
-    Page {
-        topic: "backends",
-        about: "namespaces, containers, VMs and SSH hosts",
-        text: Text::Written(include_str!("../docs/backends.md")),
-    },
-    Page {
-        topic: "containers",
-        about: "test the image that you deploy",
-        text: Text::Written(include_str!("../docs/containers.md")),
-    },
-    Page {
-        topic: "ssh",
-        about: "run on existing hosts",
-        text: Text::Written(include_str!("../docs/ssh.md")),
-    },
-    Page {
-        topic: "attach",
-        about: "test a cluster that is already running",
-        text: Text::Written(include_str!("../docs/attach.md")),
-    },
-    Page {
-        topic: "commands",
-        about: "run without a suite, keep a cluster up, copy a system",
-        text: Text::Written(include_str!("../docs/commands.md")),
-    },
-    Page {
-        topic: "custom-checkers",
-        about: "check a property of your own",
-        text: Text::Written(include_str!("../docs/custom-checkers.md")),
-    },
-    Page {
-        topic: "nights",
-        about: "nightly runs, shards and trends",
-        text: Text::Written(include_str!("../docs/nights.md")),
-    },
-    Page {
-        topic: "publishing",
-        about: "reports that others can verify",
-        text: Text::Written(include_str!("../docs/publishing.md")),
-    },
+    written!(
+        "applications",
+        "test an unmodified application that elects a leader"
+    ),
+    written!("backends", "namespaces, containers, VMs and SSH hosts"),
+    written!("containers", "test the image that you deploy"),
+    written!("ssh", "run on existing hosts"),
+    written!("attach", "test a cluster that is already running"),
+    written!(
+        "commands",
+        "run without a suite, keep a cluster up, copy a system"
+    ),
+    written!("custom-checkers", "check a property of your own"),
+    written!("nights", "nightly runs, shards and trends"),
+    written!("publishing", "reports that others can verify"),
     Page {
         topic: "workloads",
         about: "client workloads and their parameters",
         text: Text::Generated(workloads::docs::markdown),
     },
-    Page {
-        topic: "transactions",
-        about: "test isolation levels",
-        text: Text::Written(include_str!("../docs/transactions.md")),
-    },
-    Page {
-        topic: "messaging",
-        about: "test queues and logs for lost and duplicated messages",
-        text: Text::Written(include_str!("../docs/messaging.md")),
-    },
+    written!("transactions", "test isolation levels"),
+    written!(
+        "messaging",
+        "test queues and logs for lost and duplicated messages"
+    ),
     Page {
         topic: "faults",
         about: "faults and how each is verified",
@@ -117,36 +85,17 @@ pub static PAGES: &[Page] = &[
         about: "built-in systems, and how to define your own",
         text: Text::Generated(systems::docs::markdown),
     },
-    Page {
-        topic: "client-protocol",
-        about: "how to write a client in any language",
-        text: Text::Written(include_str!("../docs/client-protocol.md")),
-    },
-    Page {
-        topic: "formats",
-        about: "file formats and their versions",
-        text: Text::Written(include_str!("../docs/formats.md")),
-    },
-    Page {
-        topic: "limits",
-        about: "limits and platform requirements",
-        text: Text::Written(include_str!("../docs/limits.md")),
-    },
-    Page {
-        topic: "performance",
-        about: "throughput, checker speed and build time",
-        text: Text::Written(include_str!("../docs/performance.md")),
-    },
-    Page {
-        topic: "jepsen",
-        about: "a comparison with Jepsen, and a glossary",
-        text: Text::Written(include_str!("../docs/jepsen.md")),
-    },
-    Page {
-        topic: "troubleshooting",
-        about: "common errors and their remedies",
-        text: Text::Written(include_str!("../docs/troubleshooting.md")),
-    },
+    written!("client-protocol", "how to write a client in any language"),
+    written!("formats", "file formats and their versions"),
+    written!("limits", "limits and platform requirements"),
+    written!("performance", "throughput, checker speed and build time"),
+    written!("jepsen", "a comparison with Jepsen"),
+    written!("glossary", "the terms that schism uses"),
+    written!("track-record", "public bugs that schism reproduces"),
+    written!("troubleshooting", "common errors and their remedies"),
+    written!("add-a-checker", "how to add a checker to schism"),
+    written!("add-a-fault", "how to add a fault to schism"),
+    written!("add-a-workload", "how to add a workload to schism"),
 ];
 
 /// The topic and text of every generated page.
@@ -171,4 +120,25 @@ pub fn all() -> BTreeMap<String, String> {
 /// The name and description of each page.
 pub fn topics() -> impl Iterator<Item = (&'static str, &'static str)> {
     PAGES.iter().map(|page| (page.topic, page.about))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    #[test]
+    fn every_page_in_the_docs_directory_is_available_by_name() {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+        let pages = super::all();
+        let mut pending = vec![docs.clone()];
+        while let Some(path) = pending.pop() {
+            if let Ok(entries) = path.read_dir() {
+                pending.extend(entries.map(|entry| entry.unwrap().path()));
+            }
+            let name = path.strip_prefix(&docs).unwrap().to_str().unwrap();
+            if let Some(topic) = name.strip_suffix(".md") {
+                assert!(pages.contains_key(topic), "add `{topic}` to PAGES");
+            }
+        }
+    }
 }
