@@ -10,7 +10,9 @@ from rows import HERE, ROOT, RUNS, Row, Run, read, runs_of
 
 MEASUREMENTS = HERE / "measurements.jsonl"
 PAGE = ROOT / "docs/track-record.md"
-ETCD_ROBUSTNESS = "13766 14370 14571 14685 15220 15271 17247 17529 17780 18089 18667 19179 20221".split()
+ETCD_ROBUSTNESS = (
+    "13766 14370 14571 14685 15220 15271 17247 17529 17780 18055 18089 18667 19179 20221 20271 20418".split()
+)
 KINDS = ("bug", "documented", "unfenced", "observation")
 
 
@@ -71,8 +73,11 @@ def exceptions_table(rows: list[Row], runs: dict[str, list[Run]]) -> str:
         for cell, usual in zip(row.cells, [("hit", "passed"), ("passed",)]):
             unusual = [run for run in runs[cell.id] if row.outcome(run) not in usual]
             if unusual:
-                lines.append([f"`{cell.id}`", str(len(unusual)), unusual[0].get("reason") or unusual[0]["violations"][0]])
-    return table(["cell", "runs", "the first of them"], lines)
+                reason = unusual[0].get("reason") or unusual[0]["violations"][0]
+                # The client's raw error stays in measurements.jsonl.
+                reason = reason.partition("; the last response")[0].rstrip(".")
+                lines.append([f"`{cell.id}`", str(len(unusual)), f"{reason}."])
+    return table(["cell", "runs", "reason of the first"], lines)
 
 
 def readme_is_current() -> bool:
@@ -95,11 +100,12 @@ def render(rows: list[Row]) -> str:
         counts={kind: len(group) for kind, group in groups.items()},
         systems=len({row.id.split("/")[0] for row in counted}),
         robustness=sum(row.id.removeprefix("etcd/") in ETCD_ROBUSTNESS for row in counted),
+        robustness_listed=len(ETCD_ROBUSTNESS),
         runs=len(every),
         hours=sum(run["seconds"] for run in every) / 3600,
         hosts="; ".join(sorted({run["host"] for run in every})),
         load=statistics.median([run["load"] for run in every] or [0]),
         evidence=table(["row", "evidence"], [[f"`{row.id}`", row.evidence] for row in rows]),
         exceptions=exceptions_table(rows, runs),
-        attempts=table(["attempt", "result"], [list(item) for item in read(HERE / "rows.toml")["attempts"].items()]),
+        attempts=table(["behaviour", "reason"], [list(item) for item in read(HERE / "rows.toml")["attempts"].items()]),
     )
