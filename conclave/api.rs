@@ -48,43 +48,43 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What a node believes about itself and the cluster; answered without asking anybody.
+/// A node's local view of itself and the cluster, served without contacting other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// The node's name.
     pub id: String,
     /// `leader`, `follower`, `candidate` or `pre-candidate`.
     pub role: String,
-    /// The node it takes for the leader.
+    /// The name of the leader, if this node knows one.
     pub leader: Option<String>,
-    /// Its current term.
+    /// The node's current term.
     pub term: u64,
-    /// The highest log index that it knows to be committed.
+    /// The highest log index that the node knows to be committed.
     pub commit: u64,
-    /// The highest log index that its state machine contains.
+    /// The highest log index applied to the node's state machine.
     pub applied: u64,
-    /// The last index of its log.
+    /// The last index of the node's log.
     pub last_index: u64,
 }
 
-/// Everything that is not 200.
+/// The body of every response whose status is not 200.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ErrorBody {
     /// A stable code: `not-leader`, `unknown`, `unavailable`, `superseded`, `mismatch`, `held`,
     /// `not-holder`, `no-session`, `stale-token`, `bad-request`, `no-route`, `behind`.
     pub error: String,
-    /// True: the request changed nothing and never will. False: it may have, or may yet.
+    /// True if the request did not and will not take effect; false if its outcome is unknown.
     pub definite: bool,
-    /// Words for people, where the code does not say it all.
+    /// A human-readable explanation that supplements the code.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub detail: Option<String>,
-    /// `not-leader`: the node taken for the leader.
+    /// `not-leader`: the name of the leader, if known.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub leader: Option<String>,
     /// `not-leader`: that node's client address.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub addr: Option<String>,
-    /// `held`: who holds the lock.
+    /// `held`: the lock's current holder.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub holder: Option<Holder>,
     /// `mismatch`: the value found instead (null: absent).
@@ -101,7 +101,7 @@ pub struct ErrorBody {
 pub struct GetRequest {
     /// The register.
     pub key: String,
-    /// Read what this node has applied, without asking a quorum: may be stale.
+    /// Read this node's local state without a quorum check; the value may be stale.
     #[serde(default)]
     pub serializable: bool,
 }
@@ -131,20 +131,20 @@ pub struct PutRequest {
 pub struct CasRequest {
     /// The register.
     pub key: String,
-    /// The value that must be there; null means absent.
+    /// The expected value; null means absent.
     pub old: Value,
     /// The value to write; null removes it.
     pub new: Value,
 }
 
-/// A write happened.
+/// The response to a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Where in the history of the cluster.
+    /// The revision (log index) of the write.
     pub revision: u64,
 }
 
-/// Something happened that has nothing to tell.
+/// The empty response to a successful request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {}
 
@@ -159,9 +159,9 @@ pub struct OpenRequest {
 /// A new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opened {
-    /// Its id.
+    /// The session id.
     pub session: u64,
-    /// Its time to live in milliseconds.
+    /// The session's TTL in milliseconds.
     pub ttl_ms: u64,
 }
 
@@ -173,14 +173,15 @@ pub struct SessionRequest {
     pub session: u64,
 }
 
-/// A session lives for another TTL.
+/// The response to a successful renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewed {
     /// The TTL in milliseconds, counted from when the renewal was received.
     pub ttl_ms: u64,
 }
 
-/// Takes a lock for a session, or answers 409 at once. Idempotent for the session that holds it.
+/// Acquires a lock for a session, or returns 409 without waiting. Idempotent for the holding
+/// session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AcquireRequest {
@@ -190,7 +191,7 @@ pub struct AcquireRequest {
     pub session: u64,
 }
 
-/// Takes a leadership for a session and publishes a value with it; otherwise as a lock.
+/// Acquires leadership for a session, like a lock, and publishes a value with it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CampaignRequest {
@@ -198,18 +199,18 @@ pub struct CampaignRequest {
     pub key: String,
     /// The session that will lead.
     pub session: u64,
-    /// What observers shall see, such as the candidate's name.
+    /// The value that observers see, such as the candidate's name.
     pub value: Value,
 }
 
-/// The lock is held now.
+/// The response to a successful acquire or campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
     /// The fencing token: greater than that of every earlier grant, of any lock.
     pub token: u64,
 }
 
-/// Gives a lock or a leadership back.
+/// Releases a lock or resigns leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReleaseRequest {
@@ -221,18 +222,18 @@ pub struct ReleaseRequest {
     pub token: u64,
 }
 
-/// Asks who holds a lock or a leadership.
+/// Reads the holder of a lock or the leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HolderRequest {
     /// The lock.
     pub key: String,
-    /// Answer from what this node has applied: may be stale.
+    /// Read this node's local state; the result may be stale.
     #[serde(default)]
     pub serializable: bool,
 }
 
-/// Who holds a lock.
+/// The response to a [`HolderRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HolderResponse {
     /// The holder, if any.
@@ -242,11 +243,11 @@ pub struct HolderResponse {
 /// The holder of a lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Holder {
-    /// Its session.
+    /// The holder's session id.
     pub session: u64,
-    /// The fencing token of its grant.
+    /// The fencing token of the grant.
     pub token: u64,
-    /// What it published when it campaigned; null for a plain lock.
+    /// The value published by the campaign; null for a plain lock.
     pub value: Value,
 }
 
@@ -266,7 +267,7 @@ pub struct AddRequest {
 pub struct SetReadRequest {
     /// The set.
     pub key: String,
-    /// Read what this node has applied, without asking a quorum: for final reads on every node.
+    /// Read this node's local state without a quorum check, for final reads on every node.
     #[serde(default)]
     pub local: bool,
 }
@@ -276,14 +277,14 @@ pub struct SetReadRequest {
 pub struct SetReadResponse {
     /// The elements.
     pub values: Vec<Value>,
-    /// The log index up to which they are complete.
+    /// The last log index that the elements reflect.
     pub applied: u64,
 }
 
-/// A number that no other call will ever get.
+/// A generated unique id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Id {
-    /// The number.
+    /// The id.
     pub id: u64,
 }
 
@@ -291,10 +292,11 @@ pub struct Id {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WatchRequest {
-    /// The register; all of them when absent.
+    /// The register to watch; all registers if absent.
     #[serde(default)]
     pub key: Option<String>,
-    /// The first revision wanted, usually the last one seen plus one; "from now on" when absent.
+    /// The first revision to deliver, usually the last one received plus one; the next revision if
+    /// absent.
     #[serde(default)]
     pub from_revision: Option<u64>,
 }
@@ -305,16 +307,17 @@ pub struct WatchRequest {
 pub enum WatchLine {
     /// A register was written.
     Event(Event),
-    /// Every event up to this revision has been sent. Comes first, and then when nothing happens.
+    /// Every event up to this revision has been sent. Sent first, and then whenever the watch is
+    /// idle.
     Progress {
         /// The revision.
         progress: u64,
     },
-    /// The events asked for are no longer kept; the stream ends here.
+    /// The requested events were compacted; this is the last line of the stream.
     Compacted {
         /// Always `compacted`.
         error: String,
-        /// The first revision that can still be asked for.
+        /// The oldest revision that is still available.
         oldest: u64,
     },
 }
@@ -326,23 +329,23 @@ pub struct Event {
     pub revision: u64,
     /// The register.
     pub key: String,
-    /// Its new value; null when it was removed.
+    /// The new value; null if the register was deleted.
     pub value: Value,
 }
 
-/// A session as a node knows it.
+/// The replicated state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionInfo {
-    /// Its time to live in milliseconds.
+    /// The session's TTL in milliseconds.
     pub ttl_ms: u64,
-    /// How often it was renewed.
+    /// The number of renewals.
     pub generation: u64,
 }
 
-/// What a node has applied, for comparing nodes with each other.
+/// The contents of a node's state machine, for comparing nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Dump {
-    /// Up to which log index.
+    /// The last applied log index.
     pub applied: u64,
     /// The registers.
     pub kv: BTreeMap<String, GetResponse>,
@@ -374,7 +377,7 @@ pub struct VaultKey {
     pub key: String,
 }
 
-/// Announces a token to the vault (`fence`), or deletes an entry under it (`delete`).
+/// Raises an entry's fencing token (`fence`), or deletes the entry under a token (`delete`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultFence {
@@ -387,7 +390,7 @@ pub struct VaultFence {
 /// The vault accepted an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultAck {
-    /// Its place in the vault's own order of accepted operations, over all keys, from 1.
+    /// The operation's sequence number among all accepted operations on all keys, from 1.
     pub seq: u64,
 }
 
@@ -398,33 +401,33 @@ pub struct VaultValue {
     pub v: Value,
     /// The token of the last accepted operation on the entry; 0 when there was none.
     pub token: u64,
-    /// The place of that operation in the vault's order; 0 when there was none.
+    /// The sequence number of that operation; 0 if there was none.
     pub seq: u64,
 }
 
 /// One accepted operation of the vault, as `GET /log` lists it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VaultEntry {
-    /// Its place in the vault's order.
+    /// The operation's sequence number.
     pub seq: u64,
     /// `put`, `fence` or `delete`.
     pub op: VaultOp,
     /// The entry.
     pub key: String,
-    /// The token shown.
+    /// The fencing token that the operation presented.
     pub token: u64,
-    /// The value put; null for the others.
+    /// The value of a `put`; null for other operations.
     #[serde(default)]
     pub v: Value,
 }
 
-/// What was done to an entry of the vault.
+/// The kind of a vault operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum VaultOp {
     /// A value was written.
     Put,
-    /// A token was announced.
+    /// A fencing token was recorded without a write.
     Fence,
     /// The value was removed.
     Delete,

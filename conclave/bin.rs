@@ -16,11 +16,11 @@ enum Cli {
 }
 
 fn main() -> ExitCode {
-    let ended = match Cli::parse() {
+    let result = match Cli::parse() {
         Cli::Serve(args) => conclave::serve(*args),
         Cli::Vault(args) => conclave::vault(args),
     };
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let causes = successors(error.source(), |cause| (*cause).source());

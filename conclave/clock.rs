@@ -5,44 +5,44 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
-/// What a span of time is measured with.
+/// A clock for measuring durations.
 #[derive(Clone, Copy, Debug)]
 pub enum Clock {
-    /// Time since the node began, from a clock that nobody can set.
+    /// Monotonic time since the given instant.
     Monotonic(Instant),
-    /// Time of day, which an administrator or NTP may move: a mistake.
+    /// Wall-clock time, which an administrator or NTP may step. Used only by seeded bugs.
     Wall,
 }
 
 impl Clock {
-    /// A monotonic clock that begins now.
+    /// A monotonic clock whose origin is the current instant.
     pub fn monotonic() -> Clock {
         Clock::Monotonic(Instant::now())
     }
 
-    /// The reading of the clock, since its own origin.
+    /// The time elapsed since the clock's origin.
     pub fn now(&self) -> Duration {
         match self {
             Clock::Monotonic(origin) => origin.elapsed(),
-            Clock::Wall => wall(),
+            Clock::Wall => wall_time(),
         }
     }
 }
 
-/// The time of day, since 1970.
+/// Wall-clock time since the Unix epoch.
 #[expect(
     clippy::disallowed_methods,
-    reason = "the one place of this program that asks for the time of day"
+    reason = "this crate's only read of the wall clock"
 )]
-fn wall() -> Duration {
+fn wall_time() -> Duration {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
 }
 
-/// The time of day as log lines show it.
+/// The wall-clock time, formatted for log lines.
 pub fn timestamp() -> impl std::fmt::Display {
-    let now = wall();
+    let now = wall_time();
     let date = chrono::DateTime::from_timestamp(now.as_secs() as i64, now.subsec_nanos());
     date.unwrap_or_default().format("%Y-%m-%dT%H:%M:%S%.3fZ")
 }

@@ -5,7 +5,7 @@
 
 use clap::Args;
 
-/// The mistakes that a node can be told to make. All off: a correct system.
+/// The bug flags of a node. With none set, the node is correct.
 #[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Switches {
     /// Run elections without the pre-vote round
@@ -44,7 +44,7 @@ pub struct Switches {
 }
 
 impl Switches {
-    /// The flags of those that are set.
+    /// The names of the flags that are set.
     pub fn flags(&self) -> Vec<&'static str> {
         let all = [
             (self.ack_before_commit, "ack-before-commit"),
@@ -66,7 +66,7 @@ impl Switches {
     }
 }
 
-/// The mistake that the vault can be told to make.
+/// The bug flag of the vault.
 #[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VaultSwitches {
     /// Accept every token, however old
@@ -74,20 +74,20 @@ pub struct VaultSwitches {
     pub no_fencing: bool,
 }
 
-/// One switch, for the lists that people and mutant tests read.
+/// The description of one bug flag, for documentation and mutation tests.
 #[derive(Clone, Copy, Debug)]
 pub struct Switch {
     /// The flag on the command line, without its dashes.
     pub flag: &'static str,
     /// True when it is a flag of the vault rather than of a node.
     pub vault: bool,
-    /// The report from the field that it stands for.
+    /// The real-world bug that the flag is modeled on.
     pub report: &'static str,
-    /// The faults that make it show, and what is then broken.
+    /// The faults that expose the bug, and the resulting violation.
     pub shows: &'static str,
 }
 
-/// Every switch.
+/// All bug flags.
 pub static SWITCHES: &[Switch] = &[
     Switch {
         flag: "ack-before-commit",
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_that_is_set_says_so() {
+    fn flags_lists_exactly_the_flags_that_are_set() {
         for switch in SWITCHES.iter().filter(|switch| !switch.vault) {
             let command = Switches::augment_args(Command::new("node"));
             let matches = command.get_matches_from(["node", &format!("--{}", switch.flag)]);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_names_every_flag_and_no_other() {
+    fn the_registry_matches_the_command_line_flags() {
         let listed = |vault| {
             let names = SWITCHES
                 .iter()

@@ -20,12 +20,12 @@ use std::path::{Path, PathBuf};
 const MAGIC: [u8; 4] = *b"CNCL";
 const HEADER: usize = 20;
 
-/// Whether frames reach the disk before they count as written.
+/// Whether appends are synced to disk before they return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sync {
     /// Every append is synced.
     Always,
-    /// Nothing is ever synced: the switch `--no-fsync`.
+    /// Nothing is synced (`--no-fsync`).
     Never,
 }
 
@@ -41,7 +41,7 @@ pub struct FrameFile {
 }
 
 impl FrameFile {
-    /// Makes an empty file, replacing what was there; it gets its final name from [`replace`].
+    /// Creates or truncates a file. [`replace`] gives it its final name.
     pub fn create(path: &Path, sync: Sync) -> Result<FrameFile, Error> {
         let file = OpenOptions::new()
             .write(true)
@@ -60,11 +60,11 @@ impl FrameFile {
         })
     }
 
-    /// Opens a file, gives every payload in it to `each` and cuts a torn tail off. Returns how many
-    /// bytes were cut.
+    /// Opens a file, passes every payload to `each` and truncates a torn tail. Also returns the
+    /// number of truncated bytes.
     ///
     /// # Errors
-    /// [`Error::Damaged`] when a frame is invalid that had once been synced; what `each` returns.
+    /// [`Error::Damaged`] if a frame that was synced is invalid, or any error from `each`.
     pub fn open(
         path: &Path,
         sync: Sync,
@@ -76,15 +76,16 @@ impl FrameFile {
         file.read_to_end(&mut bytes)
             .map_err(Error::file("read", path))?;
         let (mut at, mut sequence) = (0, 0);
-        while let Some(frame) = parse(&bytes[at..]).filter(|f| f.sequence == sequence) {
+        while let Some(frame) = parse_frame(&bytes[at..]).filter(|f| f.sequence == sequence) {
             each(frame.payload)?;
             at += HEADER + frame.payload.len();
             sequence += 1;
         }
         let torn = bytes.len() - at;
         if torn > 0 || at == 0 {
-            // Without syncing the kernel may write frames in any order: then nothing can be told.
-            let synced = at == 0 || later_frame(&bytes[at..], sequence);
+            // Without syncs the kernel may write frames in any order, so a later frame proves
+            // nothing.
+            let synced = at == 0 || has_later_frame(&bytes[at..], sequence);
             if sync == Sync::Always && synced {
                 let what = format!("frame {sequence} was synced but is invalid");
                 return Err(Error::Damaged {
@@ -113,7 +114,7 @@ impl FrameFile {
 
     /// Appends one frame and syncs it.
     pub fn append(&mut self, payload: &[u8]) -> Result<(), Error> {
-        encode(&mut self.buffer, self.sequence, payload);
+        encode_frame(&mut self.buffer, self.sequence, payload);
         self.file
             .write_all(&self.buffer)
             .map_err(Error::file("write", &self.path))?;
@@ -124,14 +125,14 @@ impl FrameFile {
         }
         self.sequence += 1;
         self.length += self.buffer.len() as u64;
-        // One large frame must not keep its memory for ever.
+        // Release the memory of an unusually large frame.
         if self.buffer.capacity() > 1 << 20 {
             self.buffer = Vec::new();
         }
         Ok(())
     }
 
-    /// Removes the file; for one that was written and is not wanted after all.
+    /// Deletes the file.
     pub fn discard(self) -> Result<(), Error> {
         fs::remove_file(&self.path).map_err(Error::file("remove", &self.path))
     }
@@ -149,7 +150,7 @@ pub fn read_single(path: &Path) -> Result<Option<Vec<u8>>, Error> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(Error::file("read", path)(e)),
     };
-    match parse(&bytes) {
+    match parse_frame(&bytes) {
         Some(frame) if HEADER + frame.payload.len() == bytes.len() => {
             Ok(Some(frame.payload.to_vec()))
         }
@@ -164,7 +165,7 @@ pub fn read_single(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     }
 }
 
-/// Puts `file`, written under another name, in the place of `path`, durably.
+/// Durably renames `file` to `path`.
 pub fn replace(mut file: FrameFile, path: &Path) -> Result<FrameFile, Error> {
     fs::rename(&file.path, path).map_err(Error::file("rename to", path))?;
     if file.sync == Sync::Always {
@@ -174,8 +175,7 @@ pub fn replace(mut file: FrameFile, path: &Path) -> Result<FrameFile, Error> {
     Ok(file)
 }
 
-/// Makes a directory, and keeps other processes out of it for as long as the file that is returned
-/// stays open.
+/// Creates a directory and locks it against other processes until the returned file is closed.
 pub fn lock_directory(directory: &Path) -> Result<File, Error> {
     fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
     let path = directory.join("lock");
@@ -191,7 +191,7 @@ pub fn lock_directory(directory: &Path) -> Result<File, Error> {
     }
 }
 
-/// Makes the names in a directory durable.
+/// Makes a directory's entries durable.
 fn sync_directory(path: &Path) -> Result<(), Error> {
     let directory = File::open(path).map_err(Error::file("open", path))?;
     directory.sync_all().map_err(Error::file("sync", path))
@@ -202,7 +202,7 @@ struct Frame<'a> {
     payload: &'a [u8],
 }
 
-fn encode(buffer: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
+fn encode_frame(buffer: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
     buffer.clear();
     buffer.extend_from_slice(&MAGIC);
     buffer.extend_from_slice(&(payload.len() as u32).to_le_bytes());
@@ -211,8 +211,8 @@ fn encode(buffer: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
     buffer.extend_from_slice(payload);
 }
 
-/// The frame at the beginning of `bytes`, when there is a valid one.
-fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
+/// Parses the frame at the start of `bytes`; `None` if it is invalid.
+fn parse_frame(bytes: &[u8]) -> Option<Frame<'_>> {
     let (header, rest) = bytes.split_at_checked(HEADER)?;
     if header[..4] != MAGIC {
         return None;
@@ -232,14 +232,14 @@ fn checksum(head: &[u8], payload: &[u8]) -> u32 {
 }
 
 /// Whether a valid frame with a higher sequence number than `sequence` begins anywhere in `bytes`.
-fn later_frame(bytes: &[u8], sequence: u64) -> bool {
+fn has_later_frame(bytes: &[u8], sequence: u64) -> bool {
     let starts = bytes
         .windows(MAGIC.len())
         .enumerate()
         .filter(|(_, w)| *w == MAGIC);
     starts
         .map(|(at, _)| at)
-        .any(|at| parse(&bytes[at..]).is_some_and(|f| f.sequence > sequence))
+        .any(|at| parse_frame(&bytes[at..]).is_some_and(|f| f.sequence > sequence))
 }
 
 #[cfg(test)]
@@ -270,7 +270,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(20))]
 
         #[test]
-        fn a_file_torn_at_any_byte_keeps_every_whole_frame(
+        fn a_file_torn_at_any_byte_keeps_every_complete_frame(
             payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 1..5),
             garbage in prop::collection::vec(any::<u8>(), 0..30),
         ) {
@@ -282,7 +282,7 @@ mod tests {
                 let mut torn = whole[..cut].to_vec();
                 torn.extend_from_slice(&garbage);
                 fs::write(&path, &torn).unwrap();
-                // The garbage may happen to begin as the lost bytes did.
+                // The garbage may coincide with the first lost bytes.
                 let same = torn.iter().zip(&whole).take_while(|(a, b)| a == b).count();
                 let kept = ends.iter().filter(|end| **end <= same as u64).count() - 1;
                 if kept == 0 {
@@ -293,7 +293,7 @@ mod tests {
                 let (found, mut file, lost) = read(&path).unwrap();
                 prop_assert_eq!(&found, &payloads[..kept]);
                 prop_assert_eq!(lost, torn.len() as u64 - ends[kept]);
-                // What is appended after the cut is found as well.
+                // A frame appended after the truncation is readable too.
                 file.append(b"next").unwrap();
                 let (again, _, lost) = read(&path).unwrap();
                 prop_assert_eq!(again.len(), kept + 1);

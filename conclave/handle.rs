@@ -9,47 +9,47 @@ use crate::raft::{Message, Role};
 use std::sync::{Arc, RwLock};
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Something that happens to a node.
+/// An event for the node's thread to process.
 #[derive(Debug)]
 pub enum Input {
     /// A message from another node.
     Peer(Box<Message>),
-    /// Messages to this node are being lost.
+    /// The peer with this id is unreachable.
     Unreachable(u64),
-    /// A snapshot was sent to a node, or could not be.
+    /// The result of sending a snapshot to a peer.
     SnapshotSent {
-        /// The node.
+        /// The peer's Raft id.
         to: u64,
-        /// Whether it was sent.
+        /// Whether the snapshot was sent.
         ok: bool,
     },
-    /// A snapshot of the state machine was written beside the present one.
+    /// A new snapshot was written to a temporary file.
     SnapshotStaged {
-        /// The log index that it contains.
+        /// The last log index that the snapshot includes.
         index: u64,
-        /// The file.
+        /// The temporary file, or the error from writing it.
         file: Result<FrameFile, Error>,
     },
-    /// A client wants something written.
+    /// A client's write request.
     Write(Command, WriteReply),
-    /// A client wants to read something linearizably.
+    /// A client's linearizable read request.
     Read(ReadReply),
 }
 
 /// A node's local view of the cluster, published after every step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its role.
+    /// The node's role.
     pub role: Role,
-    /// The Raft id of the node it takes for the leader.
+    /// The leader's Raft id, if known.
     pub leader: Option<u64>,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The highest index it knows to be committed.
+    /// The commit index.
     pub commit: u64,
-    /// The highest index that it has applied.
+    /// The last applied index.
     pub applied: u64,
-    /// The last index of its log.
+    /// The last log index.
     pub last_index: u64,
 }
 
@@ -57,48 +57,48 @@ pub struct NodeStatus {
 #[deprecated(note = "use `NodeStatus`")]
 pub type Belief = NodeStatus;
 
-/// How the rest of the process talks to its node.
+/// The interface through which request handlers reach the node's thread.
 #[derive(Clone, Debug)]
 pub struct Handle {
     inputs: mpsc::UnboundedSender<Input>,
-    belief: watch::Receiver<NodeStatus>,
+    status: watch::Receiver<NodeStatus>,
     machine: Arc<RwLock<Machine>>,
 }
 
 impl Handle {
-    /// A handle on the node that takes these inputs.
+    /// Creates a handle from the node's input channel, status channel and state machine.
     pub fn new(
         inputs: mpsc::UnboundedSender<Input>,
-        belief: watch::Receiver<NodeStatus>,
+        status: watch::Receiver<NodeStatus>,
         machine: Arc<RwLock<Machine>>,
     ) -> Handle {
         Handle {
             inputs,
-            belief,
+            status,
             machine,
         }
     }
 
-    /// Proposes a command and waits for what it does.
+    /// Proposes a command and waits for its outcome.
     pub async fn write(&self, command: Command) -> Result<Outcome, Refusal> {
-        let (reply, answer) = oneshot::channel();
-        // A node that is stopping drops its inputs: whether it had proposed this one is not known.
+        let (reply, response) = oneshot::channel();
+        // A stopping node drops its inputs, so the command may or may not have been proposed.
         let _ = self.inputs.send(Input::Write(command, reply));
-        answer.await.unwrap_or(Err(Refusal::Unknown))
+        response.await.unwrap_or(Err(Refusal::Unknown))
     }
 
     /// Waits until [`Handle::look`] shows every write acknowledged before this call.
     pub async fn confirm(&self) -> Result<(), Refusal> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let _ = self.inputs.send(Input::Read(reply));
-        answer
+        response
             .await
             .unwrap_or(Err(Refusal::Unavailable("the node is stopping")))
     }
 
-    /// Looks at what this node has applied.
-    pub fn look<T>(&self, look: impl FnOnce(&Machine) -> T) -> T {
-        look(
+    /// Calls `read` with the node's local state machine.
+    pub fn look<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        read(
             &self
                 .machine
                 .read()
@@ -106,13 +106,13 @@ impl Handle {
         )
     }
 
-    /// What the node believes.
+    /// The node's current status.
     pub fn belief(&self) -> NodeStatus {
-        *self.belief.borrow()
+        *self.status.borrow()
     }
 
-    /// What the node believes, and to be told when that changes.
+    /// Subscribes to changes of the node's status.
     pub fn beliefs(&self) -> watch::Receiver<NodeStatus> {
-        self.belief.clone()
+        self.status.clone()
     }
 }

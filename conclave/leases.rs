@@ -15,14 +15,14 @@ use crate::machine::Session;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The deadlines of all sessions, while this node leads.
+/// The leader's table of session deadlines.
 #[derive(Debug)]
 pub struct Leases {
     clock: Clock,
     deadlines: BTreeMap<u64, Lease>,
-    /// Nothing is over before this, unless it is over for longer than `patience`.
-    quiet_until: Duration,
-    patience: Duration,
+    /// Until this time, only sessions that are more than `grace` past their deadline expire.
+    suspended_until: Duration,
+    grace: Duration,
 }
 
 #[derive(Debug)]
@@ -33,22 +33,22 @@ struct Lease {
 }
 
 impl Leases {
-    /// An empty table that measures with `clock` and prolongs nothing by more than `patience`.
-    pub fn new(clock: Clock, patience: Duration) -> Leases {
+    /// Creates an empty table that uses `clock` and extends no session by more than `grace`.
+    pub fn new(clock: Clock, grace: Duration) -> Leases {
         Leases {
             clock,
-            quiet_until: Duration::ZERO,
-            patience,
+            suspended_until: Duration::ZERO,
+            grace,
             deadlines: BTreeMap::new(),
         }
     }
 
-    /// Forgets everything: the node does not lead any more.
+    /// Drops all deadlines, when the node loses leadership.
     pub fn clear(&mut self) {
         self.deadlines.clear();
     }
 
-    /// Gives every session a full TTL: the node begins to lead.
+    /// Gives every session a full TTL, when the node becomes leader.
     pub fn begin<'a>(&mut self, sessions: impl Iterator<Item = (&'a u64, &'a Session)>) {
         self.deadlines.clear();
         for (id, session) in sessions {
@@ -56,7 +56,7 @@ impl Leases {
         }
     }
 
-    /// Gives one session a full TTL: it was opened or renewed.
+    /// Gives a session a full TTL, when it is opened or renewed.
     pub fn touch(&mut self, id: u64, session: Session) {
         let deadline = self.clock.now() + Duration::from_millis(session.ttl_ms);
         let lease = Lease {
@@ -72,23 +72,23 @@ impl Leases {
         self.deadlines.remove(&id);
     }
 
-    /// Lets nothing be over for half its patience: the node did not run for a while.
+    /// Suspends expiry for half the grace period, after the node has stalled.
     pub fn wait(&mut self) {
-        self.quiet_until = self.clock.now() + self.patience / 2;
+        self.suspended_until = self.clock.now() + self.grace / 2;
     }
 
-    /// The sessions whose time is over, with their generations; each is told once.
+    /// The ids and generations of the expired sessions. Each is returned only once.
     pub fn over(&mut self) -> Vec<(u64, u64)> {
         let now = self.clock.now();
-        let waits = if now < self.quiet_until {
-            self.patience
+        let extension = if now < self.suspended_until {
+            self.grace
         } else {
             Duration::ZERO
         };
         let over = self
             .deadlines
             .iter_mut()
-            .filter(|(_, lease)| !lease.proposed && lease.deadline + waits <= now);
+            .filter(|(_, lease)| !lease.proposed && lease.deadline + extension <= now);
         over.map(|(id, lease)| {
             lease.proposed = true;
             (*id, lease.generation)
@@ -96,7 +96,7 @@ impl Leases {
         .collect()
     }
 
-    /// The proposal to end a session could not be made: it is to be made again.
+    /// Makes [`Leases::over`] return a session again, because proposing its expiry failed.
     pub fn not_proposed(&mut self, id: u64) {
         if let Some(lease) = self.deadlines.get_mut(&id) {
             lease.proposed = false;
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_is_over_after_its_ttl_and_told_once() {
+    async fn an_expired_session_is_reported_once() {
         let mut leases = leases(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         leases.touch(2, session(2000, 0));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_leader_starts_every_ttl_again() {
+    async fn a_new_leader_resets_every_ttl() {
         let sessions = BTreeMap::from([(1, session(1000, 3))]);
         let mut leases = leases(Clock::monotonic());
         leases.begin(sessions.iter());
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_a_pause_renewals_are_heard_first() {
+    async fn expiry_is_suspended_after_a_stall() {
         let mut leases = leases(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         leases.touch(2, session(1000, 0));
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_pauses_all_the_time_ends_sessions_nevertheless() {
+    async fn repeated_stalls_extend_a_session_by_at_most_the_grace_period() {
         let mut leases = leases(Clock::monotonic());
         leases.touch(1, session(1000, 0));
         for _ in 0..15 {
@@ -178,8 +178,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_wall_clock_is_not_the_monotonic_one() {
-        // Virtual monotonic time passes here; the time of day does not.
+    async fn wall_clock_leases_ignore_monotonic_time() {
+        // This advances virtual monotonic time, but not the wall clock.
         let mut wall = leases(Clock::Wall);
         wall.touch(1, session(60_000, 0));
         tokio::time::advance(Duration::from_millis(120_000)).await;

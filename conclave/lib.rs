@@ -34,31 +34,31 @@ use std::path::PathBuf;
 pub use serve::{ServeArgs, serve};
 pub use vault::{VaultArgs, vault};
 
-/// What can stop a node or the vault.
+/// A fatal error of a node or the vault.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The command line contradicts itself.
+    /// The command-line arguments are inconsistent.
     #[error("{0}")]
     Config(String),
-    /// A file of the data directory could not be read, written or synced. A node never goes on
-    /// after this: what the kernel did with the pages is unknown.
+    /// A file in the data directory could not be read, written or synced. This is fatal, because
+    /// the state of its pages in the kernel is unknown.
     #[error("cannot {action} {path}")]
     File {
-        /// What was attempted.
+        /// The action that failed.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The reason.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file was damaged after it had been synced: this is not the torn tail of a crash.
+    /// A file was corrupted after it was synced, as opposed to torn by a crash.
     #[error("{path} is damaged at byte {offset}: {what}")]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where the damage begins.
+        /// The byte offset of the corruption.
         offset: u64,
-        /// What was found there.
+        /// A description of the corruption.
         what: String,
     },
     /// Another process holds the data directory.
@@ -67,9 +67,9 @@ pub enum Error {
     /// An address could not be bound.
     #[error("cannot listen on {address}")]
     Listen {
-        /// The address asked for.
+        /// The requested address.
         address: String,
-        /// The reason.
+        /// The underlying error.
         source: io::Error,
     },
     /// A thread or a runtime could not be started.
@@ -77,16 +77,16 @@ pub enum Error {
     Start {
         /// The thread or runtime.
         what: &'static str,
-        /// The reason.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The thread that runs the node ended without an error of its own: it panicked.
+    /// The named thread panicked.
     #[error("the {0} thread died")]
     Died(&'static str),
 }
 
 impl Error {
-    /// Says which action on which file failed; for `map_err`.
+    /// Returns a `map_err` closure that adds the action and path to an I/O error.
     pub(crate) fn file<'a>(
         action: &'static str,
         path: impl Into<PathBuf> + 'a,

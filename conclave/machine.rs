@@ -28,52 +28,52 @@ pub enum Command {
     Cas {
         /// The register.
         key: String,
-        /// What must be there; null means absent.
+        /// The expected value; null means absent.
         old: Value,
         /// The value; null removes.
         new: Value,
     },
     /// Opens a session.
     Open {
-        /// Its time to live in milliseconds.
+        /// The session's TTL in milliseconds.
         ttl_ms: u64,
     },
-    /// Renews a session. Renewals go through the log, so that only a leader with a quorum behind it
-    /// can acknowledge one, and so that every later expiry has seen it.
+    /// Renews a session. Renewals go through the log, so that only a leader with a quorum can
+    /// acknowledge one, and every later expiry is ordered after it.
     Renew {
         /// The session.
         session: u64,
     },
-    /// Ends a session on its owner's wish.
+    /// Closes a session at its owner's request.
     Close {
         /// The session.
         session: u64,
     },
-    /// Ends a session because its time is over, unless it was renewed since the leader looked.
+    /// Expires a session, unless it was renewed after the leader proposed the expiry.
     Expire {
         /// The session.
         session: u64,
-        /// The generation whose time is over.
+        /// The session's generation when its deadline passed.
         generation: u64,
     },
-    /// Takes a lock or a leadership.
+    /// Acquires a lock or leadership.
     Acquire {
         /// The lock.
         key: String,
-        /// The session that wants it.
+        /// The requesting session.
         session: u64,
-        /// What to publish.
+        /// The value to publish to observers.
         #[serde(default)]
         value: Value,
-        /// A token minted by the proposer: only with the switch `--token-from-stale-state`.
+        /// A token chosen by the proposer; set only with `--token-from-stale-state`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         minted: Option<u64>,
     },
-    /// Gives a lock or a leadership back.
+    /// Releases a lock or leadership.
     Release {
         /// The lock.
         key: String,
-        /// Its holder.
+        /// The holder's session.
         session: u64,
         /// The token of the grant.
         token: u64,
@@ -85,12 +85,12 @@ pub enum Command {
         /// The element.
         v: Value,
     },
-    /// Takes a unique id.
+    /// Generates a unique id.
     GenerateId,
 }
 
 impl Command {
-    /// The session whose life it concerns, when it is the entry at this index.
+    /// The session that this command opens, renews or ends, given the command's log index.
     pub fn session(&self, index: u64) -> Option<u64> {
         match self {
             Command::Open { .. } => Some(index),
@@ -102,34 +102,34 @@ impl Command {
     }
 }
 
-/// What a command did.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// A register or a set was written at this revision.
     Written(u64),
-    /// Another value was there.
+    /// A compare-and-set found this value instead of the expected one.
     Mismatch(Value),
     /// A session was opened.
     Opened {
-        /// Its id.
+        /// The session id.
         session: u64,
-        /// Its time to live in milliseconds.
+        /// The session's TTL in milliseconds.
         ttl_ms: u64,
     },
     /// A session was renewed.
     Renewed {
-        /// Its time to live in milliseconds.
+        /// The session's TTL in milliseconds.
         ttl_ms: u64,
     },
-    /// A session was closed or has expired, a lock was released.
+    /// A session was closed or expired, or a lock was released.
     Done,
-    /// An expiry came too late: the session had been renewed.
+    /// An expiry had no effect, because the session had been renewed.
     Void,
     /// There is no such session.
     NoSession,
     /// The lock was granted under this token.
     Granted(u64),
-    /// Somebody else holds the lock.
+    /// Another session holds the lock.
     Held(Holder),
     /// The lock is not held by that session under that token.
     NotHolder,
@@ -140,9 +140,9 @@ pub enum Outcome {
 /// A live session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// Its time to live in milliseconds.
+    /// The TTL in milliseconds.
     pub ttl_ms: u64,
-    /// How often it was renewed.
+    /// The number of renewals.
     pub generation: u64,
 }
 
@@ -156,7 +156,7 @@ pub struct Machine {
     /// Elements by their canonical JSON text.
     sets: BTreeMap<String, BTreeSet<String>>,
     events: VecDeque<Event>,
-    /// Events up to this revision may have been forgotten.
+    /// Events up to this revision may have been compacted.
     forgotten: u64,
 }
 
@@ -195,13 +195,13 @@ impl Machine {
                 }
                 None => Outcome::NoSession,
             },
-            Command::Close { session } => self.end(session),
+            Command::Close { session } => self.end_session(session),
             Command::Expire {
                 session,
                 generation,
             } => match self.sessions.get(&session) {
                 Some(live) if live.generation != generation => Outcome::Void,
-                _ => self.end(session),
+                _ => self.end_session(session),
             },
             Command::Acquire {
                 key,
@@ -228,7 +228,7 @@ impl Machine {
         }
     }
 
-    /// Passes over an entry that holds no command: a new leader begins its term with one.
+    /// Skips an entry without a command, such as the one that starts a leader's term.
     pub fn skip(&mut self, index: u64) {
         self.applied = index;
     }
@@ -255,7 +255,7 @@ impl Machine {
         Outcome::Written(revision)
     }
 
-    fn end(&mut self, session: u64) -> Outcome {
+    fn end_session(&mut self, session: u64) -> Outcome {
         if self.sessions.remove(&session).is_none() {
             return Outcome::NoSession;
         }
@@ -306,7 +306,7 @@ impl Machine {
     /// The elements of a set.
     pub fn set(&self, key: &str) -> Vec<Value> {
         let texts = self.sets.get(key).into_iter().flatten();
-        // Each text was made from a value, so each can be read back.
+        // Every text was serialized from a value, so parsing cannot fail.
         texts
             .filter_map(|text| serde_json::from_str(text).ok())
             .collect()
@@ -320,7 +320,7 @@ impl Machine {
     /// The events of a register (all registers: `None`) from a revision on.
     ///
     /// # Errors
-    /// The oldest revision that can be asked for, when older ones have been forgotten.
+    /// The oldest available revision, if the requested one was compacted.
     pub fn events_from(&self, key: Option<&str>, revision: u64) -> Result<Vec<Event>, u64> {
         if revision.max(1) <= self.forgotten {
             return Err(self.forgotten + 1);
@@ -328,14 +328,14 @@ impl Machine {
         let first = self
             .events
             .partition_point(|event| event.revision < revision);
-        let wanted = self
+        let matching = self
             .events
             .range(first..)
             .filter(|e| key.is_none_or(|key| e.key == key));
-        Ok(wanted.cloned().collect())
+        Ok(matching.cloned().collect())
     }
 
-    /// What can be compared between nodes.
+    /// The state that is compared between nodes.
     pub fn dump(&self) -> Dump {
         let info = |s: &Session| SessionInfo {
             ttl_ms: s.ttl_ms,
@@ -360,11 +360,11 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// What the machine should be, told by rescanning all that ever happened: slow and obvious.
+    /// A slow, simple reference model that rescans all earlier writes.
     #[derive(Default)]
     struct Model {
         writes: Vec<(u64, String, Value)>,
-        /// Session, ttl, renewals; gone when it has ended.
+        /// Id, TTL and renewal count of each live session.
         sessions: Vec<(u64, u64, u64)>,
         /// Lock, session, token.
         held: Vec<(String, u64, u64)>,
@@ -376,7 +376,7 @@ mod tests {
             last.map_or(Value::Null, |(_, _, value)| value.clone())
         }
 
-        fn end(&mut self, session: u64) -> Outcome {
+        fn end_session(&mut self, session: u64) -> Outcome {
             let before = self.sessions.len();
             self.sessions.retain(|(id, ..)| *id != session);
             self.held.retain(|(_, holder, _)| *holder != session);
@@ -416,7 +416,7 @@ mod tests {
                         }
                     }
                 }
-                Command::Close { session } => self.end(session),
+                Command::Close { session } => self.end_session(session),
                 Command::Expire {
                     session,
                     generation,
@@ -428,7 +428,7 @@ mod tests {
                     {
                         return Some(Outcome::Void);
                     }
-                    self.end(session)
+                    self.end_session(session)
                 }
                 Command::Acquire { key, session, .. } => {
                     if !self.sessions.iter().any(|(id, ..)| *id == session) {
@@ -471,7 +471,7 @@ mod tests {
         prop::sample::select(vec![Value::Null, 1.into(), "x".into()])
     }
 
-    /// Commands that meet each other: few keys, sessions from the first dozens of indexes.
+    /// Generates commands that often conflict: few keys, and session ids below 40.
     fn command() -> impl Strategy<Value = Command> {
         let id = 1..40u64;
         prop_oneof![
@@ -503,7 +503,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_machine_does_what_the_model_does(
+        fn the_state_machine_matches_the_reference_model(
             commands in prop::collection::vec(command(), 1..80),
             restart in any::<prop::sample::Index>(),
         ) {
@@ -513,7 +513,7 @@ mod tests {
             for (at, command) in commands.into_iter().enumerate() {
                 let index = at as u64 + 1;
                 if at == restart {
-                    // A snapshot and its restoration change nothing.
+                    // Restoring from a snapshot must not change the state.
                     let bytes = serde_json::to_vec(&machine).unwrap();
                     machine = serde_json::from_slice(&bytes).unwrap();
                 }
@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_is_void_after_a_renewal() {
+    fn an_expiry_has_no_effect_after_a_renewal() {
         let mut machine = Machine::default();
         machine.apply(1, Command::Open { ttl_ms: 5 });
         machine.apply(2, Command::Renew { session: 1 });
@@ -569,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn forgotten_events_are_not_passed_over_in_silence() {
+    fn reading_compacted_events_is_an_error() {
         let mut machine = Machine::default();
         let writes = EVENTS_KEPT as u64 + 10;
         for index in 1..=writes {

@@ -24,37 +24,37 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// Writes that may wait for the log at once; more are refused.
+/// The maximum number of pending writes; further writes are refused.
 const WRITES_MAX: usize = 20_000;
-/// Inputs that are taken together before the disk is written to.
+/// The maximum number of inputs processed per disk write.
 const BATCH_MAX: usize = 2_048;
-/// Bytes of entries in one message to a follower.
+/// The maximum size of the entries in one message to a follower.
 const MESSAGE_BYTES: usize = 1 << 20;
-/// Bytes of entries that may wait for a quorum; proposals beyond are refused.
+/// The maximum size of uncommitted entries; further proposals are refused.
 const UNCOMMITTED_BYTES: usize = 64 << 20;
 
-/// How a node runs.
+/// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The node's Raft id.
     pub id: u64,
     /// The Raft ids of all nodes.
     pub voters: Vec<u64>,
-    /// The unit of Raft's time.
+    /// The Raft tick interval.
     pub tick: Duration,
     /// The shortest time without a leader after which a node campaigns; the longest is twice that.
     pub election_timeout: Duration,
-    /// How often a leader shows that it is there.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// After how long a request that found no quorum is answered anyhow.
+    /// The timeout for requests that are waiting for a quorum.
     pub request_timeout: Duration,
     /// How many entries are applied between two snapshots.
     pub snapshot_every: u64,
-    /// The mistakes to make.
+    /// The seeded bugs to enable.
     pub switches: Switches,
 }
 
-/// A node, before and while it runs.
+/// A node: its Raft instance, storage, state machine and pending requests.
 pub struct Node {
     raft: Raft,
     disk: Disk,
@@ -62,29 +62,29 @@ pub struct Node {
     config: Config,
     outbox: Outbox,
     inputs: mpsc::UnboundedSender<Input>,
-    belief: watch::Sender<NodeStatus>,
+    status: watch::Sender<NodeStatus>,
     log: Logger,
     writes: Writes,
     reads: Reads,
     leases: Leases,
-    /// The term in which this node leads, as far as it knows.
+    /// The current term, while this node is leader.
     leading: Option<u64>,
-    /// Whether the lease table has begun in that term.
-    leases_begun: bool,
+    /// Whether the lease table has been initialized in that term.
+    leases_initialized: bool,
     staging: bool,
     /// The last index that was acknowledged early: only with `--ack-before-commit`.
     acknowledged_early: u64,
-    /// Tokens minted here: only with `--token-from-stale-state`.
+    /// The local token counter of `--token-from-stale-state`.
     minted: u64,
-    /// Ids given out here: only with `--dup-ids`.
+    /// The local id counter of `--dup-ids`.
     ids: u64,
 }
 
 impl Node {
-    /// Opens the data directory and gets ready to run.
+    /// Opens the data directory and recovers the node's state.
     ///
     /// # Errors
-    /// The directory cannot be used, or what it holds is damaged.
+    /// The directory is unusable or its contents are corrupt.
     pub fn open(
         directory: &Path,
         config: Config,
@@ -97,15 +97,15 @@ impl Node {
             warn!(log, "truncated a torn log tail"; "bytes" => opened.torn);
         }
         let machine = match &opened.snapshot {
-            Some(snapshot) => restore(snapshot, directory)?,
+            Some(snapshot) => decode_snapshot(snapshot, directory)?,
             None => Machine::default(),
         };
         let applied = opened.disk.snapshot_index();
         let raft = Raft::new(raft_config(&config), opened.log, opened.hard, applied);
         let machine = Arc::new(RwLock::new(machine));
-        let (belief, believed) = watch::channel(belief(&raft));
-        let handle = Handle::new(inputs.clone(), believed, Arc::clone(&machine));
-        // The mistake of `--wall-clock-leases`: a clock that somebody may set.
+        let (status, status_receiver) = watch::channel(node_status(&raft));
+        let handle = Handle::new(inputs.clone(), status_receiver, Arc::clone(&machine));
+        // Seeded bug `--wall-clock-leases`: deadlines use a clock that can be stepped.
         let wall = config.switches.wall_clock_leases;
         let clock = if wall {
             Clock::Wall
@@ -120,13 +120,13 @@ impl Node {
             config,
             outbox,
             inputs,
-            belief,
+            status,
             log,
             writes: Writes::default(),
             reads: Reads::default(),
             leases,
             leading: None,
-            leases_begun: false,
+            leases_initialized: false,
             staging: false,
             acknowledged_early: 0,
             minted: 0,
@@ -138,10 +138,10 @@ impl Node {
     /// Runs until the disk fails.
     pub async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>) -> Result<(), Error> {
         let mut ticks = interval(self.config.tick);
-        // After a pause one tick passes, not all that were missed: a node that was stopped must
-        // hear what happened meanwhile before it draws conclusions from the silence.
+        // Skip the ticks missed during a pause, so that the node processes queued messages before
+        // any timeout fires.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The mistake of `--wall-clock-pauses`: time that has passed, by a clock that may go back.
+        // Seeded bug `--wall-clock-pauses`: elapsed time comes from a clock that can go backwards.
         let wall = self.config.switches.wall_clock_pauses;
         let clock = if wall {
             Clock::Wall
@@ -157,14 +157,14 @@ impl Node {
                     self.tick(now - std::mem::replace(&mut last_tick, now));
                 }
                 Some(input) = inputs.recv() => {
-                    self.take(input)?;
+                    self.process_input(input)?;
                     for _ in 1..BATCH_MAX {
                         let Ok(input) = inputs.try_recv() else { break };
-                        self.take(input)?;
+                        self.process_input(input)?;
                     }
                 }
             }
-            self.settle()?;
+            self.process_pending_work()?;
         }
     }
 
@@ -191,7 +191,7 @@ impl Node {
         }
     }
 
-    fn take(&mut self, input: Input) -> Result<(), Error> {
+    fn process_input(&mut self, input: Input) -> Result<(), Error> {
         match input {
             Input::Peer(message) => self.raft.step(*message),
             Input::Unreachable(id) => self.raft.unreachable(id),
@@ -211,7 +211,7 @@ impl Node {
         Ok(())
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.raft.role() == Role::Leader
     }
 
@@ -220,7 +220,7 @@ impl Node {
     }
 
     fn propose(&mut self, command: &Command) -> Result<u64, Refusal> {
-        if !self.leads() {
+        if !self.is_leader() {
             return Err(self.not_leader());
         }
         let Ok(data) = serde_json::to_vec(command) else {
@@ -237,8 +237,8 @@ impl Node {
             let _ = reply.send(Err(Refusal::Unavailable("too many pending writes")));
             return;
         }
-        if self.config.switches.dup_ids && command == Command::GenerateId && self.leads() {
-            // The mistake: what was given out is known to this node only.
+        if self.config.switches.dup_ids && command == Command::GenerateId && self.is_leader() {
+            // Seeded bug: the id counter is not replicated.
             self.ids += 1;
             let _ = reply.send(Ok(Outcome::Id(self.ids)));
             return;
@@ -246,16 +246,16 @@ impl Node {
         if self.config.switches.token_from_stale_state
             && let Command::Acquire { minted, .. } = &mut command
         {
-            // The mistake: the next leader begins with a counter of its own.
+            // Seeded bug: the next leader starts from its own counter.
             self.minted += 1;
             *minted = Some(self.minted);
         }
         match self.propose(&command) {
             Err(refusal) => drop(reply.send(Err(refusal))),
             Ok(index) => {
-                let blind = matches!(command, Command::Put { .. } | Command::Add { .. });
-                if self.config.switches.ack_before_commit && blind {
-                    // The mistake: appended here is not committed anywhere.
+                let is_blind_write = matches!(command, Command::Put { .. } | Command::Add { .. });
+                if self.config.switches.ack_before_commit && is_blind_write {
+                    // Seeded bug: the entry is acknowledged before it is committed.
                     self.acknowledged_early = index;
                     let _ = reply.send(Ok(Outcome::Written(index)));
                 } else {
@@ -267,65 +267,66 @@ impl Node {
     }
 
     fn read(&mut self, reply: ReadReply) {
-        if !self.leads() {
+        if !self.is_leader() {
             let _ = reply.send(Err(self.not_leader()));
         } else if self.config.switches.stale_reads {
-            // The mistake: whoever believes to lead is believed.
+            // Seeded bug: leadership is not confirmed with a quorum.
             let _ = reply.send(Ok(()));
         } else {
             self.reads.add(Instant::now(), reply);
         }
     }
 
-    /// Does what follows from the inputs taken: asks for read indexes, writes to disk, sends,
-    /// applies and answers, until nothing is left to do.
-    fn settle(&mut self) -> Result<(), Error> {
-        self.notice_leadership();
+    /// Completes the work that the last inputs caused: requests read indexes, then persists, sends,
+    /// applies and responds until Raft is idle.
+    fn process_pending_work(&mut self) -> Result<(), Error> {
+        self.reset_on_leadership_change();
         if self.raft.may_read() && self.reads.wants_to_ask() {
             self.reads.asked(self.raft.ask_whether_leading());
         }
         while let Some(ready) = self.raft.ready() {
-            self.handle(ready)?;
+            self.process_ready(ready)?;
         }
-        self.notice_leadership();
+        self.reset_on_leadership_change();
         let applied = self.raft.applied();
         self.reads.serve(applied);
-        let belief = belief(&self.raft);
-        let old = *self.belief.borrow();
-        if (old.role, old.term) != (belief.role, belief.term) {
-            info!(self.log, "is {} in term {}", belief.role, belief.term);
+        let status = node_status(&self.raft);
+        let old = *self.status.borrow();
+        if (old.role, old.term) != (status.role, status.term) {
+            info!(self.log, "is {} in term {}", status.role, status.term);
         }
-        self.belief
-            .send_if_modified(|old| std::mem::replace(old, belief) != belief);
-        self.begin_snapshot(applied)
+        self.status
+            .send_if_modified(|old| std::mem::replace(old, status) != status);
+        self.snapshot_if_due(applied)
     }
 
-    /// Ends what belongs to a term in which this node led.
-    fn notice_leadership(&mut self) {
-        let leading = self.leads().then_some(self.raft.term());
+    /// Refuses unconfirmed reads and clears the lease table when leadership or the leader's term
+    /// changes.
+    fn reset_on_leadership_change(&mut self) {
+        let leading = self.is_leader().then_some(self.raft.term());
         if leading != self.leading {
             self.reads.refuse(self.not_leader());
             self.leases.clear();
-            self.leases_begun = false;
+            self.leases_initialized = false;
             self.leading = leading;
         }
     }
 
-    fn handle(&mut self, ready: Ready) -> Result<(), Error> {
+    fn process_ready(&mut self, ready: Ready) -> Result<(), Error> {
         self.outbox.send(ready.messages);
         if let Some(snapshot) = &ready.snapshot {
             let index = snapshot.last.index;
             info!(self.log, "installing the leader's snapshot"; "index" => index);
-            let machine = restore(snapshot, self.disk.directory())?;
+            let machine = decode_snapshot(snapshot, self.disk.directory())?;
             self.disk.install(snapshot, &self.raft.hard_state())?;
             *self.machine.write().unwrap_or_else(|p| p.into_inner()) = machine;
             self.writes.jumped(index);
         }
-        for (question, index) in ready.confirmed {
+        for (round, index) in ready.confirmed {
             self.reads
-                .confirm(question, index.max(self.acknowledged_early));
+                .confirm(round, index.max(self.acknowledged_early));
         }
-        // What is committed is answered before the disk is waited for.
+        // Respond to committed writes before waiting for the disk.
         self.apply(ready.committed)?;
         if ready.must_sync {
             self.disk.append(&ready.entries, ready.hard.as_ref())?;
@@ -354,22 +355,22 @@ impl Node {
                 machine.skip(entry.index);
                 None
             } else {
-                let command = parse(&entry, self.disk.directory())?;
+                let command = parse_command(&entry, self.disk.directory())?;
                 let session = command.session(entry.index);
-                let prolongs = matches!(command, Command::Open { .. } | Command::Renew { .. });
+                let extends_ttl = matches!(command, Command::Open { .. } | Command::Renew { .. });
                 let outcome = machine.apply(entry.index, command);
-                if let Some(id) = session.filter(|_| self.leases_begun) {
+                if let Some(id) = session.filter(|_| self.leases_initialized) {
                     match machine.sessions().get(&id) {
-                        Some(session) if prolongs => self.leases.touch(id, *session),
+                        Some(session) if extends_ttl => self.leases.touch(id, *session),
                         Some(_) => {}
                         None => self.leases.remove(id),
                     }
                 }
                 Some(outcome)
             };
-            if !self.leases_begun && self.leads() && entry.term == self.raft.term() {
+            if !self.leases_initialized && self.is_leader() && entry.term == self.raft.term() {
                 self.leases.begin(machine.sessions().iter());
-                self.leases_begun = true;
+                self.leases_initialized = true;
             }
             self.writes
                 .applied(entry.index, entry.term, outcome.as_ref());
@@ -377,8 +378,9 @@ impl Node {
         Ok(())
     }
 
-    /// Lets a thread write a snapshot when enough was applied since the last one.
-    fn begin_snapshot(&mut self, applied: u64) -> Result<(), Error> {
+    /// Writes a snapshot on another thread once `snapshot_every` entries have been applied since
+    /// the last one.
+    fn snapshot_if_due(&mut self, applied: u64) -> Result<(), Error> {
         if self.staging || applied < self.disk.snapshot_index() + self.config.snapshot_every {
             return Ok(());
         }
@@ -394,7 +396,7 @@ impl Node {
         let (directory, sync) = (self.disk.directory().to_owned(), self.disk.sync());
         let inputs = self.inputs.clone();
         let write = move || {
-            let file = encode(&machine, &directory).and_then(|data| {
+            let file = encode_snapshot(&machine, &directory).and_then(|data| {
                 let last = Position { term, index };
                 let data = data.into();
                 stage_snapshot(&directory, &Snapshot { last, data }, sync)
@@ -420,14 +422,14 @@ fn raft_config(config: &Config) -> raft::Config {
         heartbeat_ticks: ticks(config.heartbeat),
         message_bytes_max: MESSAGE_BYTES,
         uncommitted_bytes_max: UNCOMMITTED_BYTES,
-        // The mistakes of `--no-prevote` and `--no-check-quorum`.
+        // Seeded bugs `--no-prevote` and `--no-check-quorum`.
         pre_vote: !config.switches.no_prevote,
         check_quorum: !config.switches.no_check_quorum,
         seed: rand::random(),
     }
 }
 
-fn belief(raft: &Raft) -> NodeStatus {
+fn node_status(raft: &Raft) -> NodeStatus {
     NodeStatus {
         role: raft.role(),
         leader: raft.leader(),
@@ -438,7 +440,7 @@ fn belief(raft: &Raft) -> NodeStatus {
     }
 }
 
-fn parse(entry: &Entry, directory: &Path) -> Result<Command, Error> {
+fn parse_command(entry: &Entry, directory: &Path) -> Result<Command, Error> {
     serde_json::from_slice(&entry.data).map_err(|e| Error::Damaged {
         path: directory.join("log"),
         offset: 0,
@@ -446,7 +448,7 @@ fn parse(entry: &Entry, directory: &Path) -> Result<Command, Error> {
     })
 }
 
-fn encode(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
+fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
     let path = directory.join("snapshot");
     serde_json::to_vec(machine).map_err(|e| Error::File {
         action: "encode",
@@ -455,7 +457,7 @@ fn encode(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
     })
 }
 
-fn restore(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {
+fn decode_snapshot(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {
     serde_json::from_slice(&snapshot.data).map_err(|e| Error::Damaged {
         path: directory.join("snapshot"),
         offset: 0,

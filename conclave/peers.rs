@@ -25,13 +25,13 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
 const MAGIC: &[u8; 8] = b"conclave";
-/// Messages that may wait for one peer.
+/// The capacity of each peer's message queue.
 const QUEUE: usize = 4_096;
-/// Messages that are written at once.
+/// The maximum number of messages per socket write.
 const BATCH: usize = 128;
 /// The largest message that is accepted; snapshots are the large ones.
 const MESSAGE_BYTES_MAX: u32 = 1 << 30;
-/// How long to wait before dialling again.
+/// The delay before reconnecting.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The identity and timeout settings for peer connections.
@@ -39,9 +39,9 @@ const BACKOFF: Duration = Duration::from_millis(100);
 pub struct PeerConfig {
     /// This node's Raft id.
     pub me: u64,
-    /// The same on all nodes of a cluster.
+    /// A digest of the membership, equal on all nodes of a cluster.
     pub digest: u64,
-    /// The election timeout, from which the others are derived.
+    /// The election timeout, from which the connection timeouts are derived.
     pub election_timeout: Duration,
 }
 
@@ -49,7 +49,7 @@ pub struct PeerConfig {
 #[deprecated(note = "use `PeerConfig`")]
 pub type Terms = PeerConfig;
 
-/// Takes messages for all peers.
+/// The sending ends of the per-peer message queues.
 #[derive(Debug)]
 pub struct Outbox {
     queues: HashMap<u64, mpsc::Sender<Message>>,
@@ -64,14 +64,14 @@ impl Outbox {
                 continue;
             };
             if let Err(refused) = queue.try_send(message) {
-                lost(&self.inputs, &refused.into_inner());
+                report_dropped(&self.inputs, &refused.into_inner());
             }
         }
     }
 }
 
-/// Tells Raft that a message was lost.
-fn lost(inputs: &mpsc::UnboundedSender<Input>, message: &Message) {
+/// Notifies Raft that a message was dropped.
+fn report_dropped(inputs: &mpsc::UnboundedSender<Input>, message: &Message) {
     let _ = match message.body {
         Body::Snapshot(_) => inputs.send(Input::SnapshotSent {
             to: message.to,
@@ -81,72 +81,71 @@ fn lost(inputs: &mpsc::UnboundedSender<Input>, message: &Message) {
     };
 }
 
-/// The other end of an [`Outbox`]: what is to be sent to each peer.
+/// The receiving ends of an [`Outbox`]'s queues, with each peer's id.
 pub type Queues = Vec<(u64, mpsc::Receiver<Message>)>;
 
-/// Makes a queue for each of these peers.
+/// Creates a message queue for each peer.
 pub fn outbox(
     peers: impl Iterator<Item = u64>,
     inputs: mpsc::UnboundedSender<Input>,
 ) -> (Outbox, Queues) {
-    let (mut queues, mut ends) = (HashMap::new(), Vec::new());
+    let (mut queues, mut receivers) = (HashMap::new(), Vec::new());
     for id in peers {
-        let (queue, end) = mpsc::channel(QUEUE);
+        let (queue, receiver) = mpsc::channel(QUEUE);
         queues.insert(id, queue);
-        ends.push((id, end));
+        receivers.push((id, receiver));
     }
-    (Outbox { queues, inputs }, ends)
+    (Outbox { queues, inputs }, receivers)
 }
 
-/// Keeps a connection to one peer and sends it what is queued for it; never returns while the
-/// node runs.
+/// Maintains a connection to one peer and sends the queued messages, until the node stops.
 pub async fn dial(
     peer: u64,
     address: String,
-    terms: PeerConfig,
+    config: PeerConfig,
     mut queue: mpsc::Receiver<Message>,
     inputs: mpsc::UnboundedSender<Input>,
     log: Logger,
 ) {
     let mut reachable = true;
     while !queue.is_closed() {
-        let connected = timeout(terms.election_timeout / 2, connect(&address, peer, terms)).await;
-        let ended = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        let connected = timeout(config.election_timeout / 2, connect(&address, peer, config)).await;
+        let result = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => {
                 info!(log, "connected to a peer"; "peer" => peer);
                 reachable = true;
-                pump(stream, &mut queue, &inputs).await
+                send_queued(stream, &mut queue, &inputs).await
             }
             Err(error) => Err(error),
         };
-        if let Err(error) = ended
+        if let Err(error) = result
             && std::mem::replace(&mut reachable, false)
         {
             info!(log, "lost a peer"; "peer" => peer, "error" => %error);
         }
-        // What is waiting is of no use any more; Raft will send what is.
+        // The queued messages are stale; Raft will resend what is still needed.
         while let Ok(message) = queue.try_recv() {
-            lost(&inputs, &message);
+            report_dropped(&inputs, &message);
         }
         sleep(BACKOFF).await;
     }
 }
 
-async fn connect(address: &str, peer: u64, terms: PeerConfig) -> io::Result<TcpStream> {
+async fn connect(address: &str, peer: u64, config: PeerConfig) -> io::Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    let patience = (terms.election_timeout * 2).as_millis() as u32;
-    setsockopt(&stream, TcpUserTimeout, &patience)?;
+    let user_timeout_ms = (config.election_timeout * 2).as_millis() as u32;
+    setsockopt(&stream, TcpUserTimeout, &user_timeout_ms)?;
     let mut hello = MAGIC.to_vec();
-    for number in [terms.digest, terms.me, peer] {
+    for number in [config.digest, config.me, peer] {
         hello.extend_from_slice(&number.to_le_bytes());
     }
     stream.write_all(&hello).await?;
     Ok(stream)
 }
 
-/// Sends until the connection breaks or the node stops.
-async fn pump(
+/// Sends queued messages until the connection breaks or the node stops.
+async fn send_queued(
     mut stream: TcpStream,
     queue: &mut mpsc::Receiver<Message>,
     inputs: &mpsc::UnboundedSender<Input>,
@@ -155,8 +154,8 @@ async fn pump(
     let (mut batch, mut buffer, mut byte) = (Vec::new(), Vec::new(), [0]);
     loop {
         tokio::select! {
-            // The peer never writes here; this ends when it closes, so that the first message
-            // after its restart is not written to a connection that is dead.
+            // The peer never writes, so this read only detects a close. Otherwise the first message
+            // after the peer's restart would go to a dead connection.
             read = reader.read(&mut byte) => {
                 read?;
                 return Err(io::ErrorKind::ConnectionAborted.into());
@@ -172,7 +171,7 @@ async fn pump(
         let written = writer.write_all(&buffer).await;
         for message in batch.drain(..) {
             match (&written, &message.body) {
-                (Err(_), _) => lost(inputs, &message),
+                (Err(_), _) => report_dropped(inputs, &message),
                 (Ok(()), Body::Snapshot(_)) => {
                     let _ = inputs.send(Input::SnapshotSent {
                         to: message.to,
@@ -192,7 +191,7 @@ async fn pump(
 /// Accepts connections from peers and hands their messages to the node; never returns.
 pub async fn accept(
     listener: TcpListener,
-    terms: PeerConfig,
+    config: PeerConfig,
     inputs: mpsc::UnboundedSender<Input>,
     log: Logger,
 ) {
@@ -209,16 +208,16 @@ pub async fn accept(
         let (inputs, log, readers) = (inputs.clone(), log.clone(), Arc::clone(&readers));
         tokio::spawn(async move {
             let mut stream = BufReader::with_capacity(64 << 10, stream);
-            let from = match greet(&mut stream, terms).await {
+            let from = match read_handshake(&mut stream, config).await {
                 Ok(from) => from,
                 Err(error) => return warn!(log, "refused a connection"; "error" => %error),
             };
             let reading = tokio::spawn(async move {
-                while let Ok(message) = receive(&mut stream, from, terms.me).await {
+                while let Ok(message) = receive(&mut stream, from, config.me).await {
                     let _ = inputs.send(Input::Peer(Box::new(message)));
                 }
             });
-            // A peer that dials again has given its old connection up.
+            // A peer that reconnects has abandoned its old connection.
             let mut readers = readers
                 .lock()
                 .unwrap_or_else(|poisoned| poisoned.into_inner());
@@ -229,7 +228,7 @@ pub async fn accept(
     }
 }
 
-async fn greet(stream: &mut BufReader<TcpStream>, terms: PeerConfig) -> io::Result<u64> {
+async fn read_handshake(stream: &mut BufReader<TcpStream>, config: PeerConfig) -> io::Result<u64> {
     let mut hello = [0; 32];
     timeout(Duration::from_secs(5), stream.read_exact(&mut hello)).await??;
     let (magic, numbers) = hello.split_at(8);
@@ -237,7 +236,7 @@ async fn greet(stream: &mut BufReader<TcpStream>, terms: PeerConfig) -> io::Resu
         .chunks_exact(8)
         .map(|n| n.try_into().map_or(0, u64::from_le_bytes));
     let (digest, from, to) = (numbers.next(), numbers.next(), numbers.next());
-    if magic != MAGIC || digest != Some(terms.digest) || to != Some(terms.me) {
+    if magic != MAGIC || digest != Some(config.digest) || to != Some(config.me) {
         return Err(io::Error::other(
             "the handshake does not match this cluster and node",
         ));

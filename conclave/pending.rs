@@ -10,58 +10,59 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// Why a request got no result.
+/// The reason why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// This node does not lead; nothing was done. The Raft id of who does, if known.
+    /// This node is not the leader, and did nothing. Holds the leader's Raft id, if known.
     NotLeader(Option<u64>),
-    /// Nothing was done, and will not be.
+    /// The request did not and will not take effect.
     Unavailable(&'static str),
-    /// The entry lost its place in the log to another leader's: it did not happen and never will.
+    /// Another leader's entry replaced the write in the log, so it will never take effect.
     Superseded,
-    /// The entry may be committed or not, now or later.
+    /// The outcome is unknown: the entry may be committed, now or later.
     Unknown,
 }
 
-/// Where the answer to a write goes.
+/// The channel for a write's result.
 pub type WriteReply = oneshot::Sender<Result<Outcome, Refusal>>;
 
-/// Where a read is told that the state machine now is recent enough for it.
+/// The channel that tells a read when the state machine is recent enough to serve it.
 pub type ReadReply = oneshot::Sender<Result<(), Refusal>>;
 
-/// Writes in the log whose fate is open.
+/// Proposed writes that are waiting for their log entry to be applied.
 #[derive(Debug, Default)]
 pub struct Writes {
     waiting: BTreeMap<(u64, u64), (Instant, WriteReply)>,
 }
 
 impl Writes {
-    /// A write was appended at this index and term.
+    /// Registers a write that was appended at this index and term.
     pub fn add(&mut self, index: u64, term: u64, now: Instant, reply: WriteReply) {
         self.waiting.insert((index, term), (now, reply));
     }
 
-    /// An entry was applied.
+    /// Completes the writes up to an applied entry: the matching one with `outcome`, others as
+    /// superseded.
     pub fn applied(&mut self, index: u64, term: u64, outcome: Option<&Outcome>) {
         while let Some(first) = self.waiting.first_entry().filter(|w| w.key().0 <= index) {
             let (key, (_, reply)) = first.remove_entry();
-            let answer = match outcome {
+            let response = match outcome {
                 Some(outcome) if key == (index, term) => Ok(outcome.clone()),
-                // A client that went away does not hear it.
+                // The write's entry was replaced.
                 _ => Err(Refusal::Superseded),
             };
-            let _ = reply.send(answer);
+            let _ = reply.send(response);
         }
     }
 
-    /// The state machine jumped to a snapshot: what happened to the writes below is not known.
+    /// Completes the writes up to an installed snapshot's index with an unknown outcome.
     pub fn jumped(&mut self, index: u64) {
         while let Some(first) = self.waiting.first_entry().filter(|w| w.key().0 <= index) {
             let _ = first.remove().1.send(Err(Refusal::Unknown));
         }
     }
 
-    /// Gives up on writes that have waited for longer than `limit`.
+    /// Times out writes that have waited longer than `limit`.
     pub fn time_out(&mut self, now: Instant, limit: Duration) {
         let late = self
             .waiting
@@ -74,54 +75,54 @@ impl Writes {
         }
     }
 
-    /// How many writes wait.
+    /// The number of pending writes.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether no write waits.
+    /// Whether there are no pending writes.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 }
 
-/// Reads that want to be linearizable.
+/// Pending linearizable reads.
 #[derive(Debug, Default)]
 pub struct Reads {
-    /// Came in since the last read index was asked for.
+    /// Reads that arrived after the last read round started.
     fresh: Vec<(Instant, ReadReply)>,
-    /// Wait for a quorum to confirm the leader, by the number of the question.
+    /// Reads waiting for a quorum to confirm leadership, by read round.
     asked: VecDeque<(u64, Vec<(Instant, ReadReply)>)>,
-    /// Wait for the state machine to get to an index.
+    /// Reads waiting for the state machine to reach their read index.
     confirmed: Vec<(u64, Vec<(Instant, ReadReply)>)>,
 }
 
 impl Reads {
-    /// A read came in.
+    /// Registers a new read.
     pub fn add(&mut self, now: Instant, reply: ReadReply) {
         self.fresh.push((now, reply));
     }
 
-    /// Whether reads came in since the last question.
+    /// Whether any read arrived after the last read round started.
     pub fn wants_to_ask(&self) -> bool {
         !self.fresh.is_empty()
     }
 
-    /// All reads that came in since the last question wait for the answer to this one.
-    pub fn asked(&mut self, question: u64) {
+    /// Assigns all new reads to a read round.
+    pub fn asked(&mut self, round: u64) {
         self.asked
-            .push_back((question, std::mem::take(&mut self.fresh)));
+            .push_back((round, std::mem::take(&mut self.fresh)));
     }
 
-    /// A quorum has answered this question, and the answer is good at this index.
-    pub fn confirm(&mut self, question: u64, index: u64) {
-        if let Some(at) = self.asked.iter().position(|(id, _)| *id == question) {
+    /// Records that a quorum confirmed a read round, with `index` as its read index.
+    pub fn confirm(&mut self, round: u64, index: u64) {
+        if let Some(at) = self.asked.iter().position(|(id, _)| *id == round) {
             self.confirmed
                 .extend(self.asked.remove(at).map(|(_, reads)| (index, reads)));
         }
     }
 
-    /// Answers the reads for which the state machine is recent enough.
+    /// Completes the reads whose read index has been applied.
     pub fn serve(&mut self, applied: u64) {
         for (_, reads) in self
             .confirmed
@@ -133,7 +134,7 @@ impl Reads {
         }
     }
 
-    /// Refuses every read that is not confirmed: the node does not lead any more, or leads anew.
+    /// Refuses all unconfirmed reads, after a change of leadership or term.
     pub fn refuse(&mut self, refusal: Refusal) {
         let asked = self.asked.drain(..).flat_map(|(_, reads)| reads);
         for (_, reply) in self.fresh.drain(..).chain(asked) {
@@ -141,7 +142,7 @@ impl Reads {
         }
     }
 
-    /// Gives up on reads that have waited for longer than `limit`.
+    /// Times out reads that have waited longer than `limit`.
     pub fn time_out(&mut self, now: Instant, limit: Duration) {
         let asked = self.asked.iter_mut().map(|(_, reads)| reads);
         let confirmed = self.confirmed.iter_mut().map(|(_, reads)| reads);
@@ -160,43 +161,43 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_write_is_answered_by_its_own_entry_only() {
+    async fn a_write_succeeds_only_if_index_and_term_match() {
         let mut writes = Writes::default();
         let now = Instant::now();
-        let (mine, my_answer) = oneshot::channel();
-        let (other, other_answer) = oneshot::channel();
+        let (mine, own_response) = oneshot::channel();
+        let (other, other_response) = oneshot::channel();
         writes.add(7, 2, now, mine);
         writes.add(8, 2, now, other);
         writes.applied(7, 2, Some(&Outcome::Done));
         writes.applied(8, 3, Some(&Outcome::Done));
-        assert_eq!(my_answer.await.unwrap(), Ok(Outcome::Done));
-        assert_eq!(other_answer.await.unwrap(), Err(Refusal::Superseded));
+        assert_eq!(own_response.await.unwrap(), Ok(Outcome::Done));
+        assert_eq!(other_response.await.unwrap(), Err(Refusal::Superseded));
         assert!(writes.is_empty());
     }
 
     #[tokio::test]
-    async fn a_write_passed_by_a_snapshot_is_unknown() {
+    async fn a_write_covered_by_a_snapshot_has_an_unknown_outcome() {
         let mut writes = Writes::default();
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         writes.add(7, 2, Instant::now(), reply);
         writes.jumped(9);
-        assert_eq!(answer.await.unwrap(), Err(Refusal::Unknown));
+        assert_eq!(response.await.unwrap(), Err(Refusal::Unknown));
     }
 
     #[tokio::test]
     async fn a_read_waits_for_quorum_and_for_the_state_machine() {
         let mut reads = Reads::default();
-        let (reply, mut answer) = oneshot::channel();
+        let (reply, mut response) = oneshot::channel();
         reads.add(Instant::now(), reply);
         assert!(reads.wants_to_ask());
         reads.asked(1);
         assert!(!reads.wants_to_ask());
         reads.serve(100);
-        assert!(answer.try_recv().is_err());
+        assert!(response.try_recv().is_err());
         reads.confirm(1, 5);
         reads.serve(4);
-        assert!(answer.try_recv().is_err());
+        assert!(response.try_recv().is_err());
         reads.serve(5);
-        assert_eq!(answer.try_recv().unwrap(), Ok(()));
+        assert_eq!(response.try_recv().unwrap(), Ok(()));
     }
 }

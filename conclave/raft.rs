@@ -34,52 +34,51 @@ pub use log::{Entry, Log, Position};
 pub use message::{Body, Message, Snapshot};
 use replication::Follower;
 
-/// How a node takes part.
+/// The Raft configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Its id.
+    /// This node's id.
     pub id: u64,
-    /// The ids of all nodes, its own included.
+    /// The ids of all nodes, including this one.
     pub voters: Vec<u64>,
-    /// Ticks without a leader after which it stands for election, at the earliest; at the latest it
-    /// is twice that.
+    /// The minimum election timeout in ticks; the maximum is twice this.
     pub election_ticks: u32,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
-    /// Whether it asks if it would be elected before it stands.
+    /// Whether a pre-vote round precedes each election.
     pub pre_vote: bool,
-    /// Whether a leader that hears from no quorum steps down, and whoever hears from a leader votes
-    /// for nobody else.
+    /// Whether a leader steps down without a quorum, and nodes with a live leader ignore
+    /// candidates.
     pub check_quorum: bool,
-    /// Bytes of entries that may go into one message.
+    /// The maximum size of the entries in one message.
     pub message_bytes_max: usize,
-    /// Bytes of entries that may wait for a quorum.
+    /// The maximum size of uncommitted entries.
     pub uncommitted_bytes_max: usize,
-    /// Decides how long elections wait.
+    /// The seed for randomized election timeouts.
     pub seed: u64,
 }
 
-/// What a node must never forget.
+/// The Raft state that must survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HardState {
-    /// The newest term that it knows of.
+    /// The current term.
     pub term: u64,
-    /// For whom it voted in that term.
+    /// The candidate that this node voted for in the current term.
     pub vote: Option<u64>,
-    /// Up to where its log is known to be committed. This it may forget: it will be told again.
+    /// The commit index. Losing it is safe, because the leader sends it again.
     pub commit: u64,
 }
 
-/// What a node is in its term.
+/// A node's role in the current term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It hears from a leader, or waits for one.
+    /// Follows a leader, or waits for one.
     Follower,
-    /// It asks whether it would be elected.
+    /// Runs a pre-vote round.
     PreCandidate,
-    /// It stands for election.
+    /// Runs an election.
     Candidate,
-    /// It leads.
+    /// Replicates the log.
     Leader,
 }
 
@@ -94,36 +93,36 @@ impl fmt::Display for Role {
     }
 }
 
-/// What follows from what a node was told.
+/// The work that the caller must do after ticks, messages and proposals.
 #[derive(Debug, Default)]
 pub struct Ready {
-    /// Messages that may go at once.
+    /// Messages that may be sent immediately.
     pub messages: Vec<Message>,
-    /// A snapshot of the leader's, which takes the place of log and state machine.
+    /// A snapshot from the leader, which replaces the log and the state machine.
     pub snapshot: Option<Snapshot>,
-    /// Entries to be written. The first one takes the place of what is there, with all behind it.
+    /// Entries to persist. They replace all stored entries from the first one's index on.
     pub entries: Vec<Entry>,
     /// Term, vote and commit index, if one of them changed.
     pub hard: Option<HardState>,
-    /// Whether all that is to be written must be on disk before [`Ready::messages_after`] go.
+    /// Whether the writes must be synced before [`Ready::messages_after`] are sent.
     pub must_sync: bool,
-    /// Messages that promise what was written.
+    /// Messages to send only after the entries and hard state are persisted.
     pub messages_after: Vec<Message>,
     /// Entries to be applied, in order. They are on disk already.
     pub committed: Vec<Entry>,
-    /// Questions whether this node leads that a quorum has answered: the number, and the index up
-    /// to which the state machine must be before it answers reads that came before the question.
+    /// Read rounds that a quorum has confirmed, each with its read index: the index to apply before
+    /// serving the round's reads.
     pub confirmed: Vec<(u64, u64)>,
     /// Nodes that need a snapshot: see [`Raft::send_snapshot`].
     pub snapshots_for: Vec<u64>,
 }
 
-/// Too much waits for a quorum already.
+/// A proposal was refused because there is too much uncommitted data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too much uncommitted data")]
 pub struct Full;
 
-/// One node's part.
+/// The Raft state machine of one node.
 #[derive(Debug)]
 pub struct Raft {
     config: Config,
@@ -132,26 +131,26 @@ pub struct Raft {
     hard: HardState,
     role: Role,
     leader: Option<u64>,
-    /// Ticks since a leader was heard; of a leader, since it looked whether it has a quorum.
+    /// Ticks since the last message from the leader or, on the leader, since the last quorum check.
     elapsed: u32,
-    /// After so many it stands for election.
-    patience: u32,
+    /// The current randomized election timeout, in ticks.
+    election_timeout: u32,
     since_heartbeat: u32,
-    /// Who would vote for it, or did, and who not.
+    /// The vote or pre-vote responses received, by node.
     votes: BTreeMap<u64, bool>,
-    /// The others, as their leader sees them.
+    /// The replication progress of the other nodes.
     followers: BTreeMap<u64, Follower>,
-    /// The number of the last question whether it still leads.
+    /// The number of the latest read round.
     round: u64,
-    /// Questions without an answer, each with the commit index of its moment.
+    /// Unconfirmed read rounds, each with the commit index at its start.
     rounds: Vec<(u64, u64)>,
     uncommitted_bytes: usize,
-    /// The last entry that was handed out to be applied.
+    /// The last index returned in [`Ready::committed`].
     applied: u64,
-    /// The last entry that is on disk, and what is of the hard state.
+    /// The last persisted index and hard state.
     saved: u64,
     saved_hard: HardState,
-    /// What is to be said and done next.
+    /// Output for the next [`Ready`].
     messages: Vec<Message>,
     confirmed: Vec<(u64, u64)>,
     snapshots_for: Vec<u64>,
@@ -159,7 +158,7 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// A node that comes back with what it had on disk; its state machine is at `applied`.
+    /// Creates a follower from persisted state. `applied` is the state machine's last index.
     pub fn new(config: Config, log: Log, hard: HardState, applied: u64) -> Raft {
         let others = config.voters.iter().filter(|id| **id != config.id);
         let mut raft = Raft {
@@ -168,7 +167,7 @@ impl Raft {
             role: Role::Follower,
             leader: None,
             elapsed: 0,
-            patience: 0,
+            election_timeout: 0,
             since_heartbeat: 0,
             votes: BTreeMap::new(),
             round: 0,
@@ -185,41 +184,41 @@ impl Raft {
             log,
             hard,
         };
-        raft.draw_patience();
+        raft.randomize_election_timeout();
         raft
     }
 
-    /// Its role.
+    /// The node's role.
     pub fn role(&self) -> Role {
         self.role
     }
 
-    /// The leader of its term, if it knows one.
+    /// The leader of the current term, if known.
     pub fn leader(&self) -> Option<u64> {
         self.leader
     }
 
-    /// Its term.
+    /// The current term.
     pub fn term(&self) -> u64 {
         self.hard.term
     }
 
-    /// What it must never forget.
+    /// The state that must survive a restart.
     pub fn hard_state(&self) -> HardState {
         self.hard
     }
 
-    /// Up to where its log is known to be committed.
+    /// The commit index.
     pub fn commit(&self) -> u64 {
         self.hard.commit
     }
 
-    /// The last entry that was handed out to be applied.
+    /// The last index returned in [`Ready::committed`].
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// Its log.
+    /// The in-memory log.
     pub fn log(&self) -> &Log {
         &self.log
     }
@@ -229,23 +228,23 @@ impl Raft {
         self.log.compact(index.min(self.applied).min(self.saved));
     }
 
-    /// Whether it leads, and has committed something in its term: only then does it know what was
-    /// committed before, and may answer reads.
+    /// Whether this node is leader and has committed an entry in its term. Only then is its commit
+    /// index current enough to serve reads.
     pub fn may_read(&self) -> bool {
         self.role == Role::Leader && self.log.term(self.hard.commit) == Some(self.hard.term)
     }
 
-    /// A tick has passed.
+    /// Advances time by one tick.
     pub fn tick(&mut self) {
         self.elapsed += 1;
         if self.role == Role::Leader {
             self.tick_as_leader();
-        } else if self.elapsed >= self.patience {
-            self.stand();
+        } else if self.elapsed >= self.election_timeout {
+            self.campaign();
         }
     }
 
-    /// Another node has said something.
+    /// Processes a message from another node.
     pub fn step(&mut self, message: Message) {
         let Message {
             from, term, body, ..
@@ -254,45 +253,44 @@ impl Raft {
             return;
         }
         if term < self.hard.term {
-            return self.answer_from_the_past(from, &body);
+            return self.respond_to_stale_term(from, &body);
         }
-        if term > self.hard.term && !self.follow_to(term, from, &body) {
+        if term > self.hard.term && !self.adopt_newer_term(term, from, &body) {
             return;
         }
         if body.is_of_leader() {
-            // Two leaders in one term cannot be, unless somebody forgot a vote.
+            // A term has two leaders only if a node forgot its vote.
             if self.role == Role::Leader {
                 return;
             }
-            self.hear_leader(from);
+            self.record_leader_contact(from);
         }
         match body {
-            Body::PreVote { last } => self.vote(from, term, last, true),
-            Body::Vote { last } => self.vote(from, term, last, false),
-            Body::PreVoteAnswer { granted } => self.count(from, granted, Role::PreCandidate),
-            Body::VoteAnswer { granted } => self.count(from, granted, Role::Candidate),
+            Body::PreVote { last } => self.handle_vote_request(from, term, last, true),
+            Body::Vote { last } => self.handle_vote_request(from, term, last, false),
+            Body::PreVoteAnswer { granted } => self.count_vote(from, granted, Role::PreCandidate),
+            Body::VoteAnswer { granted } => self.count_vote(from, granted, Role::Candidate),
             Body::Append {
                 after,
                 entries,
                 commit,
-            } => self.append(from, after, entries, commit),
+            } => self.handle_append(from, after, entries, commit),
             Body::Heartbeat { commit, round } => {
                 self.commit_to(commit);
                 self.send(from, Body::HeartbeatAnswer { round });
             }
-            Body::Snapshot(snapshot) => self.install(from, snapshot),
+            Body::Snapshot(snapshot) => self.install_snapshot(from, snapshot),
             Body::Appended { .. } | Body::Refused { .. } | Body::HeartbeatAnswer { .. } => {
-                self.hear_follower(from, &body);
+                self.handle_follower_response(from, &body);
             }
-            // Its term said it all.
+            // Only the term matters, and it was handled above.
             Body::Deposed => {}
         }
     }
 
-    /// What a message of an older term calls for. A leader of the past must learn that it is one:
-    /// who has a newer term, for whatever reason, cannot follow it, and would never come back. Who
-    /// asks for a pre-vote in an older term must learn the newer one.
-    fn answer_from_the_past(&mut self, from: u64, body: &Body) {
+    /// Responds to a message from an older term with the current term. A stale leader must learn
+    /// it, or this node could never rejoin; so must a stale pre-candidate.
+    fn respond_to_stale_term(&mut self, from: u64, body: &Body) {
         match body {
             Body::PreVote { .. } => self.send(from, Body::PreVoteAnswer { granted: false }),
             Body::Append { .. } | Body::Heartbeat { .. }
@@ -304,22 +302,23 @@ impl Raft {
         }
     }
 
-    /// Goes on to a newer term, if the message calls for it. Returns whether the message counts.
-    fn follow_to(&mut self, term: u64, from: u64, body: &Body) -> bool {
+    /// Adopts a message's newer term where Raft requires it. Returns false if the message is to be
+    /// ignored.
+    fn adopt_newer_term(&mut self, term: u64, from: u64, body: &Body) -> bool {
         match body {
-            Body::PreVote { .. } | Body::Vote { .. } if self.hears_leader() => return false,
-            // These speak of an election that may never be.
+            Body::PreVote { .. } | Body::Vote { .. } if self.has_live_leader() => return false,
+            // These carry the term of an election that may never be held.
             Body::PreVote { .. } | Body::PreVoteAnswer { granted: true } => {}
-            _ => self.follow(term, body.is_of_leader().then_some(from)),
+            _ => self.become_follower(term, body.is_of_leader().then_some(from)),
         }
         true
     }
 
     fn send(&mut self, to: u64, body: Body) {
-        self.send_in(self.hard.term, to, body);
+        self.send_with_term(self.hard.term, to, body);
     }
 
-    fn send_in(&mut self, term: u64, to: u64, body: Body) {
+    fn send_with_term(&mut self, term: u64, to: u64, body: Body) {
         let from = self.config.id;
         self.messages.push(Message {
             from,
@@ -329,8 +328,8 @@ impl Raft {
         });
     }
 
-    /// Takes entries of the leader's log.
-    fn append(&mut self, leader: u64, after: Position, entries: Vec<Entry>, commit: u64) {
+    /// Appends entries from the leader, or rejects them if the logs do not match at `after`.
+    fn handle_append(&mut self, leader: u64, after: Position, entries: Vec<Entry>, commit: u64) {
         if after.index < self.hard.commit {
             let index = self.hard.commit;
             return self.send(leader, Body::Appended { index });
@@ -359,8 +358,8 @@ impl Raft {
         self.hard.commit = self.hard.commit.max(index.min(self.log.last().index));
     }
 
-    /// Takes the leader's state in the place of its own.
-    fn install(&mut self, leader: u64, snapshot: Snapshot) {
+    /// Installs a snapshot from the leader, unless the log already contains its last entry.
+    fn install_snapshot(&mut self, leader: u64, snapshot: Snapshot) {
         let last = snapshot.last;
         if last.index > self.hard.commit {
             self.hard.commit = last.index;
@@ -375,7 +374,7 @@ impl Raft {
         self.send(leader, Body::Appended { index });
     }
 
-    /// What follows from all that it was told; `None` if nothing does.
+    /// Takes the pending work; `None` if there is none.
     pub fn ready(&mut self) -> Option<Ready> {
         if self.role == Role::Leader {
             self.send_entries();
@@ -385,10 +384,10 @@ impl Raft {
             .range(self.saved + 1, self.log.last().index)
             .cloned()
             .collect();
-        let promise = |hard: HardState| (hard.term, hard.vote);
-        let is_new_term = promise(self.hard) != promise(self.saved_hard);
-        // A leader may speak before its entries are on its own disk, for it does not count itself
-        // yet; but not before its own vote is.
+        let term_and_vote = |hard: HardState| (hard.term, hard.vote);
+        let is_new_term = term_and_vote(self.hard) != term_and_vote(self.saved_hard);
+        // A leader may send entries before it has persisted them, because it does not count itself
+        // until then. Its term and vote must be persisted first.
         let (messages, messages_after) = std::mem::take(&mut self.messages)
             .into_iter()
             .partition(|message| message.body.is_of_leader() && !is_new_term);
@@ -421,7 +420,7 @@ impl Raft {
         (!is_idle).then_some(ready)
     }
 
-    /// What the last [`Raft::ready`] wanted to be written is on disk.
+    /// Confirms that the writes of the last [`Raft::ready`] are on disk.
     pub fn saved(&mut self) {
         self.saved = self.log.last().index;
         self.saved_hard = self.hard;
@@ -430,20 +429,20 @@ impl Raft {
         }
     }
 
-    fn draw_patience(&mut self) {
+    fn randomize_election_timeout(&mut self) {
         let shortest = self.config.election_ticks.max(1);
-        self.patience = self.random.random_range(shortest..shortest * 2);
+        self.election_timeout = self.random.random_range(shortest..shortest * 2);
     }
 
-    /// How many nodes are a majority.
+    /// The size of a majority.
     fn quorum(&self) -> usize {
         self.config.voters.len() / 2 + 1
     }
 
-    /// Appends a command, if it leads; returns where.
+    /// Appends a command to the log and returns its index. Call it only on the leader.
     ///
     /// # Errors
-    /// If too much waits for a quorum.
+    /// [`Full`] if there is too much uncommitted data.
     pub fn propose(&mut self, data: Bytes) -> Result<u64, Full> {
         let bytes = self.uncommitted_bytes + data.len();
         if self.uncommitted_bytes > 0 && bytes > self.config.uncommitted_bytes_max {

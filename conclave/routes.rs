@@ -13,23 +13,23 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The longest time to live of a session.
+/// The maximum session TTL.
 const TTL_MS_MAX: u64 = 86_400_000;
-/// How often a watch on which nothing happens says so.
+/// The interval between progress lines on an idle watch.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// Answers the clients of one node.
+/// The HTTP handlers of one node.
 #[derive(Debug)]
 pub struct Routes {
     /// The node.
     pub handle: Handle,
-    /// Its Raft id.
+    /// The node's Raft id.
     pub id: u64,
     /// The names of all nodes, by Raft id.
     pub names: BTreeMap<u64, String>,
     /// The client addresses that are known, by Raft id.
     pub addresses: BTreeMap<u64, String>,
-    /// Whether watches begin now, whatever they ask for: the switch `--watch-gap`.
+    /// Whether watches ignore the requested revision (`--watch-gap`).
     pub watch_gap: bool,
 }
 
@@ -110,21 +110,21 @@ impl Service for Routes {
 
 impl Routes {
     fn status(&self) -> Status {
-        let belief = self.handle.belief();
+        let status = self.handle.belief();
         Status {
             id: self.names.get(&self.id).cloned().unwrap_or_default(),
-            role: belief.role.to_string(),
-            leader: belief.leader.and_then(|id| self.names.get(&id).cloned()),
-            term: belief.term,
-            commit: belief.commit,
-            applied: belief.applied,
-            last_index: belief.last_index,
+            role: status.role.to_string(),
+            leader: status.leader.and_then(|id| self.names.get(&id).cloned()),
+            term: status.term,
+            commit: status.commit,
+            applied: status.applied,
+            last_index: status.last_index,
         }
     }
 
     fn health(&self) -> Result<Answer, Failure> {
-        let belief = self.handle.belief();
-        if belief.leader.is_some() && belief.applied == belief.commit && belief.commit > 0 {
+        let status = self.handle.belief();
+        if status.leader.is_some() && status.applied == status.commit && status.commit > 0 {
             return ok(&self.status());
         }
         let failure = Failure::definite(StatusCode::SERVICE_UNAVAILABLE, "unavailable");
@@ -132,19 +132,19 @@ impl Routes {
     }
 
     async fn get(&self, request: GetRequest) -> Result<Answer, Failure> {
-        self.recent(!request.serializable).await?;
+        self.confirm_read(!request.serializable).await?;
         ok(&self.handle.look(|machine| machine.get(&request.key)))
     }
 
     async fn holder(&self, request: HolderRequest) -> Result<Answer, Failure> {
-        self.recent(!request.serializable).await?;
+        self.confirm_read(!request.serializable).await?;
         ok(&HolderResponse {
             holder: self.handle.look(|machine| machine.holder(&request.key)),
         })
     }
 
     async fn set(&self, request: SetReadRequest) -> Result<Answer, Failure> {
-        self.recent(!request.local).await?;
+        self.confirm_read(!request.local).await?;
         ok(&self.handle.look(|machine| SetReadResponse {
             values: machine.set(&request.key),
             applied: machine.applied(),
@@ -161,14 +161,14 @@ impl Routes {
         self.write(Command::Open { ttl_ms }).await
     }
 
-    /// Waits, when `linearizable`, until this node's state is known to be recent.
-    async fn recent(&self, linearizable: bool) -> Result<(), Failure> {
+    /// If `linearizable`, waits until this node has applied every acknowledged write.
+    async fn confirm_read(&self, linearizable: bool) -> Result<(), Failure> {
         match linearizable {
             true => self
                 .handle
                 .confirm()
                 .await
-                .map_err(|refusal| self.refused(refusal)),
+                .map_err(|refusal| self.refusal_response(refusal)),
             false => Ok(()),
         }
     }
@@ -178,7 +178,7 @@ impl Routes {
             .handle
             .write(command)
             .await
-            .map_err(|refusal| self.refused(refusal))?;
+            .map_err(|refusal| self.refusal_response(refusal))?;
         let conflict = |error| Failure::definite(StatusCode::CONFLICT, error);
         match outcome {
             Outcome::Written(revision) => ok(&Written { revision }),
@@ -202,7 +202,7 @@ impl Routes {
         }
     }
 
-    fn refused(&self, refusal: Refusal) -> Failure {
+    fn refusal_response(&self, refusal: Refusal) -> Failure {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         match refusal {
             Refusal::NotLeader(leader) => {
@@ -225,27 +225,32 @@ impl Routes {
     fn watch(&self, request: WatchRequest) -> Result<Answer, Failure> {
         let applied = self.handle.look(Machine::applied);
         let from = match request.from_revision {
-            // The mistake of `--watch-gap`: what was written while nobody watched is skipped.
+            // Seeded bug `--watch-gap`: events written before the watch was resumed are skipped.
             Some(_) if self.watch_gap => applied + 1,
             Some(from) => from,
             None => applied + 1,
         };
         let (lines, body) = mpsc::channel(16);
-        tokio::spawn(follow(self.handle.clone(), request.key, from, lines));
+        tokio::spawn(stream_events(self.handle.clone(), request.key, from, lines));
         stream(body)
     }
 }
 
-/// Sends the events from a revision on, as long as somebody listens. What has been sent is known by
-/// a revision, and what comes next is looked up from it: nothing can fall between.
-async fn follow(handle: Handle, key: Option<String>, mut from: u64, lines: mpsc::Sender<Bytes>) {
-    let mut beliefs = handle.beliefs();
+/// Streams events from a revision until the client disconnects. Each batch is read from the
+/// revision after the previous batch, so there are no gaps.
+async fn stream_events(
+    handle: Handle,
+    key: Option<String>,
+    mut from: u64,
+    lines: mpsc::Sender<Bytes>,
+) {
+    let mut statuses = handle.beliefs();
     let mut idle = true;
     loop {
-        let seen = beliefs.borrow_and_update().applied;
-        let look =
+        let seen = statuses.borrow_and_update().applied;
+        let read =
             |machine: &Machine| (machine.events_from(key.as_deref(), from), machine.applied());
-        let (events, applied) = handle.look(look);
+        let (events, applied) = handle.look(read);
         let events = match events {
             Ok(events) => events,
             Err(oldest) => {
@@ -272,8 +277,8 @@ async fn follow(handle: Handle, key: Option<String>, mut from: u64, lines: mpsc:
         {
             return;
         }
-        let news = beliefs.wait_for(|belief| belief.applied > seen);
-        match timeout(PROGRESS_EVERY, news).await {
+        let advanced = statuses.wait_for(|status| status.applied > seen);
+        match timeout(PROGRESS_EVERY, advanced).await {
             Ok(Ok(_)) => idle = false,
             Ok(Err(_)) => return,
             Err(_) => idle = true,

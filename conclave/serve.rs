@@ -25,7 +25,7 @@ pub struct Member {
     pub address: String,
 }
 
-/// What was written is no [`Member`].
+/// The error for text that is not a valid [`Member`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected NAME=HOST:PORT")]
 pub struct NoMember;
@@ -106,7 +106,7 @@ struct Cluster {
 
 impl Cluster {
     /// Raft ids follow from the order of the names, so that all nodes agree on them.
-    fn read(args: &ServeArgs) -> Result<Cluster, Error> {
+    fn from_args(args: &ServeArgs) -> Result<Cluster, Error> {
         let mut names: Vec<&str> = args.peers.iter().map(|member| &*member.name).collect();
         names.sort_unstable();
         if names.windows(2).any(|pair| pair[0] == pair[1]) {
@@ -132,7 +132,7 @@ impl Cluster {
         })
     }
 
-    /// A number that differs between clusters of different nodes.
+    /// A checksum of the node names, which identifies the cluster.
     fn digest(&self) -> u64 {
         let mut crc = crc32fast::Hasher::new();
         for name in self.names.values() {
@@ -142,17 +142,17 @@ impl Cluster {
         crc.finalize().into()
     }
 
-    fn listen(
+    fn listen_address(
         &self,
-        given: Option<&String>,
+        explicit: Option<&String>,
         known: &BTreeMap<u64, String>,
     ) -> Result<String, Error> {
-        let address = given.or_else(|| known.get(&self.me)).cloned();
+        let address = explicit.or_else(|| known.get(&self.me)).cloned();
         address.ok_or_else(|| Error::Config("no client address is given for this node".to_owned()))
     }
 }
 
-fn check(args: &ServeArgs) -> Result<(), Error> {
+fn validate_timeouts(args: &ServeArgs) -> Result<(), Error> {
     let (tick, heartbeat, election) = (args.tick_ms, args.heartbeat_ms, args.election_timeout_ms);
     if heartbeat < tick || election < 2 * heartbeat {
         let rule = "--heartbeat-ms must be at least --tick-ms, and --election-timeout-ms at least \
@@ -168,8 +168,8 @@ fn check(args: &ServeArgs) -> Result<(), Error> {
 /// The arguments contradict each other, an address cannot be bound, the data directory cannot be
 /// used, or the disk fails later on.
 pub fn serve(args: ServeArgs) -> Result<(), Error> {
-    check(&args)?;
-    let cluster = Cluster::read(&args)?;
+    validate_timeouts(&args)?;
+    let cluster = Cluster::from_args(&args)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -183,9 +183,10 @@ pub fn serve(args: ServeArgs) -> Result<(), Error> {
 async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
     let log = trace::logger(&args.name);
     let clients =
-        web::bind(&cluster.listen(args.listen_clients.as_ref(), &cluster.clients)?).await?;
-    let peers = web::bind(&cluster.listen(args.listen_peers.as_ref(), &cluster.peers)?).await?;
-    let (inputs, taken) = mpsc::unbounded_channel();
+        web::bind(&cluster.listen_address(args.listen_clients.as_ref(), &cluster.clients)?).await?;
+    let peers =
+        web::bind(&cluster.listen_address(args.listen_peers.as_ref(), &cluster.peers)?).await?;
+    let (inputs, input_receiver) = mpsc::unbounded_channel();
     let others = cluster.peers.keys().copied().filter(|id| *id != cluster.me);
     let (outbox, queues) = peers::outbox(others, inputs.clone());
     let config = Config {
@@ -199,8 +200,8 @@ async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
         switches: args.switches,
     };
     let (node, handle) = Node::open(&args.data_dir, config, outbox, inputs.clone(), log.clone())?;
-    let ended = start(node, taken)?;
-    connect(&args, &cluster, queues, peers, &inputs, &log);
+    let result = spawn_node(node, input_receiver)?;
+    connect_peers(&args, &cluster, queues, peers, &inputs, &log);
     let switches = args.switches.flags().join(",");
     info!(log, "serves"; "switches" => switches);
     let routes = Routes {
@@ -211,34 +212,34 @@ async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
         watch_gap: args.switches.watch_gap,
     };
     tokio::select! {
-        ended = ended => ended.unwrap_or(Err(Error::Died("raft"))),
+        result = result => result.unwrap_or(Err(Error::Died("raft"))),
         () = web::serve(clients, routes) => Ok(()),
     }
 }
 
-/// Runs the node on a thread of its own, where waiting for the disk disturbs nobody else.
-fn start(
+/// Runs the node on its own thread, so that disk waits do not block network I/O.
+fn spawn_node(
     node: Node,
     inputs: mpsc::UnboundedReceiver<Input>,
 ) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
-    let start = |source| Error::Start {
+    let start_error = |source| Error::Start {
         what: "raft thread",
         source,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
-    let runtime = runtime.map_err(start)?;
-    let (end, ended) = oneshot::channel();
+    let runtime = runtime.map_err(start_error)?;
+    let (result_sender, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("raft".to_owned());
-    // A panic in there drops `end`, and that ends the process as well.
+    // A panic drops the sender, which makes the process exit too.
     thread
-        .spawn(move || end.send(runtime.block_on(node.run(inputs))))
-        .map_err(start)?;
-    Ok(ended)
+        .spawn(move || result_sender.send(runtime.block_on(node.run(inputs))))
+        .map_err(start_error)?;
+    Ok(result)
 }
 
-fn connect(
+fn connect_peers(
     args: &ServeArgs,
     cluster: &Cluster,
     queues: peers::Queues,
@@ -247,7 +248,7 @@ fn connect(
     log: &Logger,
 ) {
     let election_timeout = Duration::from_millis(args.election_timeout_ms);
-    let terms = PeerConfig {
+    let peer_config = PeerConfig {
         me: cluster.me,
         digest: cluster.digest(),
         election_timeout,
@@ -257,11 +258,16 @@ fn connect(
         tokio::spawn(peers::dial(
             id,
             address,
-            terms,
+            peer_config,
             queue,
             inputs.clone(),
             log.clone(),
         ));
     }
-    tokio::spawn(peers::accept(listener, terms, inputs.clone(), log.clone()));
+    tokio::spawn(peers::accept(
+        listener,
+        peer_config,
+        inputs.clone(),
+        log.clone(),
+    ));
 }

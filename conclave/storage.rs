@@ -6,10 +6,10 @@
 //! | `snapshot` | one frame: the state machine at a log index |
 //! | `lock` | held by the process that uses the directory |
 //!
-//! The log file is appended to and synced before any message that depends on it is sent. Now and
-//! then a snapshot takes the place of most of it: the snapshot is renamed into place first, then a
-//! shorter log, so that a crash between the two leaves a log that is merely longer than needed.
-//! All entries that the file holds are in memory too ([`Log`]); compaction bounds both.
+//! The log file is appended to and synced before any message that depends on it is sent. A periodic
+//! snapshot replaces most of it. The snapshot is renamed into place first, then the shorter log, so
+//! a crash in between only leaves a longer log than needed. All entries in the file are also in
+//! memory ([`Log`]); compaction bounds both.
 
 use crate::Error;
 use crate::faults::Switches;
@@ -50,7 +50,7 @@ pub struct RecoveredState {
     pub hard: HardState,
     /// The newest snapshot, if there is one.
     pub snapshot: Option<Snapshot>,
-    /// Bytes of a torn tail that were cut off.
+    /// The number of bytes truncated from a torn tail.
     pub torn: u64,
 }
 
@@ -59,7 +59,7 @@ pub struct RecoveredState {
 pub type Opened = RecoveredState;
 
 impl Disk {
-    /// Opens the data directory of a node, or makes it.
+    /// Opens or creates a node's data directory, and recovers its state.
     ///
     /// # Errors
     /// Another process has it open; a file cannot be read, or was damaged.
@@ -82,12 +82,12 @@ impl Disk {
         let (file, torn) = FrameFile::open(&path, sync, |frame| records.read(frame, &path))?;
         let Records { mut log, mut hard } = records;
         if let Some(snapshot) = &snapshot {
-            log = fit(log, snapshot.last, &path)?;
+            log = reconcile_with_snapshot(log, snapshot.last, &path)?;
             hard.commit = hard.commit.max(snapshot.last.index);
         }
         if switches.forget_vote {
-            // The mistake: term and vote count as memory, so a restarted node may vote again in a
-            // term in which it has voted.
+            // Seeded bug: term and vote are not restored, so a restarted node may vote twice in a
+            // term.
             hard.term = 0;
             hard.vote = None;
         }
@@ -113,15 +113,15 @@ impl Disk {
     pub fn append(&mut self, entries: &[Entry], hard: Option<&HardState>) -> Result<(), Error> {
         self.buffer.clear();
         for entry in entries {
-            put(&mut self.buffer, ENTRY, entry);
+            push_record(&mut self.buffer, ENTRY, entry);
         }
         if let Some(hard) = hard {
-            put(&mut self.buffer, HARD_STATE, hard);
+            push_record(&mut self.buffer, HARD_STATE, hard);
         }
         self.file.append(&self.buffer)
     }
 
-    /// Takes a snapshot that the leader sent in the place of the whole log.
+    /// Stores a snapshot from the leader and discards the log.
     pub fn install(&mut self, snapshot: &Snapshot, hard: &HardState) -> Result<(), Error> {
         let staged = stage_snapshot(&self.directory, snapshot, self.sync)?;
         replace(staged, &self.directory.join("snapshot"))?;
@@ -129,8 +129,9 @@ impl Disk {
         self.rewrite(&Log::after(snapshot.last), hard)
     }
 
-    /// Puts a snapshot that was written beside ([`stage_snapshot`]) into place. Returns whether it
-    /// is newer than the present one, so that the log can be made shorter: [`Disk::rewrite`].
+    /// Renames a snapshot from [`stage_snapshot`] into place, or discards it if it is not newer
+    /// than the current one. Returns true in the first case, after which [`Disk::rewrite`] can
+    /// shorten the log.
     pub fn adopt(&mut self, index: u64, staged: FrameFile) -> Result<bool, Error> {
         if index <= self.snapshot {
             staged.discard()?;
@@ -141,13 +142,13 @@ impl Disk {
         Ok(true)
     }
 
-    /// Writes the log anew.
+    /// Atomically replaces the log file with `log` and `hard`.
     pub fn rewrite(&mut self, log: &Log, hard: &HardState) -> Result<(), Error> {
         let mut file = FrameFile::create(&self.directory.join("log.new"), self.sync)?;
         self.buffer = record(START, &log.start());
-        put(&mut self.buffer, HARD_STATE, hard);
+        push_record(&mut self.buffer, HARD_STATE, hard);
         for entry in log.entries() {
-            put(&mut self.buffer, ENTRY, entry);
+            push_record(&mut self.buffer, ENTRY, entry);
         }
         file.append(&self.buffer)?;
         self.file = replace(file, &self.directory.join("log"))?;
@@ -175,9 +176,9 @@ impl Disk {
     }
 }
 
-/// Fits the log that was read to the snapshot that was read: a crash may have come between the two
+/// Reconciles the recovered log with the snapshot, because a crash may have separated their
 /// renames.
-fn fit(log: Log, snapshot: Position, path: &Path) -> Result<Log, Error> {
+fn reconcile_with_snapshot(log: Log, snapshot: Position, path: &Path) -> Result<Log, Error> {
     if log.last().index < snapshot.index {
         return Ok(Log::after(snapshot));
     }
@@ -194,7 +195,7 @@ fn fit(log: Log, snapshot: Position, path: &Path) -> Result<Log, Error> {
     Ok(log)
 }
 
-/// Writes a snapshot beside the present one, synced; [`Disk::adopt`] puts it into place.
+/// Writes and syncs a snapshot under a temporary name; [`Disk::adopt`] renames it into place.
 pub fn stage_snapshot(
     directory: &Path,
     snapshot: &Snapshot,
@@ -203,7 +204,7 @@ pub fn stage_snapshot(
     let name = format!("snapshot.{}", snapshot.last.index);
     let mut file = FrameFile::create(&directory.join(name), sync)?;
     let mut bytes = Vec::new();
-    write(&mut bytes, snapshot);
+    serialize_into(&mut bytes, snapshot);
     file.append(&bytes)?;
     Ok(file)
 }
@@ -217,7 +218,7 @@ fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
     })
 }
 
-/// Removes what a crash left unfinished: files that never got their final name.
+/// Removes the temporary files that a crash left behind.
 fn remove_leftovers(directory: &Path) -> Result<(), Error> {
     for file in fs::read_dir(directory).map_err(Error::file("read", directory))? {
         let path = file.map_err(Error::file("read", directory))?.path();
@@ -233,28 +234,29 @@ fn remove_leftovers(directory: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-fn write(buffer: &mut Vec<u8>, value: &impl Serialize) {
-    // It fails only for types that do not know their length.
-    *buffer = postcard::to_extend(value, std::mem::take(buffer)).expect("it can be written");
+fn serialize_into(buffer: &mut Vec<u8>, value: &impl Serialize) {
+    // Postcard fails only for sequences of unknown length.
+    *buffer =
+        postcard::to_extend(value, std::mem::take(buffer)).expect("records have a known length");
 }
 
 /// Appends a record: its kind, its length, and a value.
-fn put(buffer: &mut Vec<u8>, kind: u8, value: &impl Serialize) {
+fn push_record(buffer: &mut Vec<u8>, kind: u8, value: &impl Serialize) {
     buffer.push(kind);
     let length_at = buffer.len();
     buffer.extend_from_slice(&[0; 4]);
-    write(buffer, value);
+    serialize_into(buffer, value);
     let length = (buffer.len() - length_at - 4) as u32;
     buffer[length_at..length_at + 4].copy_from_slice(&length.to_le_bytes());
 }
 
 fn record(kind: u8, value: &impl Serialize) -> Vec<u8> {
     let mut buffer = Vec::new();
-    put(&mut buffer, kind, value);
+    push_record(&mut buffer, kind, value);
     buffer
 }
 
-/// The records of a log file, read one after the other.
+/// The state rebuilt by replaying a log file's records.
 #[derive(Default)]
 struct Records {
     log: Log,
@@ -267,7 +269,7 @@ impl Records {
             let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
             let (body, rest) = rest
                 .split_at_checked(length)
-                .ok_or_else(|| damaged(path, "a truncated record"))?;
+                .ok_or_else(|| corruption_error(path, "a truncated record"))?;
             frame = rest;
             match head[0] {
                 START => self.log = Log::after(parse(body, path, "an unreadable start")?),
@@ -276,11 +278,11 @@ impl Records {
                     let entry: Entry = parse(body, path, "an unreadable entry")?;
                     let next = self.log.last().index + 1;
                     if entry.index <= self.log.start().index || entry.index > next {
-                        return Err(damaged(path, "an entry out of order"));
+                        return Err(corruption_error(path, "an entry out of order"));
                     }
                     self.log.put(entry);
                 }
-                _ => return Err(damaged(path, "a record of an unknown kind")),
+                _ => return Err(corruption_error(path, "a record of an unknown kind")),
             }
         }
         Ok(())
@@ -288,10 +290,10 @@ impl Records {
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8], path: &Path, what: &str) -> Result<T, Error> {
-    postcard::from_bytes(body).map_err(|_| damaged(path, what))
+    postcard::from_bytes(body).map_err(|_| corruption_error(path, what))
 }
 
-fn damaged(path: &Path, what: &str) -> Error {
+fn corruption_error(path: &Path, what: &str) -> Error {
     Error::Damaged {
         path: path.to_owned(),
         offset: 0,
@@ -324,7 +326,7 @@ mod tests {
         Disk::open(directory, Switches::default()).unwrap()
     }
 
-    fn all(log: &Log) -> Vec<(u64, u64)> {
+    fn positions(log: &Log) -> Vec<(u64, u64)> {
         log.entries()
             .map(|entry| (entry.index, entry.term))
             .collect()
@@ -342,8 +344,8 @@ mod tests {
         }
     }
 
-    /// Copies the files of a log, cutting `name` to `length` bytes, as a crash might leave them.
-    fn crashed(from: &Path, name: &str, length: usize) -> tempfile::TempDir {
+    /// Copies a data directory and truncates the file `name` to `length` bytes, as a crash might.
+    fn copy_truncated(from: &Path, name: &str, length: usize) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
         for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
             let mut bytes = fs::read(file.path()).unwrap();
@@ -357,7 +359,7 @@ mod tests {
 
     #[derive(Clone, Debug)]
     enum Step {
-        /// Entries from this far before the end on, so many, in a new term or not.
+        /// Appends `count` entries starting `back` before the last index, in a new term if `newer`.
         Append {
             back: u64,
             count: u64,
@@ -378,14 +380,14 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(6))]
 
         #[test]
-        fn a_log_torn_at_any_byte_is_as_it_was_after_a_whole_append(
+        fn a_torn_log_recovers_to_the_last_complete_append(
             steps in prop::collection::vec(step(), 1..5),
         ) {
             let directory = tempfile::tempdir().unwrap();
             let mut opened = open(directory.path());
             let path = directory.path().join("log");
             let length = || fs::metadata(&path).unwrap().len() as usize;
-            let mut states = vec![(length(), all(&opened.log), opened.hard)];
+            let mut states = vec![(length(), positions(&opened.log), opened.hard)];
             let mut term = 1;
             for step in steps {
                 match step {
@@ -400,20 +402,21 @@ mod tests {
                         opened.append(&[], Some(hard(term, 2, 0)));
                     }
                 }
-                states.push((length(), all(&opened.log), opened.hard));
+                states.push((length(), positions(&opened.log), opened.hard));
             }
             for cut in states[0].0..=length() {
-                let copy = crashed(directory.path(), "log", cut);
+                let copy = copy_truncated(directory.path(), "log", cut);
                 let found = open(copy.path());
                 let (_, entries, hard) = states.iter().rfind(|(end, ..)| *end <= cut).unwrap();
-                prop_assert_eq!(&all(&found.log), entries);
+                prop_assert_eq!(&positions(&found.log), entries);
                 prop_assert_eq!(&found.hard, hard);
             }
         }
     }
 
-    /// A log of 5,000 entries, and the same after its compaction at 4,500.
-    fn compacted(directory: &Path) -> (Vec<u8>, RecoveredState) {
+    /// Writes 5,000 entries and takes a snapshot at 4,500. Returns the log file before compaction,
+    /// and the state after it.
+    fn write_and_compact(directory: &Path) -> (Vec<u8>, RecoveredState) {
         let mut opened = open(directory);
         let entries: Vec<_> = (1..=5000).map(|index| entry(index, 1)).collect();
         opened.append(&entries, Some(hard(1, 3, 4800)));
@@ -428,7 +431,7 @@ mod tests {
     #[test]
     fn compaction_keeps_a_tail_and_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
-        let (before, mut opened) = compacted(directory.path());
+        let (before, mut opened) = write_and_compact(directory.path());
         assert!(fs::metadata(directory.path().join("log")).unwrap().len() < before.len() as u64);
         opened.append(&[entry(5001, 2)], None);
         let expected = (opened.log.clone(), opened.hard);
@@ -442,9 +445,9 @@ mod tests {
     #[test]
     fn a_crash_between_snapshot_and_log_loses_nothing() {
         let directory = tempfile::tempdir().unwrap();
-        let (before, opened) = compacted(directory.path());
+        let (before, opened) = write_and_compact(directory.path());
         drop(opened);
-        // The snapshot has its name, the shorter log has not.
+        // Simulate a crash after the snapshot's rename but before the log's.
         fs::write(directory.path().join("log"), before).unwrap();
         fs::write(directory.path().join("log.new"), "half of a lo").unwrap();
         fs::write(directory.path().join("snapshot.4700"), "half of a snaps").unwrap();
@@ -457,32 +460,35 @@ mod tests {
     }
 
     #[test]
-    fn the_leaders_snapshot_takes_the_place_of_the_log() {
+    fn an_installed_snapshot_replaces_the_log() {
         let directory = tempfile::tempdir().unwrap();
         let mut opened = open(directory.path());
         opened.append(&[entry(1, 1), entry(2, 1)], Some(hard(1, 0, 1)));
         let before = fs::read(directory.path().join("log")).unwrap();
-        let theirs = snapshot(50, 3);
-        opened.disk.install(&theirs, &hard(3, 0, 50)).unwrap();
+        let from_leader = snapshot(50, 3);
+        opened.disk.install(&from_leader, &hard(3, 0, 50)).unwrap();
         opened.disk.append(&[entry(51, 3)], None).unwrap();
         drop(opened);
         let opened = open(directory.path());
         assert_eq!(
-            (all(&opened.log), opened.hard),
+            (positions(&opened.log), opened.hard),
             (vec![(51, 3)], hard(3, 0, 50))
         );
         drop(opened);
-        // A crash before the log was replaced: what the old one held is contained in the snapshot.
+        // Simulate a crash before the log was replaced; the snapshot covers the old log.
         fs::write(directory.path().join("log"), before).unwrap();
         let opened = open(directory.path());
-        assert_eq!((all(&opened.log), opened.hard), (vec![], hard(1, 0, 50)));
-        assert_eq!(opened.log.last(), theirs.last);
+        assert_eq!(
+            (positions(&opened.log), opened.hard),
+            (vec![], hard(1, 0, 50))
+        );
+        assert_eq!(opened.log.last(), from_leader.last);
     }
 
     #[test]
     fn a_damaged_snapshot_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        drop(compacted(directory.path()));
+        drop(write_and_compact(directory.path()));
         let path = directory.path().join("snapshot");
         let mut bytes = fs::read(&path).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
@@ -492,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_has_one_owner() {
+    fn a_locked_directory_cannot_be_opened() {
         let directory = tempfile::tempdir().unwrap();
         let _first = open(directory.path());
         let second = Disk::open(directory.path(), Switches::default());
@@ -500,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn switches_forget_the_vote_and_do_not_sync() {
+    fn bug_flags_drop_the_vote_and_disable_syncs() {
         let directory = tempfile::tempdir().unwrap();
         open(directory.path()).append(&[entry(1, 7)], Some(hard(7, 2, 1)));
         let switches = Switches {
@@ -510,7 +516,7 @@ mod tests {
         };
         let opened = Disk::open(directory.path(), switches).unwrap();
         assert_eq!(
-            (all(&opened.log), opened.hard),
+            (positions(&opened.log), opened.hard),
             (vec![(1, 7)], hard(0, 0, 1))
         );
         assert_eq!(opened.disk.sync(), Sync::Never);

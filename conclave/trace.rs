@@ -1,5 +1,4 @@
-//! The log that a node writes to standard error: one line an event, time first, then the level, the
-//! node and the message. Raft's own messages ("became leader at term 3") arrive through slog.
+//! A node's log on standard error: one line per event, with the time, level, node and message.
 
 use crate::clock::timestamp;
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, o};

@@ -18,7 +18,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that one sync serves at most.
+/// The maximum number of requests per sync.
 const BATCH_MAX: usize = 1_024;
 
 /// The file of accepted operations, in the data directory.
@@ -38,7 +38,7 @@ pub struct VaultArgs {
     pub switches: VaultSwitches,
 }
 
-/// What the vault contains. Pure: no file, no clock.
+/// The vault's in-memory state, with no I/O or clock access.
 #[derive(Debug, Default)]
 pub struct Contents {
     switches: VaultSwitches,
@@ -63,7 +63,7 @@ impl Contents {
         }
     }
 
-    /// Decides about an operation and does it; returns its entry.
+    /// Checks an operation's fencing token, applies the operation and returns its log entry.
     ///
     /// # Errors
     /// The highest token seen for the key, when that is greater than the operation's.
@@ -75,7 +75,7 @@ impl Contents {
         v: Value,
     ) -> Result<VaultEntry, u64> {
         let token_max = self.keys.get(&key).map_or(0, |entry| entry.token_max);
-        // The mistake of `--no-fencing`: nobody looks at the token.
+        // Seeded bug `--no-fencing`: the token is not checked.
         if token < token_max && !self.switches.no_fencing {
             return Err(token_max);
         }
@@ -86,12 +86,12 @@ impl Contents {
             token,
             v,
         };
-        self.take(entry.clone());
+        self.apply(entry.clone());
         Ok(entry)
     }
 
-    /// Does an operation that was accepted.
-    fn take(&mut self, accepted: VaultEntry) {
+    /// Applies an accepted operation.
+    fn apply(&mut self, accepted: VaultEntry) {
         let entry = self.keys.entry(accepted.key.clone()).or_default();
         match accepted.op {
             VaultOp::Put => entry.v = accepted.v.clone(),
@@ -104,7 +104,7 @@ impl Contents {
         self.accepted.push(accepted);
     }
 
-    /// An entry.
+    /// The entry for `key`; null with token 0 if it was never written.
     pub fn get(&self, key: &str) -> VaultValue {
         let absent = VaultValue {
             v: Value::Null,
@@ -161,17 +161,18 @@ pub fn vault(args: VaultArgs) -> Result<(), Error> {
     runtime.block_on(async {
         let listener = web::bind(&args.listen).await?;
         let (contents, file, _lock) = open(&args.data_dir, args.switches)?;
-        let (asks, asked) = mpsc::channel(BATCH_MAX);
-        let (end, ended) = oneshot::channel();
-        let keeper = std::thread::Builder::new().name("keeper".to_owned());
-        let started = keeper.spawn(move || end.send(keep(contents, file, asked)));
+        let (requests, request_receiver) = mpsc::channel(BATCH_MAX);
+        let (result_sender, result) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("keeper".to_owned());
+        let started = thread
+            .spawn(move || result_sender.send(process_requests(contents, file, request_receiver)));
         started.map_err(|source| Error::Start {
             what: "keeper thread",
             source,
         })?;
         tokio::select! {
-            ended = ended => ended.unwrap_or(Err(Error::Died("keeper"))),
-            () = web::serve(listener, Routes { asks }) => Ok(()),
+            result = result => result.unwrap_or(Err(Error::Died("keeper"))),
+            () = web::serve(listener, Routes { requests }) => Ok(()),
         }
     })
 }
@@ -198,7 +199,7 @@ fn open(directory: &Path, switches: VaultSwitches) -> Result<(Contents, FrameFil
     let mut contents = Contents::new(switches);
     let (file, _) = FrameFile::open(&path, Sync::Always, |frame| {
         for entry in serde_json::Deserializer::from_slice(frame).into_iter() {
-            contents.take(entry.map_err(|e| Error::Damaged {
+            contents.apply(entry.map_err(|e| Error::Damaged {
                 path: path.clone(),
                 offset: 0,
                 what: e.to_string(),
@@ -209,21 +210,21 @@ fn open(directory: &Path, switches: VaultSwitches) -> Result<(Contents, FrameFil
     Ok((contents, file, lock))
 }
 
-/// Decides what is asked, in the order in which it came; answers when that is on disk.
-fn keep(
+/// Processes requests in arrival order, and responds to each batch after syncing it.
+fn process_requests(
     mut contents: Contents,
     mut file: FrameFile,
-    mut asked: mpsc::Receiver<VaultRequest>,
+    mut request_receiver: mpsc::Receiver<VaultRequest>,
 ) -> Result<(), Error> {
     let mut batch = Vec::new();
-    while asked.blocking_recv_many(&mut batch, BATCH_MAX) > 0 {
+    while request_receiver.blocking_recv_many(&mut batch, BATCH_MAX) > 0 {
         let mut frame = Vec::new();
-        // A closure an answer: a read must not show what may yet be lost, so all of them wait.
-        let mut answers: Vec<Box<dyn FnOnce()>> = Vec::new();
-        for ask in batch.drain(..) {
-            match ask {
+        // Reads are deferred too, so that they never return unsynced data.
+        let mut responses: Vec<Box<dyn FnOnce()>> = Vec::new();
+        for request in batch.drain(..) {
+            match request {
                 VaultRequest::Offer(op, key, token, v, constraint, reply) => {
-                    let decided =
+                    let outcome =
                         if constraint == Constraint::Unique && !contents.get(&key).v.is_null() {
                             Err(Refusal::Duplicate)
                         } else {
@@ -231,32 +232,32 @@ fn keep(
                                 .offer(op, key, token, v)
                                 .map_err(|max| Refusal::StaleToken { max })
                         };
-                    if let Ok(entry) = &decided {
+                    if let Ok(entry) = &outcome {
                         frame.extend_from_slice(&line(entry));
                     }
-                    let answer = decided.map(|entry| entry.seq);
-                    answers.push(Box::new(move || _ = reply.send(answer)));
+                    let response = outcome.map(|entry| entry.seq);
+                    responses.push(Box::new(move || _ = reply.send(response)));
                 }
                 VaultRequest::Get(key, reply) => {
-                    let answer = contents.get(&key);
-                    answers.push(Box::new(move || _ = reply.send(answer)));
+                    let response = contents.get(&key);
+                    responses.push(Box::new(move || _ = reply.send(response)));
                 }
                 VaultRequest::Log(reply) => {
-                    let answer = contents.accepted.clone();
-                    answers.push(Box::new(move || _ = reply.send(answer)));
+                    let response = contents.accepted.clone();
+                    responses.push(Box::new(move || _ = reply.send(response)));
                 }
             }
         }
         if !frame.is_empty() {
             file.append(&frame)?;
         }
-        answers.into_iter().for_each(|answer| answer());
+        responses.into_iter().for_each(|response| response());
     }
     Ok(())
 }
 
 struct Routes {
-    asks: mpsc::Sender<VaultRequest>,
+    requests: mpsc::Sender<VaultRequest>,
 }
 
 impl Service for Routes {
@@ -285,10 +286,10 @@ impl Service for Routes {
             }
             "/get" => {
                 let VaultKey { key } = call.parse()?;
-                ok(&self.ask(|reply| VaultRequest::Get(key, reply)).await?)
+                ok(&self.request(|reply| VaultRequest::Get(key, reply)).await?)
             }
             "/log" => {
-                let entries = self.ask(VaultRequest::Log).await?;
+                let entries = self.request(VaultRequest::Log).await?;
                 let (lines, body) = mpsc::channel(16);
                 tokio::spawn(async move {
                     for entry in entries {
@@ -314,7 +315,7 @@ impl Routes {
         constraint: Constraint,
     ) -> Result<Answer, Failure> {
         match self
-            .ask(|reply| VaultRequest::Offer(op, key, token, v, constraint, reply))
+            .request(|reply| VaultRequest::Offer(op, key, token, v, constraint, reply))
             .await?
         {
             Ok(seq) => ok(&VaultAck { seq }),
@@ -327,17 +328,20 @@ impl Routes {
         }
     }
 
-    async fn ask<T>(
+    async fn request<T>(
         &self,
-        ask: impl FnOnce(oneshot::Sender<T>) -> VaultRequest,
+        request: impl FnOnce(oneshot::Sender<T>) -> VaultRequest,
     ) -> Result<T, Failure> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let stopping = || {
             let mut failure = Failure::definite(StatusCode::SERVICE_UNAVAILABLE, "unknown");
             failure.body.definite = false;
             failure.with("the vault is stopping")
         };
-        self.asks.send(ask(reply)).await.map_err(|_| stopping())?;
-        answer.await.map_err(|_| stopping())
+        self.requests
+            .send(request(reply))
+            .await
+            .map_err(|_| stopping())?;
+        response.await.map_err(|_| stopping())
     }
 }

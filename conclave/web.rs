@@ -24,7 +24,7 @@ use tokio::time::Instant;
 /// The largest body that is accepted, in bytes.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// One request, its body read.
+/// A request with its complete body.
 #[derive(Debug)]
 pub struct Call {
     /// GET or POST.
@@ -47,10 +47,10 @@ impl Call {
     }
 }
 
-/// An answer: a whole body, or lines that come one by one.
+/// A response whose body is either complete or a stream of lines.
 pub type Answer = Response<Either<Full<Bytes>, Lines>>;
 
-/// A body whose lines are sent as they come.
+/// A streaming body of lines.
 #[derive(Debug)]
 pub struct Lines(mpsc::Receiver<Bytes>);
 
@@ -68,7 +68,7 @@ impl Body for Lines {
     }
 }
 
-/// An answer other than 200.
+/// A response whose status is not 200.
 #[derive(Debug)]
 pub struct Failure {
     /// The HTTP status.
@@ -91,27 +91,27 @@ impl Failure {
         }
     }
 
-    /// The request makes no sense.
+    /// A 400 response to a malformed request.
     pub fn bad_request(detail: impl Into<String>) -> Failure {
         Failure::definite(StatusCode::BAD_REQUEST, "bad-request").with(detail)
     }
 
-    /// Adds words for people.
+    /// Adds a human-readable explanation.
     pub fn with(mut self, detail: impl Into<String>) -> Failure {
         self.body.detail = Some(detail.into());
         self
     }
 }
 
-/// What answers requests.
+/// A request handler.
 pub trait Service: Send + Sync + 'static {
-    /// Answers one.
+    /// Handles one request.
     fn call(&self, call: Call) -> impl Future<Output = Result<Answer, Failure>> + Send;
 }
 
 /// A 200 with a JSON body.
 pub fn ok<T: Serialize>(body: &T) -> Result<Answer, Failure> {
-    Ok(json(StatusCode::OK, body))
+    Ok(json_response(StatusCode::OK, body))
 }
 
 /// A 200 whose body is JSON lines, sent as they come through `lines`.
@@ -125,12 +125,12 @@ pub fn stream(lines: mpsc::Receiver<Bytes>) -> Result<Answer, Failure> {
 
 /// One JSON line.
 pub fn line<T: Serialize>(body: &T) -> Bytes {
-    let mut bytes = serde_json::to_vec(body).expect("an answer is plain data");
+    let mut bytes = serde_json::to_vec(body).expect("responses serialize to JSON");
     bytes.push(b'\n');
     bytes.into()
 }
 
-fn json<T: Serialize>(status: StatusCode, body: &T) -> Answer {
+fn json_response<T: Serialize>(status: StatusCode, body: &T) -> Answer {
     let mut answer = Response::new(Either::Left(Full::new(line(body))));
     *answer.status_mut() = status;
     answer
@@ -139,8 +139,8 @@ fn json<T: Serialize>(status: StatusCode, body: &T) -> Answer {
     answer
 }
 
-/// How long an address may still be in use by a program that is ending.
-const ENDING: Duration = Duration::from_secs(1);
+/// How long to retry an address that an exiting process may still hold.
+const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Binds an address.
 pub async fn bind(address: &str) -> Result<TcpListener, Error> {
@@ -148,7 +148,10 @@ pub async fn bind(address: &str) -> Result<TcpListener, Error> {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => return Ok(listener),
-            Err(source) if source.kind() == ErrorKind::AddrInUse && begin.elapsed() < ENDING => {
+            Err(source)
+                if source.kind() == ErrorKind::AddrInUse
+                    && begin.elapsed() < BIND_RETRY_TIMEOUT =>
+            {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             Err(source) => {
@@ -161,22 +164,22 @@ pub async fn bind(address: &str) -> Result<TcpListener, Error> {
     }
 }
 
-/// Answers the requests of all who connect; never returns.
+/// Accepts connections and serves their requests; never returns.
 pub async fn serve<S: Service>(listener: TcpListener, service: S) {
     let service = Arc::new(service);
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Out of file descriptors: others will be closed.
+            // Probably out of file descriptors: wait for connections to close.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        // Without it answers wait for the client's delayed acknowledgements; with it refused, too.
+        // Avoids waiting for delayed ACKs. Failure only adds latency.
         let _ = stream.set_nodelay(true);
         let service = Arc::clone(&service);
         tokio::spawn(async move {
-            let handler = service_fn(|request| answer(&*service, request));
+            let handler = service_fn(|request| handle_request(&*service, request));
             let connection = hyper::server::conn::http1::Builder::new();
-            // An error here is a client that went away.
+            // An error only means that the client disconnected.
             let _ = connection
                 .serve_connection(TokioIo::new(stream), handler)
                 .await;
@@ -184,7 +187,10 @@ pub async fn serve<S: Service>(listener: TcpListener, service: S) {
     }
 }
 
-async fn answer<S: Service>(service: &S, request: Request<Incoming>) -> Result<Answer, Infallible> {
+async fn handle_request<S: Service>(
+    service: &S,
+    request: Request<Incoming>,
+) -> Result<Answer, Infallible> {
     let (head, body) = request.into_parts();
     let answer = match Limited::new(body, BODY_BYTES_MAX).collect().await {
         Ok(body) => {
@@ -199,5 +205,5 @@ async fn answer<S: Service>(service: &S, request: Request<Incoming>) -> Result<A
         }
         Err(error) => Err(Failure::bad_request(error.to_string())),
     };
-    Ok(answer.unwrap_or_else(|failure| json(failure.status, &*failure.body)))
+    Ok(answer.unwrap_or_else(|failure| json_response(failure.status, &*failure.body)))
 }

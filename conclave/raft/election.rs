@@ -4,14 +4,14 @@ use super::{Body, Position, Raft, Role};
 
 impl Raft {
     /// Becomes a follower in this term.
-    pub(super) fn follow(&mut self, term: u64, leader: Option<u64>) {
-        self.begin(term);
+    pub(super) fn become_follower(&mut self, term: u64, leader: Option<u64>) {
+        self.reset_for_term(term);
         self.role = Role::Follower;
         self.leader = leader;
     }
 
-    /// Forgets what belonged to a role or to an older term.
-    fn begin(&mut self, term: u64) {
+    /// Enters `term` and resets the leader, timers, votes and read rounds.
+    fn reset_for_term(&mut self, term: u64) {
         if term != self.hard.term {
             self.hard.term = term;
             self.hard.vote = None;
@@ -21,44 +21,44 @@ impl Raft {
         self.since_heartbeat = 0;
         self.votes.clear();
         self.rounds.clear();
-        self.draw_patience();
+        self.randomize_election_timeout();
     }
 
-    /// A leader of this term has spoken: there is no other.
-    pub(super) fn hear_leader(&mut self, leader: u64) {
+    /// Follows the sender of a leader's message in the current term, and resets the election timer.
+    pub(super) fn record_leader_contact(&mut self, leader: u64) {
         if self.role != Role::Follower {
-            self.follow(self.hard.term, Some(leader));
+            self.become_follower(self.hard.term, Some(leader));
         }
         self.leader = Some(leader);
         self.elapsed = 0;
     }
 
-    /// Whether there was a leader within the election timeout. Then nobody else is needed.
-    pub(super) fn hears_leader(&self) -> bool {
+    /// Whether check-quorum is on and a leader was heard from within the election timeout.
+    pub(super) fn has_live_leader(&self) -> bool {
         self.config.check_quorum
             && self.leader.is_some()
             && self.elapsed < self.config.election_ticks
     }
 
-    /// Nobody leads, as far as this node knows: it stands for election, or asks whether it should.
-    pub(super) fn stand(&mut self) {
+    /// Starts a pre-vote round or, without pre-vote, an election.
+    pub(super) fn campaign(&mut self) {
         if self.config.pre_vote {
-            self.begin(self.hard.term);
+            self.reset_for_term(self.hard.term);
             self.role = Role::PreCandidate;
-            self.ask_for_votes(self.hard.term + 1);
+            self.request_votes(self.hard.term + 1);
         } else {
-            self.stand_in_earnest();
+            self.start_election();
         }
     }
 
-    fn stand_in_earnest(&mut self) {
-        self.begin(self.hard.term + 1);
+    fn start_election(&mut self) {
+        self.reset_for_term(self.hard.term + 1);
         self.role = Role::Candidate;
         self.hard.vote = Some(self.config.id);
-        self.ask_for_votes(self.hard.term);
+        self.request_votes(self.hard.term);
     }
 
-    fn ask_for_votes(&mut self, term: u64) {
+    fn request_votes(&mut self, term: u64) {
         let last = self.log.last();
         let others: Vec<u64> = self.followers.keys().copied().collect();
         for id in others {
@@ -66,54 +66,60 @@ impl Raft {
                 Role::PreCandidate => Body::PreVote { last },
                 _ => Body::Vote { last },
             };
-            self.send_in(term, id, body);
+            self.send_with_term(term, id, body);
         }
-        self.count(self.config.id, true, self.role);
+        self.count_vote(self.config.id, true, self.role);
     }
 
-    /// Somebody asks for a vote, or whether there would be one.
-    pub(super) fn vote(&mut self, candidate: u64, term: u64, last: Position, is_question: bool) {
-        let is_free = match self.hard.vote {
+    /// Responds to a vote or pre-vote request.
+    pub(super) fn handle_vote_request(
+        &mut self,
+        candidate: u64,
+        term: u64,
+        last: Position,
+        is_pre_vote: bool,
+    ) {
+        let can_vote = match self.hard.vote {
             Some(vote) => vote == candidate,
             None => self.leader.is_none(),
         };
-        // A question about a later term does not touch the vote in this one.
-        let is_free = is_free || is_question && term > self.hard.term;
-        let granted = is_free && last >= self.log.last();
-        if granted && !is_question {
+        // A pre-vote for a later term is independent of the vote in this term.
+        let can_vote = can_vote || is_pre_vote && term > self.hard.term;
+        let granted = can_vote && last >= self.log.last();
+        if granted && !is_pre_vote {
             self.hard.vote = Some(candidate);
             self.elapsed = 0;
         }
-        // Who refuses tells its own term: the candidate may not know it.
+        // A rejection carries this node's term, which the candidate may not know.
         let term = if granted { term } else { self.hard.term };
-        let answer = match is_question {
+        let response = match is_pre_vote {
             true => Body::PreVoteAnswer { granted },
             false => Body::VoteAnswer { granted },
         };
-        self.send_in(term, candidate, answer);
+        self.send_with_term(term, candidate, response);
     }
 
-    /// Counts an answer to what a node in this role has asked.
-    pub(super) fn count(&mut self, from: u64, granted: bool, asked_as: Role) {
-        if self.role != asked_as {
+    /// Counts a vote or pre-vote response, if the node still has the role that requested it.
+    pub(super) fn count_vote(&mut self, from: u64, granted: bool, requester_role: Role) {
+        if self.role != requester_role {
             return;
         }
         self.votes.entry(from).or_insert(granted);
-        let of_kind = |kind: bool| self.votes.values().filter(|vote| **vote == kind).count();
-        if of_kind(true) >= self.quorum() {
+        let tally = |kind: bool| self.votes.values().filter(|vote| **vote == kind).count();
+        if tally(true) >= self.quorum() {
             match self.role {
-                Role::PreCandidate => self.stand_in_earnest(),
-                _ => self.lead(),
+                Role::PreCandidate => self.start_election(),
+                _ => self.become_leader(),
             }
-        } else if of_kind(false) >= self.quorum() {
-            self.follow(self.hard.term, None);
+        } else if tally(false) >= self.quorum() {
+            self.become_follower(self.hard.term, None);
         }
     }
 
-    fn lead(&mut self) {
-        self.begin(self.hard.term);
+    fn become_leader(&mut self) {
+        self.reset_for_term(self.hard.term);
         self.role = Role::Leader;
         self.leader = Some(self.config.id);
-        self.begin_to_replicate();
+        self.start_replication();
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its place; the first entry of all is 1.
+    /// The log index, from 1.
     pub index: u64,
     /// The term of the leader that appended it.
     pub term: u64,
@@ -17,7 +17,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Where it stands.
+    /// The entry's term and index.
     pub fn position(&self) -> Position {
         Position {
             term: self.term,
@@ -26,18 +26,19 @@ impl Entry {
     }
 }
 
-/// A place in a log. The greater one of two is the more recent one: the term counts first.
+/// The term and index of a log entry. Ordered by term first, so a greater position is more up to
+/// date.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Position {
-    /// The term of the entry that is there.
+    /// The entry's term.
     pub term: u64,
-    /// Its index.
+    /// The entry's index.
     pub index: u64,
 }
 
-/// The entries that are kept.
+/// The log entries since the last compaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Log {
     start: Position,
@@ -53,22 +54,22 @@ impl Log {
         }
     }
 
-    /// The last position before the first entry that is kept.
+    /// The position just before the first retained entry.
     pub fn start(&self) -> Position {
         self.start
     }
 
-    /// The last position of all.
+    /// The position of the last entry, or the start if the log is empty.
     pub fn last(&self) -> Position {
         self.entries.back().map_or(self.start, Entry::position)
     }
 
-    /// The entries that are kept.
+    /// The retained entries.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = &Entry> {
         self.entries.iter()
     }
 
-    /// The term of the entry at an index; `None` beyond the end, and below what is kept.
+    /// The term of the entry at an index; `None` if it is compacted or beyond the end.
     pub fn term(&self, index: u64) -> Option<u64> {
         match index.checked_sub(self.start.index)? {
             0 => Some(self.start.term),
@@ -76,32 +77,32 @@ impl Log {
         }
     }
 
-    /// Whether this log has this very entry, and so all before it.
+    /// Whether the log has an entry with this term and index, and therefore matches up to it.
     pub fn contains(&self, position: Position) -> bool {
         self.term(position.index) == Some(position.term)
     }
 
-    /// The entries from one index to another, both included, as far as they are kept.
+    /// The retained entries in `from..=to`.
     pub fn range(&self, from: u64, to: u64) -> impl Iterator<Item = &Entry> {
-        let place = |index: u64| index.saturating_sub(self.start.index + 1) as usize;
-        let end = place(to + 1).min(self.entries.len());
-        self.entries.range(place(from).min(end)..end)
+        let offset = |index: u64| index.saturating_sub(self.start.index + 1) as usize;
+        let end = offset(to + 1).min(self.entries.len());
+        self.entries.range(offset(from).min(end)..end)
     }
 
-    /// The entries from an index on, as many as fit into so many bytes, at least one.
+    /// The entries from `from` on that fit into `bytes_max`, but at least one.
     pub fn batch(&self, from: u64, bytes_max: usize) -> Vec<Entry> {
         let mut bytes = 0;
         let fitting = self.range(from, self.last().index).take_while(|entry| {
             let is_first = bytes == 0;
-            // Index and term take some bytes, too.
+            // 16 bytes for the index and term.
             bytes += entry.data.len() + 16;
             is_first || bytes <= bytes_max
         });
         fitting.cloned().collect()
     }
 
-    /// The last position up to `limit` at which a log whose entry there is of the limit's term may
-    /// still be the same: terms never fall along a log.
+    /// The last position at which this log may match a log that contains `limit`. Terms never
+    /// decrease along a log, so entries with a higher term cannot match.
     pub fn last_shared(&self, limit: Position) -> Position {
         let mut index = limit.index.min(self.last().index);
         while index > self.start.index && self.term(index).is_some_and(|term| term > limit.term) {
@@ -113,7 +114,7 @@ impl Log {
         }
     }
 
-    /// Appends an entry, which takes the place of what is there and of all that follows.
+    /// Appends an entry, first truncating the log at the entry's index.
     pub fn put(&mut self, entry: Entry) {
         debug_assert!(entry.index > self.start.index && entry.index <= self.last().index + 1);
         let before = (entry.index - self.start.index - 1) as usize;
@@ -121,7 +122,7 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Drops all entries up to an index that is kept.
+    /// Drops the entries up to and including `index`, if that index is in the log.
     pub fn compact(&mut self, index: u64) {
         let Some(term) = self.term(index) else { return };
         self.entries.drain(..(index - self.start.index) as usize);
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_before_and_behind_the_log_are_unknown() {
+    fn indexes_outside_the_log_have_no_term() {
         let mut log = log(&[1, 1, 2, 4]);
         assert_eq!(log.last(), Position { term: 4, index: 4 });
         log.compact(2);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn two_logs_meet_where_terms_allow_it() {
+    fn last_shared_skips_entries_with_higher_terms() {
         let log = log(&[1, 1, 2, 2, 5, 5]);
         let shared = |term, index| log.last_shared(Position { term, index }).index;
         assert_eq!(shared(5, 9), 6);

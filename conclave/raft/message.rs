@@ -8,89 +8,89 @@ use super::log::{Entry, Position};
 /// A message from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Who says it.
+    /// The sender's id.
     pub from: u64,
-    /// To whom.
+    /// The receiver's id.
     pub to: u64,
-    /// The sender's term; that of the election in question where a pre-vote is asked for or given.
+    /// The sender's term; in pre-vote requests and grants, the term of the proposed election.
     pub term: u64,
-    /// What it says.
+    /// The payload.
     pub body: Body,
 }
 
-/// What a message says.
+/// The payload of a Raft message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// "Would you vote for me, if I stood for election?"
+    /// A pre-vote request, which changes no state on the receiver.
     PreVote {
         /// The end of the sender's log.
         last: Position,
     },
-    /// The answer to that; it binds nobody.
+    /// The non-binding response to a pre-vote request.
     PreVoteAnswer {
-        /// Whether it would.
+        /// Whether the sender would vote for the candidate.
         granted: bool,
     },
-    /// "Vote for me."
+    /// A vote request.
     Vote {
         /// The end of the sender's log.
         last: Position,
     },
-    /// The answer to that.
+    /// The response to a vote request.
     VoteAnswer {
         /// Whether the sender voted for the candidate.
         granted: bool,
     },
-    /// The leader's log goes on like this.
+    /// Log entries from the leader (AppendEntries).
     Append {
-        /// The entry before the first of these.
+        /// The position just before `entries`.
         after: Position,
         /// The entries; there may be none.
         entries: Vec<Entry>,
-        /// Up to where the leader knows its log to be committed.
+        /// The leader's commit index.
         commit: u64,
     },
-    /// The sender's log is the leader's up to this index.
+    /// The sender's log matches the leader's up to this index.
     Appended {
         /// The index.
         index: u64,
     },
-    /// The entry before those of an [`Body::Append`] is not in the sender's log.
+    /// The sender rejects a [`Body::Append`], because its log lacks the preceding entry.
     Refused {
         /// The index of that entry.
         after: u64,
-        /// Where the two logs may still be the same.
+        /// The last position at which the two logs may match.
         shared: Position,
     },
-    /// The leader is there.
+    /// The leader's heartbeat.
     Heartbeat {
-        /// What it knows to be committed and the receiver to have.
+        /// The leader's commit index, capped at the receiver's match index.
         commit: u64,
-        /// The number of the last question whether it still leads.
+        /// The leader's latest read round.
         round: u64,
     },
-    /// The sender follows that leader.
+    /// The response to a heartbeat.
     HeartbeatAnswer {
-        /// The number in the heartbeat.
+        /// The heartbeat's read round.
         round: u64,
     },
-    /// What the receiver lacks is not in the leader's log any more.
+    /// The leader's snapshot, for a follower that needs compacted entries.
     Snapshot(Snapshot),
-    /// A leader of an older term spoke to the sender, which cannot follow it.
+    /// Tells a leader of an older term that the sender has a newer one.
     Deposed,
 }
 
-/// The state machine as it is after an entry.
+/// The serialized state machine at a log position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The last entry that is in it.
+    /// The last entry that the snapshot includes.
     pub last: Position,
     /// The state.
     pub data: Bytes,
 }
 
 impl Body {
-    /// Whether only a leader says it.
+    /// Whether only a leader sends this kind of message.
     pub fn is_of_leader(&self) -> bool {
         matches!(
             self,

@@ -4,45 +4,46 @@ use bytes::Bytes;
 
 use super::{Body, Raft, Role, Snapshot};
 
-/// Entries that may be on their way to one follower.
-const ENTRIES_UNDER_WAY: u64 = 8_192;
+/// The maximum number of unacknowledged entries per follower.
+const IN_FLIGHT_ENTRIES_MAX: u64 = 8_192;
 
-/// Another node, as its leader sees it.
+/// The leader's record of one follower's replication progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Follower {
-    /// Up to here its log is known to be the leader's.
+    /// The last index at which the follower's log is known to match.
     matched: u64,
-    /// The next entry to be sent to it.
+    /// The index of the next entry to send.
     next: u64,
-    /// The commit index that it was last told with entries.
-    told: u64,
-    sending: Sending,
-    /// Whether it seems to lack what was sent to it: that may have been lost on the way.
-    doubtful: bool,
-    /// Whether it said anything since the leader last looked whether it has a quorum.
-    heard: bool,
-    /// The last question whether the leader leads that it answered.
+    /// The commit index in the last streamed append.
+    sent_commit: u64,
+    mode: ReplicationMode,
+    /// Whether the follower was behind at its last heartbeat response, so an append may have been
+    /// lost.
+    may_have_lost_entries: bool,
+    /// Whether the follower has responded since the last quorum check.
+    recently_active: bool,
+    /// The latest read round that the follower acknowledged.
     round: u64,
 }
 
-/// How entries are sent.
+/// The replication mode of a follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Sending {
-    /// One message, until it is known where the logs meet.
+enum ReplicationMode {
+    /// Send one append at a time until the match index is known.
     #[default]
     Probing,
-    /// That message is on its way.
+    /// A probe is in flight.
     Waiting,
-    /// As they come.
+    /// Send new entries without waiting for responses.
     Streaming,
-    /// A snapshot that ends at this index is on its way.
+    /// A snapshot that ends at this index is in flight.
     Snapshot(u64),
 }
 
 impl Raft {
-    /// The first thing that a leader does is to append an entry of its term: only with that one
-    /// are those before it committed.
-    pub(super) fn begin_to_replicate(&mut self) {
+    /// Resets follower progress and appends the new leader's empty entry, which commits the entries
+    /// of earlier terms.
+    pub(super) fn start_replication(&mut self) {
         let next = self.log.last().index + 1;
         for follower in self.followers.values_mut() {
             let round = follower.round;
@@ -60,10 +61,11 @@ impl Raft {
     pub(super) fn tick_as_leader(&mut self) {
         if self.elapsed >= self.config.election_ticks {
             self.elapsed = 0;
-            let heard = self.followers.values_mut();
-            let heard = heard.filter_map(|one| std::mem::take(&mut one.heard).then_some(()));
-            if heard.count() + 1 < self.quorum() && self.config.check_quorum {
-                return self.follow(self.hard.term, None);
+            let recently_active = self.followers.values_mut();
+            let recently_active = recently_active
+                .filter_map(|follower| std::mem::take(&mut follower.recently_active).then_some(()));
+            if recently_active.count() + 1 < self.quorum() && self.config.check_quorum {
+                return self.become_follower(self.hard.term, None);
             }
         }
         self.since_heartbeat += 1;
@@ -76,7 +78,7 @@ impl Raft {
         self.since_heartbeat = 0;
         let commit = self.hard.commit;
         let all = self.followers.iter();
-        let all: Vec<(u64, u64)> = all.map(|(id, one)| (*id, one.matched)).collect();
+        let all: Vec<(u64, u64)> = all.map(|(id, follower)| (*id, follower.matched)).collect();
         for (id, matched) in all {
             let commit = commit.min(matched);
             let round = self.round;
@@ -84,35 +86,41 @@ impl Raft {
         }
     }
 
-    /// Asks all whether this node still leads; [`super::Ready::confirmed`] has the answer to this
-    /// number when a quorum has given it.
+    /// Starts a read round and returns its number, which appears in [`super::Ready::confirmed`]
+    /// once a quorum has confirmed leadership.
     pub fn ask_whether_leading(&mut self) -> u64 {
         self.round += 1;
         self.rounds.push((self.round, self.hard.commit));
         self.send_heartbeats();
-        self.confirm();
+        self.confirm_read_rounds();
         self.round
     }
 
-    fn confirm(&mut self) {
-        let of_followers = self.followers.values().map(|one| one.round);
-        let answered = self.reached_by_quorum(of_followers.collect(), self.round);
-        let answers = self.rounds.extract_if(.., |(round, _)| *round <= answered);
-        self.confirmed.extend(answers);
+    fn confirm_read_rounds(&mut self) {
+        let follower_rounds = self.followers.values().map(|follower| follower.round);
+        let acknowledged = self.reached_by_quorum(follower_rounds.collect(), self.round);
+        let confirmed_rounds = self
+            .rounds
+            .extract_if(.., |(round, _)| *round <= acknowledged);
+        self.confirmed.extend(confirmed_rounds);
     }
 
-    /// The highest number that a quorum has got to, this node with its own included.
+    /// The highest value that a quorum has reached, given the followers' values and this node's.
     fn reached_by_quorum(&self, mut numbers: Vec<u64>, own: u64) -> u64 {
         numbers.push(own);
-        numbers.sort_unstable_by(|one, other| other.cmp(one));
+        numbers.sort_unstable_by(|follower, other| other.cmp(follower));
         numbers[self.quorum() - 1]
     }
 
     pub(super) fn advance_commit(&mut self) {
-        let matched = self.followers.values().map(|one| one.matched).collect();
+        let matched = self
+            .followers
+            .values()
+            .map(|follower| follower.matched)
+            .collect();
         let index = self.reached_by_quorum(matched, self.saved);
-        // Entries of older terms are committed only with one of this term: until then another node
-        // may still be elected that does not have them.
+        // Entries of older terms are committed only together with one of this term; until then, a
+        // node without them could be elected.
         if index <= self.hard.commit || self.log.term(index) != Some(self.hard.term) {
             return;
         }
@@ -122,8 +130,8 @@ impl Raft {
         self.hard.commit = index;
     }
 
-    /// A follower has answered.
-    pub(super) fn hear_follower(&mut self, from: u64, body: &Body) {
+    /// Updates a follower's progress from its response.
+    pub(super) fn handle_follower_response(&mut self, from: u64, body: &Body) {
         let (last, shared) = (
             self.log.last().index,
             match body {
@@ -131,57 +139,59 @@ impl Raft {
                 _ => 0,
             },
         );
-        let Some(one) = self
+        let Some(follower) = self
             .followers
             .get_mut(&from)
             .filter(|_| self.role == Role::Leader)
         else {
             return;
         };
-        one.heard = true;
+        follower.recently_active = true;
         match *body {
             Body::Appended { index } => {
-                one.next = one.next.max(index + 1);
-                one.matched = one.matched.max(index);
-                one.sending = match one.sending {
-                    Sending::Snapshot(end) if one.matched < end => one.sending,
+                follower.next = follower.next.max(index + 1);
+                follower.matched = follower.matched.max(index);
+                follower.mode = match follower.mode {
+                    ReplicationMode::Snapshot(end) if follower.matched < end => follower.mode,
                     _ => {
-                        if one.sending != Sending::Streaming {
-                            one.next = one.matched + 1;
+                        if follower.mode != ReplicationMode::Streaming {
+                            follower.next = follower.matched + 1;
                         }
-                        Sending::Streaming
+                        ReplicationMode::Streaming
                     }
                 };
                 self.advance_commit();
             }
             Body::Refused { after, .. } => {
                 // The follower lost entries that it had acknowledged, for example with its disk.
-                if shared < one.matched {
-                    one.matched = 0;
+                if shared < follower.matched {
+                    follower.matched = 0;
                 }
-                let is_old = match one.sending {
-                    Sending::Streaming => after <= one.matched,
-                    Sending::Snapshot(_) => true,
-                    Sending::Probing | Sending::Waiting => after + 1 != one.next,
+                let is_old = match follower.mode {
+                    ReplicationMode::Streaming => after <= follower.matched,
+                    ReplicationMode::Snapshot(_) => true,
+                    ReplicationMode::Probing | ReplicationMode::Waiting => {
+                        after + 1 != follower.next
+                    }
                 };
                 if !is_old {
-                    one.next = after.min(shared + 1).max(one.matched + 1);
-                    one.sending = Sending::Probing;
+                    follower.next = after.min(shared + 1).max(follower.matched + 1);
+                    follower.mode = ReplicationMode::Probing;
                 }
             }
             Body::HeartbeatAnswer { round } => {
-                one.round = one.round.max(round);
-                if one.sending == Sending::Waiting {
-                    one.sending = Sending::Probing;
+                follower.round = follower.round.max(round);
+                if follower.mode == ReplicationMode::Waiting {
+                    follower.mode = ReplicationMode::Probing;
                 }
-                one.doubtful = one.matched < last;
-                self.confirm();
+                follower.may_have_lost_entries = follower.matched < last;
+                self.confirm_read_rounds();
             }
             _ => {}
         }
     }
 
-    /// Sends each follower what it lacks.
+    /// Sends each follower its missing entries.
     pub(super) fn send_entries(&mut self) {
         let all: Vec<u64> = self.followers.keys().copied().collect();
         for id in all {
@@ -192,42 +202,42 @@ impl Raft {
     /// Sends one message. Returns whether there may be more to send.
     fn send_entries_to(&mut self, id: u64) -> bool {
         let (last, commit) = (self.log.last().index, self.hard.commit);
-        let Some(one) = self.followers.get_mut(&id) else {
+        let Some(follower) = self.followers.get_mut(&id) else {
             return false;
         };
-        let is_due = match one.sending {
-            Sending::Probing => true,
-            Sending::Streaming => {
-                let under_way = one.next - one.matched - 1;
-                one.next <= last && under_way < ENTRIES_UNDER_WAY
-                    || one.told < commit.min(one.next - 1)
-                    || one.doubtful
+        let is_due = match follower.mode {
+            ReplicationMode::Probing => true,
+            ReplicationMode::Streaming => {
+                let in_flight = follower.next - follower.matched - 1;
+                follower.next <= last && in_flight < IN_FLIGHT_ENTRIES_MAX
+                    || follower.sent_commit < commit.min(follower.next - 1)
+                    || follower.may_have_lost_entries
             }
-            Sending::Waiting | Sending::Snapshot(_) => false,
+            ReplicationMode::Waiting | ReplicationMode::Snapshot(_) => false,
         };
         if !is_due {
             return false;
         }
-        let Some(term) = self.log.term(one.next - 1) else {
-            // It is not in the log any more. Who says nothing could not take a snapshot either.
-            if one.heard {
-                one.sending = Sending::Snapshot(self.log.start().index);
+        let Some(term) = self.log.term(follower.next - 1) else {
+            // The entries were compacted. Send a snapshot, but only to a responsive follower.
+            if follower.recently_active {
+                follower.mode = ReplicationMode::Snapshot(self.log.start().index);
                 self.snapshots_for.push(id);
             }
             return false;
         };
         let after = super::Position {
             term,
-            index: one.next - 1,
+            index: follower.next - 1,
         };
-        let entries = self.log.batch(one.next, self.config.message_bytes_max);
-        let is_streaming = one.sending == Sending::Streaming;
-        one.doubtful = false;
+        let entries = self.log.batch(follower.next, self.config.message_bytes_max);
+        let is_streaming = follower.mode == ReplicationMode::Streaming;
+        follower.may_have_lost_entries = false;
         if is_streaming {
-            one.next += entries.len() as u64;
-            one.told = commit;
+            follower.next += entries.len() as u64;
+            follower.sent_commit = commit;
         } else {
-            one.sending = Sending::Waiting;
+            follower.mode = ReplicationMode::Waiting;
         }
         let body = Body::Append {
             after,
@@ -240,31 +250,31 @@ impl Raft {
 
     /// Sends a snapshot to a node that [`super::Ready::snapshots_for`] names.
     pub fn send_snapshot(&mut self, to: u64, snapshot: Snapshot) {
-        if let Some(one) = self.followers.get_mut(&to) {
-            one.sending = Sending::Snapshot(snapshot.last.index);
+        if let Some(follower) = self.followers.get_mut(&to) {
+            follower.mode = ReplicationMode::Snapshot(snapshot.last.index);
             self.send(to, Body::Snapshot(snapshot));
         }
     }
 
-    /// A snapshot has left for that node, or could not.
+    /// Reports whether sending a snapshot to a follower succeeded.
     pub fn snapshot_sent(&mut self, to: u64, is_sent: bool) {
-        if let Some(one) = self.followers.get_mut(&to)
-            && let Sending::Snapshot(end) = one.sending
+        if let Some(follower) = self.followers.get_mut(&to)
+            && let ReplicationMode::Snapshot(end) = follower.mode
         {
             let from = if is_sent { end } else { 0 };
-            one.next = one.matched.max(from) + 1;
-            // Its next answer to a heartbeat says that it is there.
-            one.sending = Sending::Waiting;
+            follower.next = follower.matched.max(from) + 1;
+            // Probing resumes at the follower's next heartbeat response.
+            follower.mode = ReplicationMode::Waiting;
         }
     }
 
-    /// Messages to that node are being lost.
+    /// Reports that a message to a follower was dropped, which stops streaming to it.
     pub fn unreachable(&mut self, id: u64) {
-        if let Some(one) = self.followers.get_mut(&id)
-            && one.sending == Sending::Streaming
+        if let Some(follower) = self.followers.get_mut(&id)
+            && follower.mode == ReplicationMode::Streaming
         {
-            one.next = one.matched + 1;
-            one.sending = Sending::Waiting;
+            follower.next = follower.matched + 1;
+            follower.mode = ReplicationMode::Waiting;
         }
     }
 }

@@ -12,44 +12,44 @@ use super::*;
 
 const ELECTION_TICKS: u32 = 10;
 
-/// What a node does wrong when it comes back.
+/// A seeded bug that takes effect when a node restarts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mistake {
+enum Bug {
     None,
-    /// It has forgotten for whom it voted.
+    /// The node loses its vote.
     ForgetsVote,
-    /// It has lost the end of its log.
+    /// The node loses its last two log entries.
     LosesEntries,
 }
 
 struct Node {
-    /// None while it is down.
+    /// `None` while the node is down.
     raft: Option<Raft>,
     log: Log,
     hard: HardState,
     snapshot: Option<Snapshot>,
-    /// What had been decided when it asked whether it leads.
-    asked: BTreeMap<u64, u64>,
+    /// The number of committed entries at the start of each read round.
+    read_rounds: BTreeMap<u64, u64>,
 }
 
-struct World {
+struct Simulation {
     random: StdRng,
     nodes: Vec<Node>,
     network: Vec<Message>,
-    cut: BTreeSet<(u64, u64)>,
-    decided: Vec<Entry>,
+    partitioned: BTreeSet<(u64, u64)>,
+    committed_entries: Vec<Entry>,
     leaders: BTreeMap<u64, u64>,
     pre_vote: bool,
     check_quorum: bool,
-    mistake: Mistake,
+    bug: Bug,
 }
 
-fn check(holds: bool, what: impl FnOnce() -> String) -> Result<(), String> {
+fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), String> {
     holds.then_some(()).ok_or_else(what)
 }
 
-impl World {
-    fn new(seed: u64, mistake: Mistake) -> World {
+impl Simulation {
+    fn new(seed: u64, bug: Bug) -> Simulation {
         let mut random = StdRng::seed_from_u64(seed);
         let size = [1, 3, 3, 3, 5][random.random_range(0..5)];
         let node = || Node {
@@ -57,21 +57,21 @@ impl World {
             log: Log::default(),
             hard: HardState::default(),
             snapshot: None,
-            asked: BTreeMap::new(),
+            read_rounds: BTreeMap::new(),
         };
-        let mut world = World {
+        let mut simulation = Simulation {
             nodes: (0..size).map(|_| node()).collect(),
             network: Vec::new(),
-            cut: BTreeSet::new(),
-            decided: Vec::new(),
+            partitioned: BTreeSet::new(),
+            committed_entries: Vec::new(),
             leaders: BTreeMap::new(),
             pre_vote: random.random(),
             check_quorum: random.random(),
-            mistake,
+            bug,
             random,
         };
-        (0..size).for_each(|at| world.start(at));
-        world
+        (0..size).for_each(|at| simulation.start(at));
+        simulation
     }
 
     fn start(&mut self, at: usize) {
@@ -87,9 +87,9 @@ impl World {
             seed: self.random.random(),
         };
         let node = &mut self.nodes[at];
-        match self.mistake {
-            Mistake::ForgetsVote => node.hard.vote = None,
-            Mistake::LosesEntries => {
+        match self.bug {
+            Bug::ForgetsVote => node.hard.vote = None,
+            Bug::LosesEntries => {
                 let kept = node
                     .log
                     .last()
@@ -104,20 +104,20 @@ impl World {
                 node.log = log;
                 node.hard.commit = node.hard.commit.min(kept);
             }
-            Mistake::None => {}
+            Bug::None => {}
         }
         let applied = node
             .snapshot
             .as_ref()
             .map_or(0, |snapshot| snapshot.last.index);
-        node.asked.clear();
+        node.read_rounds.clear();
         node.raft = Some(Raft::new(config, node.log.clone(), node.hard, applied));
     }
 
-    fn post(&mut self, messages: Vec<Message>) {
+    fn enqueue_messages(&mut self, messages: Vec<Message>) {
         for message in messages {
-            if self.cut.contains(&(message.from, message.to)) {
-                self.lose(&message);
+            if self.partitioned.contains(&(message.from, message.to)) {
+                self.report_dropped(&message);
                 continue;
             }
             if self.random.random_bool(0.02) {
@@ -127,31 +127,32 @@ impl World {
         }
     }
 
-    /// Whoever carries messages notices that one is lost.
-    fn lose(&mut self, message: &Message) {
+    /// Notifies the sender that a message was dropped.
+    fn report_dropped(&mut self, message: &Message) {
         if let Some(raft) = &mut self.nodes[message.from as usize - 1].raft {
             raft.unreachable(message.to);
             raft.snapshot_sent(message.to, false);
         }
     }
 
-    /// Does what a node wants done; it may crash in the middle.
-    fn settle(&mut self, at: usize, may_crash: bool) -> Result<(), String> {
+    /// Processes a node's pending Raft work. With `may_crash`, the node may crash before persisting
+    /// it.
+    fn process_ready(&mut self, at: usize, may_crash: bool) -> Result<(), String> {
         loop {
             let node = &mut self.nodes[at];
             let Some(ready) = node.raft.as_mut().and_then(Raft::ready) else {
-                return self.look(at);
+                return self.check_one_leader_per_term(at);
             };
-            self.post(ready.messages);
+            self.enqueue_messages(ready.messages);
             if may_crash && self.random.random_bool(0.002) {
                 self.nodes[at].raft = None;
                 return Ok(());
             }
             let node = &mut self.nodes[at];
             for (round, index) in ready.confirmed {
-                let floor = node.asked.remove(&round).unwrap_or(0);
-                check(index >= floor, || {
-                    format!("a read at {index} after {floor} was decided")
+                let floor = node.read_rounds.remove(&round).unwrap_or(0);
+                ensure(index >= floor, || {
+                    format!("a read at {index} after {floor} was committed")
                 })?;
             }
             if let Some(snapshot) = ready.snapshot {
@@ -159,16 +160,16 @@ impl World {
                 node.snapshot = Some(snapshot);
             }
             for entry in ready.committed {
-                let place = entry.index as usize - 1;
-                match self.decided.get(place) {
-                    Some(decided) => check(*decided == entry, || {
-                        format!("{entry:?} was applied where {decided:?} was")
+                let offset = entry.index as usize - 1;
+                match self.committed_entries.get(offset) {
+                    Some(committed_entries) => ensure(*committed_entries == entry, || {
+                        format!("{entry:?} was applied where {committed_entries:?} was")
                     })?,
                     None => {
-                        check(place == self.decided.len(), || {
+                        ensure(offset == self.committed_entries.len(), || {
                             "a hole in the log".to_owned()
                         })?;
-                        self.decided.push(entry);
+                        self.committed_entries.push(entry);
                     }
                 }
             }
@@ -185,19 +186,18 @@ impl World {
                     None => raft.snapshot_sent(id, false),
                 }
             }
-            self.post(ready.messages_after);
+            self.enqueue_messages(ready.messages_after);
         }
     }
 
-    /// Looks who leads.
-    fn look(&mut self, at: usize) -> Result<(), String> {
+    fn check_one_leader_per_term(&mut self, at: usize) -> Result<(), String> {
         let Some(raft) = &self.nodes[at].raft else {
             return Ok(());
         };
         if raft.role() == Role::Leader {
             let id = at as u64 + 1;
             let first = *self.leaders.entry(raft.term()).or_insert(id);
-            check(first == id, || {
+            ensure(first == id, || {
                 format!("{first} and {id} lead in term {}", raft.term())
             })?;
         }
@@ -210,7 +210,7 @@ impl World {
         let is_snapshot = matches!(message.body, Body::Snapshot(_));
         if let Some(raft) = &mut self.nodes[at].raft {
             raft.step(message);
-            self.settle(at, may_crash)?;
+            self.process_ready(at, may_crash)?;
         }
         if is_snapshot && let Some(raft) = &mut self.nodes[sender].raft {
             raft.snapshot_sent(at as u64 + 1, true);
@@ -245,7 +245,7 @@ impl World {
                 if let Some(raft) = &mut self.nodes[at].raft {
                     raft.tick();
                 }
-                self.settle(at, true)?;
+                self.process_ready(at, true)?;
             }
             850..930 => {
                 let data: [u8; 8] = self.random.random();
@@ -254,37 +254,38 @@ impl World {
                 {
                     let _ = raft.propose(Bytes::copy_from_slice(&data));
                 }
-                self.settle(at, true)?;
+                self.process_ready(at, true)?;
             }
             930..950 => {
-                let decided = self.decided.len() as u64;
+                let committed_entries = self.committed_entries.len() as u64;
                 let node = &mut self.nodes[at];
                 if let Some(raft) = node.raft.as_mut().filter(|raft| raft.may_read()) {
-                    node.asked.insert(raft.ask_whether_leading(), decided);
+                    node.read_rounds
+                        .insert(raft.ask_whether_leading(), committed_entries);
                 }
-                self.settle(at, true)?;
+                self.process_ready(at, true)?;
             }
             950..955 => self.nodes[at].raft = None,
             955..975 if self.nodes[at].raft.is_none() => self.start(at),
             975..980 => {
                 let other = self.random.random_range(0..size) as u64 + 1;
-                self.cut.insert((at as u64 + 1, other));
+                self.partitioned.insert((at as u64 + 1, other));
             }
-            980..984 => self.cut.clear(),
+            980..984 => self.partitioned.clear(),
             984..990 => self.take_snapshot(at),
             990..995 if !self.network.is_empty() => {
                 let picked = self.random.random_range(0..self.network.len());
                 let lost = self.network.remove(picked);
-                self.lose(&lost);
+                self.report_dropped(&lost);
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Everything works again: there must be a leader, and all must get to the same place.
-    fn recover(&mut self) -> Result<(), String> {
-        self.cut.clear();
+    /// Heals all faults, then checks that a new entry is committed and applied on every node.
+    fn heal_and_check_recovery(&mut self) -> Result<(), String> {
+        self.partitioned.clear();
         for at in 0..self.nodes.len() {
             if self.nodes[at].raft.is_none() {
                 self.start(at);
@@ -292,61 +293,68 @@ impl World {
         }
         for round in 0..40 * ELECTION_TICKS {
             for at in 0..self.nodes.len() {
-                let raft = self.nodes[at].raft.as_mut().expect("all run");
+                let raft = self.nodes[at]
+                    .raft
+                    .as_mut()
+                    .expect("all nodes were started");
                 raft.tick();
                 if round == 30 * ELECTION_TICKS && raft.role() == Role::Leader {
                     let _ = raft.propose(Bytes::from_static(b"the last"));
                 }
-                self.settle(at, false)?;
+                self.process_ready(at, false)?;
             }
-            // What is sent now arrives in time.
+            // Deliver every message within the same tick.
             for message in std::mem::take(&mut self.network) {
                 self.deliver(message, false)?;
             }
         }
-        let last = self.decided.last().map(|entry| entry.data.clone());
-        check(last.as_deref() == Some(b"the last"), || {
-            "nothing is decided any more".to_owned()
+        let last = self
+            .committed_entries
+            .last()
+            .map(|entry| entry.data.clone());
+        ensure(last.as_deref() == Some(b"the last"), || {
+            "the final entry was not committed".to_owned()
         })?;
         for node in &self.nodes {
             let applied = node.raft.as_ref().map_or(0, Raft::applied);
-            check(applied == self.decided.len() as u64, || {
-                "a node was left behind".to_owned()
+            ensure(applied == self.committed_entries.len() as u64, || {
+                "a node did not catch up".to_owned()
             })?;
         }
         Ok(())
     }
 }
 
-fn run(seed: u64, mistake: Mistake) -> Result<(), String> {
+fn run(seed: u64, bug: Bug) -> Result<(), String> {
     let run = || {
-        let mut world = World::new(seed, mistake);
+        let mut simulation = Simulation::new(seed, bug);
         for _ in 0..3000 {
-            world.step()?;
+            simulation.step()?;
         }
-        world.recover()
+        simulation.heal_and_check_recovery()
     };
-    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("it panicked".to_owned()))
+    catch_unwind(AssertUnwindSafe(run))
+        .unwrap_or_else(|_| Err("the simulation panicked".to_owned()))
 }
 
-fn number(variable: &str, otherwise: u64) -> u64 {
+fn env_number(variable: &str, default: u64) -> u64 {
     let text = std::env::var(variable);
-    text.map_or(otherwise, |text| text.parse().expect("a number"))
+    text.map_or(default, |text| text.parse().expect("a number"))
 }
 
 #[test]
-fn every_promise_is_kept_whatever_happens() {
-    for seed in 0..number("CONCLAVE_SIMULATIONS", 60) {
-        if let Err(broken) = run(seed, Mistake::None) {
-            panic!("seed {seed}: {broken}");
+fn invariants_hold_under_random_faults() {
+    for seed in 0..env_number("CONCLAVE_SIMULATIONS", 60) {
+        if let Err(violation) = run(seed, Bug::None) {
+            panic!("seed {seed}: {violation}");
         }
     }
 }
 
 #[test]
-fn planted_mistakes_are_found() {
-    for mistake in [Mistake::ForgetsVote, Mistake::LosesEntries] {
-        let found = (0..400).any(|seed| run(seed, mistake).is_err());
-        assert!(found, "nobody noticed");
+fn the_simulation_detects_seeded_bugs() {
+    for bug in [Bug::ForgetsVote, Bug::LosesEntries] {
+        let found = (0..400).any(|seed| run(seed, bug).is_err());
+        assert!(found, "the seeded bug was not detected");
     }
 }

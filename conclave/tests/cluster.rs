@@ -1,7 +1,7 @@
 //! Tests registers and sets while leaders are killed, paused and partitioned: no acknowledged write
 //! is lost, no read is stale, and terms never decrease.
 
-use crate::support::{Cluster, DEADLINE, try_call, until};
+use crate::support::{Cluster, DEADLINE, poll_until, try_call};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -43,8 +43,12 @@ async fn a_cluster_elects_a_leader_and_serves() {
     cluster.converged().await;
 }
 
-/// Adds elements to a set as fast as it can until told to stop; returns those acknowledged.
-async fn add(addresses: Vec<String>, writer: u64, stop: watch::Receiver<bool>) -> Vec<u64> {
+/// Adds elements to a set until `stop` is set, and returns the acknowledged elements.
+async fn add_until_stopped(
+    addresses: Vec<String>,
+    writer: u64,
+    stop: watch::Receiver<bool>,
+) -> Vec<u64> {
     let mut acknowledged = Vec::new();
     let mut addresses = addresses.iter().cycle();
     let mut leader = addresses.next().unwrap();
@@ -69,7 +73,7 @@ async fn killing_leaders_under_load_loses_nothing() {
         .collect();
     let (stop, stopped) = watch::channel(false);
     let writers: Vec<_> = (0..4)
-        .map(|w| tokio::spawn(add(addresses.clone(), w, stopped.clone())))
+        .map(|w| tokio::spawn(add_until_stopped(addresses.clone(), w, stopped.clone())))
         .collect();
     let mut terms = [0; 3];
     for _ in 0..4 {
@@ -77,7 +81,7 @@ async fn killing_leaders_under_load_loses_nothing() {
         let before = cluster.status(leader).await.unwrap()["applied"]
             .as_u64()
             .unwrap();
-        until("the writers write", async || {
+        poll_until("the writers write", async || {
             (cluster.status(leader).await?["applied"].as_u64()? > before + 50).then_some(())
         })
         .await;
@@ -85,7 +89,7 @@ async fn killing_leaders_under_load_loses_nothing() {
         cluster.leader_among(&cluster.others(leader)).await;
         cluster.nodes[leader].start();
         for (node, term) in terms.iter_mut().enumerate() {
-            let now = until("every node answers", async || cluster.status(node).await).await;
+            let now = poll_until("every node answers", async || cluster.status(node).await).await;
             let now = now["term"].as_u64().unwrap();
             assert!(
                 now >= *term,
@@ -114,11 +118,11 @@ async fn killing_leaders_under_load_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_whole_cluster_can_be_killed_and_comes_back() {
+async fn writes_survive_killing_all_nodes() {
     let mut cluster = Cluster::start(3, &[]).await;
     for round in 0..3 {
         let put = json!({"key": format!("k{round}"), "value": round});
-        cluster.lead("/kv/put", put).await.ok();
+        cluster.call_leader("/kv/put", put).await.ok();
         let term = cluster.status(0).await.unwrap()["term"].as_u64().unwrap();
         cluster.nodes.iter_mut().for_each(|node| node.kill());
         cluster.nodes.iter_mut().for_each(|node| node.start());
@@ -130,23 +134,23 @@ async fn a_whole_cluster_can_be_killed_and_comes_back() {
         );
         for old in 0..=round {
             let get = json!({"key": format!("k{old}")});
-            assert_eq!(cluster.lead("/kv/get", get).await.ok()["value"], old);
+            assert_eq!(cluster.call_leader("/kv/get", get).await.ok()["value"], old);
         }
     }
 }
 
 #[tokio::test]
-async fn a_leader_that_wakes_up_neither_reads_nor_grants() {
+async fn a_resumed_stale_leader_refuses_requests() {
     let cluster = Cluster::start(3, &[]).await;
     for round in 0..3 {
         cluster
-            .lead("/kv/put", json!({"key": "a", "value": round}))
+            .call_leader("/kv/put", json!({"key": "a", "value": round}))
             .await
             .ok();
         let leader = cluster.leader().await;
         cluster.nodes[leader].signal(Signal::SIGSTOP);
         // These requests wait in the stopped leader's sockets.
-        let asked: Vec<_> = ["/kv/get", "/kv/put", "/lock/acquire"]
+        let request: Vec<_> = ["/kv/get", "/kv/put", "/lock/acquire"]
             .into_iter()
             .map(|path| {
                 let body = match path {
@@ -161,17 +165,17 @@ async fn a_leader_that_wakes_up_neither_reads_nor_grants() {
         let others = cluster.others(leader);
         let next = cluster.leader_among(&others).await;
         let put = json!({"key": "a", "value": round + 100});
-        let put = until("the new leader writes", async || {
+        let put = poll_until("the new leader writes", async || {
             let reply = cluster.try_call(next, "/kv/put", put.clone()).await?;
             reply.is_ok().then_some(reply)
         });
         put.await;
         cluster.nodes[leader].signal(Signal::SIGCONT);
-        for asked in asked {
-            let reply = asked.await.unwrap().expect("the old leader answers");
+        for request in request {
+            let reply = request.await.unwrap().expect("the old leader answers");
             assert!([421, 503].contains(&reply.status), "{reply:?}");
         }
-        let get = cluster.lead("/kv/get", json!({"key": "a"})).await;
+        let get = cluster.call_leader("/kv/get", json!({"key": "a"})).await;
         assert_eq!(get.ok()["value"], round + 100);
     }
 }
@@ -181,7 +185,7 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
     let cluster = Cluster::start(3, &["--request-timeout-ms", "1500"]).await;
     let leader = cluster.leader().await;
     cluster
-        .lead("/kv/put", json!({"key": "a", "value": 0}))
+        .call_leader("/kv/put", json!({"key": "a", "value": 0}))
         .await
         .ok();
     cluster.isolate(leader, true);
@@ -195,7 +199,7 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
         [421, 503].contains(&read.status) && read.body["definite"] == true,
         "{read:?}"
     );
-    until("the leader steps down", async || {
+    poll_until("the leader steps down", async || {
         (cluster.status(leader).await?["role"] != "leader").then_some(())
     })
     .await;
@@ -204,12 +208,12 @@ async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
     cluster.isolate(leader, false);
     let converged = cluster.converged().await;
     assert_eq!(converged["kv"]["a"]["value"], 0);
-    // Pre-vote: the return of the isolated node disturbs nobody.
+    // With pre-vote, the rejoining node does not force a new term.
     assert_eq!(cluster.status(leader).await.unwrap()["term"], term);
 }
 
 #[tokio::test]
-async fn a_write_that_lost_its_place_fails_definitely() {
+async fn a_superseded_write_fails_definitely() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     cluster.isolate(leader, true);
@@ -224,7 +228,7 @@ async fn a_write_that_lost_its_place_fails_definitely() {
 }
 
 #[tokio::test]
-async fn a_node_that_missed_too_much_gets_a_snapshot() {
+async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "200"]).await;
     let leader = cluster.leader().await;
     let behind = cluster.others(leader)[0];
@@ -253,18 +257,21 @@ async fn a_node_that_missed_too_much_gets_a_snapshot() {
             .log()
             .contains("installing the leader's snapshot")
     );
-    // Kill it at once and let it come back from what it has.
+    // Kill the node right away: it must recover from the installed snapshot.
     cluster.nodes[behind].kill();
     cluster.nodes[behind].start();
-    assert_eq!(strip(&cluster.converged().await), strip(&converged));
+    assert_eq!(
+        without_applied_index(&cluster.converged().await),
+        without_applied_index(&converged)
+    );
     let log = std::fs::metadata(cluster.data(leader).join("log"))
         .unwrap()
         .len();
     assert!(log < 1 << 20, "the log has grown to {log} bytes");
 }
 
-/// A dump without its log index, which a change of leader moves.
-fn strip(dump: &Value) -> Value {
+/// A dump without its applied index, which a leader change advances.
+fn without_applied_index(dump: &Value) -> Value {
     let mut dump = dump.clone();
     dump["applied"] = Value::Null;
     dump

@@ -1,18 +1,18 @@
 //! Tests sessions, locks and fencing tokens: session lifetime, and lock ownership across leader
 //! changes.
 
-use crate::support::{Cluster, DEADLINE, try_call, until};
+use crate::support::{Cluster, DEADLINE, poll_until, try_call};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// More than an election and a scheduler under load need together.
+/// An upper bound on an election plus scheduling delays under load.
 const SLACK: Duration = Duration::from_secs(5);
 
-async fn open(cluster: &Cluster, ttl_ms: u64) -> u64 {
+async fn open_session(cluster: &Cluster, ttl_ms: u64) -> u64 {
     let opened = cluster
-        .lead("/session/open", json!({"ttl_ms": ttl_ms}))
+        .call_leader("/session/open", json!({"ttl_ms": ttl_ms}))
         .await;
     opened.ok()["session"].as_u64().unwrap()
 }
@@ -22,25 +22,25 @@ async fn a_session_lives_for_its_ttl_and_not_much_longer() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.leader().await;
     let ttl = Duration::from_millis(1000);
-    let asked = Instant::now();
-    let first = open(&cluster, 1000).await;
+    let requested = Instant::now();
+    let first = open_session(&cluster, 1000).await;
     let token = cluster
-        .lead("/lock/acquire", json!({"key": "L", "session": first}))
+        .call_leader("/lock/acquire", json!({"key": "L", "session": first}))
         .await;
     let token = token.ok()["token"].as_u64().unwrap();
     let renewed = Instant::now();
     cluster
-        .lead("/session/renew", json!({"session": first}))
+        .call_leader("/session/renew", json!({"session": first}))
         .await
         .ok();
     assert!(
-        asked.elapsed() < ttl,
+        requested.elapsed() < ttl,
         "this machine is too slow for the test"
     );
-    let second = open(&cluster, 60_000).await;
-    let granted = until("the session is over", async || {
+    let second = open_session(&cluster, 60_000).await;
+    let granted = poll_until("the session is over", async || {
         let reply = cluster
-            .lead("/lock/acquire", json!({"key": "L", "session": second}))
+            .call_leader("/lock/acquire", json!({"key": "L", "session": second}))
             .await;
         match reply.error() {
             "held" => {
@@ -57,33 +57,37 @@ async fn a_session_lives_for_its_ttl_and_not_much_longer() {
     assert!(lived < ttl + SLACK, "it lived for {lived:?}");
     assert!(granted > token);
     let late = cluster
-        .lead("/session/renew", json!({"session": first}))
+        .call_leader("/session/renew", json!({"session": first}))
         .await;
     assert_eq!((late.status, late.error()), (404, "no-session"));
     let release = json!({"key": "L", "session": first, "token": token});
-    let release = cluster.lead("/lock/release", release).await;
+    let release = cluster.call_leader("/lock/release", release).await;
     assert_eq!((release.status, release.error()), (409, "not-holder"));
 }
 
 #[tokio::test]
-async fn tokens_grow_over_changes_of_leader_and_a_renewed_session_survives_them() {
+async fn tokens_increase_and_sessions_survive_across_leader_changes() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let keeper = open(&cluster, 10_000).await;
+    let keeper = open_session(&cluster, 10_000).await;
     let held = cluster
-        .lead("/lock/acquire", json!({"key": "kept", "session": keeper}))
+        .call_leader("/lock/acquire", json!({"key": "kept", "session": keeper}))
         .await;
     let held = held.ok()["token"].as_u64().unwrap();
     let mut last = held;
     for round in 0..3 {
-        let session = open(&cluster, 60_000).await;
+        let session = open_session(&cluster, 60_000).await;
         let acquire = json!({"key": "L", "session": session});
-        let token = cluster.lead("/lock/acquire", acquire.clone()).await.ok()["token"].clone();
+        let token = cluster
+            .call_leader("/lock/acquire", acquire.clone())
+            .await
+            .ok()["token"]
+            .clone();
         let token = token.as_u64().unwrap();
         assert!(token > last, "token {token} after {last}");
         last = token;
         // The session that holds the lock gets the same token again.
         assert_eq!(
-            cluster.lead("/lock/acquire", acquire).await.ok()["token"],
+            cluster.call_leader("/lock/acquire", acquire).await.ok()["token"],
             token
         );
         let leader = cluster.leader().await;
@@ -91,23 +95,25 @@ async fn tokens_grow_over_changes_of_leader_and_a_renewed_session_survives_them(
         cluster.leader_among(&cluster.others(leader)).await;
         cluster.nodes[leader].start();
         cluster
-            .lead("/session/renew", json!({"session": keeper}))
+            .call_leader("/session/renew", json!({"session": keeper}))
             .await
             .ok();
         let release = match round % 2 {
             0 => {
                 cluster
-                    .lead("/session/close", json!({"session": session}))
+                    .call_leader("/session/close", json!({"session": session}))
                     .await
             }
             _ => {
                 let release = json!({"key": "L", "session": session, "token": token});
-                cluster.lead("/lock/release", release).await
+                cluster.call_leader("/lock/release", release).await
             }
         };
         release.ok();
     }
-    let holder = cluster.lead("/lock/holder", json!({"key": "kept"})).await;
+    let holder = cluster
+        .call_leader("/lock/holder", json!({"key": "kept"}))
+        .await;
     assert_eq!(
         holder.ok()["holder"],
         json!({"session": keeper, "token": held, "value": null})
@@ -115,50 +121,57 @@ async fn tokens_grow_over_changes_of_leader_and_a_renewed_session_survives_them(
 }
 
 #[tokio::test]
-async fn a_leadership_publishes_its_value() {
+async fn observers_see_the_campaign_value() {
     let cluster = Cluster::start(1, &[]).await;
-    let (first, second) = (open(&cluster, 60_000).await, open(&cluster, 60_000).await);
+    let (first, second) = (
+        open_session(&cluster, 60_000).await,
+        open_session(&cluster, 60_000).await,
+    );
     let campaign = |session, name| json!({"key": "E", "session": session, "value": name});
-    let won = cluster.lead("/leader/campaign", campaign(first, "a")).await;
+    let won = cluster
+        .call_leader("/leader/campaign", campaign(first, "a"))
+        .await;
     let token = won.ok()["token"].as_u64().unwrap();
     let lost = cluster
-        .lead("/leader/campaign", campaign(second, "b"))
+        .call_leader("/leader/campaign", campaign(second, "b"))
         .await;
     assert_eq!((lost.status, lost.error()), (409, "held"));
-    let observed = cluster.lead("/leader/observe", json!({"key": "E"})).await;
+    let observed = cluster
+        .call_leader("/leader/observe", json!({"key": "E"}))
+        .await;
     let expected = json!({"session": first, "token": token, "value": "a"});
     assert_eq!(observed.ok()["holder"], expected);
     let resign = json!({"key": "E", "session": first, "token": token});
-    cluster.lead("/leader/resign", resign).await.ok();
+    cluster.call_leader("/leader/resign", resign).await.ok();
     assert!(
         cluster
-            .lead("/leader/campaign", campaign(second, "b"))
+            .call_leader("/leader/campaign", campaign(second, "b"))
             .await
             .is_ok()
     );
 }
 
 #[tokio::test]
-async fn a_leader_that_was_stopped_hears_renewals_before_it_ends_sessions() {
+async fn a_resumed_leader_processes_renewals_before_expiring_sessions() {
     let cluster = Cluster::start(1, &["--election-timeout-ms", "4000"]).await;
-    let session = open(&cluster, 1500).await;
+    let session = open_session(&cluster, 1500).await;
     cluster.nodes[0].signal(Signal::SIGSTOP);
     let address = cluster.address(0).to_owned();
     let renew = json!({"session": session});
     let renewed =
         tokio::spawn(async move { try_call(&address, "/session/renew", renew, DEADLINE).await });
-    // The one place where time itself is the event: the TTL has to pass.
+    // A real sleep is needed here: the TTL must elapse.
     sleep(Duration::from_millis(2000)).await;
     cluster.nodes[0].signal(Signal::SIGCONT);
     renewed.await.unwrap().expect("the node answers").ok();
 }
 
 #[tokio::test]
-async fn a_stalled_leader_takes_no_live_session_away() {
+async fn a_stale_leader_expires_no_renewed_session() {
     let cluster = Cluster::start(3, &[]).await;
     let mut sessions = Vec::new();
     for _ in 0..20 {
-        sessions.push(open(&cluster, 1500).await);
+        sessions.push(open_session(&cluster, 1500).await);
     }
     let old = cluster.leader().await;
     cluster.nodes[old].signal(Signal::SIGSTOP);
@@ -171,7 +184,7 @@ async fn a_stalled_leader_takes_no_live_session_away() {
             reply.expect("the new leader answers").ok();
         }
     };
-    // Until every deadline that the old leader remembers has passed.
+    // Renew until every deadline in the old leader's table has passed.
     while stopped.elapsed() < Duration::from_millis(2000) {
         renew().await;
     }

@@ -4,7 +4,7 @@
 //! `CONCLAVE_SOAK_SECONDS` and `CONCLAVE_SOAK_SEED` set the duration and seed. With a bug flag in
 //! `CONCLAVE_SOAK_FLAGS` the test is expected to fail.
 
-use crate::support::{Cluster, Reply, try_call, until};
+use crate::support::{Cluster, Reply, poll_until, try_call};
 use nix::sys::signal::Signal;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -20,21 +20,21 @@ const TTL: Duration = Duration::from_millis(1500);
 
 /// The combined observations of all clients.
 #[derive(Default)]
-struct Observations {
+struct History {
     stop: AtomicBool,
     /// The highest value of the counter that a write or a read has returned.
     counter: AtomicU64,
-    /// Values of the counter whose write was acknowledged, in no order.
+    /// The acknowledged counter values, unordered.
     counted: Mutex<Vec<u64>>,
     added: Mutex<Vec<u64>>,
     token: AtomicU64,
     ids: Mutex<Vec<u64>>,
-    /// When each session held the lock for certain.
+    /// The start, end and session of each interval in which the lock was certainly held.
     holds: Mutex<Vec<(Instant, Instant, u64)>>,
     leaders: Mutex<BTreeMap<u64, String>>,
 }
 
-/// A client that looks for the leader.
+/// A client that tries the next node whenever a request does not reach the leader.
 struct Client {
     addresses: Vec<String>,
     at: usize,
@@ -62,16 +62,16 @@ impl Client {
     }
 }
 
-/// Counts: reads and compare-and-sets of one register.
-async fn count(mut client: Client, seen: Arc<Observations>) {
-    while !seen.stop.load(SeqCst) {
-        let floor = seen.counter.load(SeqCst);
+/// Increments one register with reads and compare-and-sets.
+async fn increment_counter(mut client: Client, history: Arc<History>) {
+    while !history.stop.load(SeqCst) {
+        let floor = history.counter.load(SeqCst);
         let Some(read) = client.ok("/kv/get", json!({"key": "c"})).await else {
             continue;
         };
         let value = read["value"].as_u64().unwrap_or(0);
         assert!(value >= floor, "read {value} after {floor} had been seen");
-        seen.counter.fetch_max(value, SeqCst);
+        history.counter.fetch_max(value, SeqCst);
         let old = if value == 0 {
             Value::Null
         } else {
@@ -79,34 +79,33 @@ async fn count(mut client: Client, seen: Arc<Observations>) {
         };
         let cas = json!({"key": "c", "old": old, "new": value + 1});
         if client.ok("/kv/cas", cas).await.is_some() {
-            seen.counter.fetch_max(value + 1, SeqCst);
-            seen.counted.lock().unwrap().push(value + 1);
+            history.counter.fetch_max(value + 1, SeqCst);
+            history.counted.lock().unwrap().push(value + 1);
         }
     }
 }
 
-/// Adds to a set, and takes ids.
-async fn add(mut client: Client, seen: Arc<Observations>, writer: u64) {
+async fn add_elements_and_generate_ids(mut client: Client, history: Arc<History>, writer: u64) {
     let mut v = writer << 32;
-    while !seen.stop.load(SeqCst) {
+    while !history.stop.load(SeqCst) {
         v += 1;
         if client
             .ok("/set/add", json!({"key": "s", "v": v}))
             .await
             .is_some()
         {
-            seen.added.lock().unwrap().push(v);
+            history.added.lock().unwrap().push(v);
         }
         if let Some(id) = client.ok("/ids/generate", json!({})).await {
-            seen.ids.lock().unwrap().push(id["id"].as_u64().unwrap());
+            history.ids.lock().unwrap().push(id["id"].as_u64().unwrap());
         }
     }
 }
 
-/// Takes a lock, renews it some times and gives it back, or forgets about it.
-async fn lock(mut client: Client, seen: Arc<Observations>, mut random: StdRng) {
+/// Repeatedly acquires a lock, renews the session, and releases or abandons the lock.
+async fn cycle_lock(mut client: Client, history: Arc<History>, mut random: StdRng) {
     let ttl_ms = TTL.as_millis() as u64;
-    'session: while !seen.stop.load(SeqCst) {
+    'session: while !history.stop.load(SeqCst) {
         let mut renewed = Instant::now();
         let opened = client.ok("/session/open", json!({"ttl_ms": ttl_ms})).await;
         let Some(session) = opened.and_then(|opened| opened["session"].as_u64()) else {
@@ -115,29 +114,29 @@ async fn lock(mut client: Client, seen: Arc<Observations>, mut random: StdRng) {
         let mut held: Option<(Instant, u64)> = None;
         for _ in 0..random.random_range(5..25) {
             if held.is_none() {
-                let floor = seen.token.load(SeqCst);
+                let floor = history.token.load(SeqCst);
                 let acquire = json!({"key": "L", "session": session});
                 if let Some(granted) = client.ok("/lock/acquire", acquire).await {
                     let token = granted["token"].as_u64().unwrap();
                     assert!(token > floor, "token {token} after {floor}");
-                    seen.token.fetch_max(token, SeqCst);
+                    history.token.fetch_max(token, SeqCst);
                     held = Some((Instant::now(), token));
                 }
             }
             sleep(Duration::from_millis(random.random_range(10..150))).await;
-            let asked = Instant::now();
+            let requested = Instant::now();
             match client
                 .call("/session/renew", json!({"session": session}))
                 .await
             {
-                Some(reply) if reply.is_ok() => renewed = asked,
+                Some(reply) if reply.is_ok() => renewed = requested,
                 Some(reply) if reply.error() == "no-session" => {
                     let lived = renewed.elapsed();
                     assert!(
                         lived >= TTL,
                         "session {session} ended {lived:?} after its renewal"
                     );
-                    record(&seen, held, renewed + TTL, session);
+                    record_hold(&history, held, renewed + TTL, session);
                     continue 'session;
                 }
                 _ => {}
@@ -145,26 +144,26 @@ async fn lock(mut client: Client, seen: Arc<Observations>, mut random: StdRng) {
         }
         match held {
             Some((_, token)) if random.random_bool(0.5) => {
-                let asked = Instant::now();
+                let requested = Instant::now();
                 let release = json!({"key": "L", "session": session, "token": token});
                 client.call("/lock/release", release).await;
-                record(&seen, held, asked.min(renewed + TTL), session);
+                record_hold(&history, held, requested.min(renewed + TTL), session);
             }
-            held => record(&seen, held, renewed + TTL, session),
+            held => record_hold(&history, held, renewed + TTL, session),
         }
     }
 }
 
-fn record(seen: &Observations, held: Option<(Instant, u64)>, until: Instant, session: u64) {
+fn record_hold(history: &History, held: Option<(Instant, u64)>, until: Instant, session: u64) {
     if let Some((from, _)) = held.filter(|(from, _)| *from < until) {
-        seen.holds.lock().unwrap().push((from, until, session));
+        history.holds.lock().unwrap().push((from, until, session));
     }
 }
 
-/// Asks a node again and again who leads.
-async fn observe(address: String, seen: Arc<Observations>) {
+/// Polls a node's status, and checks that terms never decrease and have one leader each.
+async fn poll_leader(address: String, history: Arc<History>) {
     let mut last = 0;
-    while !seen.stop.load(SeqCst) {
+    while !history.stop.load(SeqCst) {
         sleep(Duration::from_millis(10)).await;
         let limit = Duration::from_secs(20);
         let Some(status) = try_call(&address, "/status", json!({}), limit).await else {
@@ -174,21 +173,21 @@ async fn observe(address: String, seen: Arc<Observations>) {
         assert!(term >= last, "the term went from {last} to {term}");
         last = term;
         if let Some(leader) = status.body["leader"].as_str() {
-            let mut leaders = seen.leaders.lock().unwrap();
+            let mut leaders = history.leaders.lock().unwrap();
             let first = leaders.entry(term).or_insert_with(|| leader.to_owned());
             assert_eq!(first, leader, "two leaders in term {term}");
         }
     }
 }
 
-/// Does one kind of harm and undoes it.
-async fn harm(cluster: &mut Cluster, random: &mut StdRng) {
+/// Injects one random fault and heals it.
+async fn inject_random_fault(cluster: &mut Cluster, random: &mut StdRng) {
     let node = random.random_range(0..cluster.nodes.len());
     let other = *cluster.others(node).choose(random).unwrap();
     let time = Duration::from_millis(random.random_range(100..2500));
     let kind = random.random_range(0..7);
     eprintln!(
-        "harm {kind} to n{} and n{} for {time:?}",
+        "fault {kind} to n{} and n{} for {time:?}",
         node + 1,
         other + 1
     );
@@ -216,16 +215,16 @@ async fn harm(cluster: &mut Cluster, random: &mut StdRng) {
     sleep(Duration::from_millis(random.random_range(100..2000))).await;
 }
 
-fn number(variable: &str, otherwise: u64) -> u64 {
+fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable)
         .ok()
-        .map_or(otherwise, |text| text.parse().unwrap())
+        .map_or(default, |text| text.parse().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_promise_is_kept_under_random_faults() {
-    let seed = number("CONCLAVE_SOAK_SEED", 7);
-    let time = Duration::from_secs(number("CONCLAVE_SOAK_SECONDS", 15));
+async fn all_guarantees_hold_under_random_faults() {
+    let seed = env_number("CONCLAVE_SOAK_SEED", 7);
+    let time = Duration::from_secs(env_number("CONCLAVE_SOAK_SECONDS", 15));
     let mut random = StdRng::seed_from_u64(seed);
     let flags = std::env::var("CONCLAVE_SOAK_FLAGS").unwrap_or_default();
     let flags: Vec<_> = ["--snapshot-every", "300"]
@@ -241,40 +240,52 @@ async fn every_promise_is_kept_under_random_faults() {
         addresses: addresses.clone(),
         at: 0,
     };
-    let seen = Arc::new(Observations::default());
+    let history = Arc::new(History::default());
     let mut tasks = Vec::new();
     for n in 0..3 {
-        tasks.push(tokio::spawn(count(client(), Arc::clone(&seen))));
-        tasks.push(tokio::spawn(add(client(), Arc::clone(&seen), n)));
+        tasks.push(tokio::spawn(increment_counter(
+            client(),
+            Arc::clone(&history),
+        )));
+        tasks.push(tokio::spawn(add_elements_and_generate_ids(
+            client(),
+            Arc::clone(&history),
+            n,
+        )));
         let random = StdRng::seed_from_u64(random.random());
-        tasks.push(tokio::spawn(lock(client(), Arc::clone(&seen), random)));
-        tasks.push(tokio::spawn(observe(
+        tasks.push(tokio::spawn(cycle_lock(
+            client(),
+            Arc::clone(&history),
+            random,
+        )));
+        tasks.push(tokio::spawn(poll_leader(
             addresses[n as usize].clone(),
-            Arc::clone(&seen),
+            Arc::clone(&history),
         )));
     }
     let begin = Instant::now();
     while begin.elapsed() < time && tasks.iter().all(|task| !task.is_finished()) {
-        harm(&mut cluster, &mut random).await;
+        inject_random_fault(&mut cluster, &mut random).await;
     }
-    until("clients work again", async || {
-        let count = seen.counted.lock().unwrap().len();
+    poll_until("clients work again", async || {
+        let count = history.counted.lock().unwrap().len();
         sleep(Duration::from_millis(300)).await;
-        let working = seen.counted.lock().unwrap().len() > count;
+        let working = history.counted.lock().unwrap().len() > count;
         (working || tasks.iter().any(|task| task.is_finished())).then_some(())
     })
     .await;
-    seen.stop.store(true, SeqCst);
+    history.stop.store(true, SeqCst);
     for task in tasks {
         task.await.unwrap();
     }
-    check(&cluster, &seen).await;
+    check_final_state(&cluster, &history).await;
 }
 
-/// Checks what can only be known at the end.
-async fn check(cluster: &Cluster, seen: &Observations) {
+/// Checks the invariants that need the final state: no lost writes, duplicate ids or overlapping
+/// holds.
+async fn check_final_state(cluster: &Cluster, history: &History) {
     let dump = cluster.converged().await;
-    let mut counted = seen.counted.lock().unwrap().clone();
+    let mut counted = history.counted.lock().unwrap().clone();
     counted.sort();
     assert!(
         counted.windows(2).all(|pair| pair[0] < pair[1]),
@@ -282,10 +293,10 @@ async fn check(cluster: &Cluster, seen: &Observations) {
     );
     let last = dump["kv"]["c"]["value"].as_u64().unwrap_or(0);
     assert!(
-        last >= seen.counter.load(SeqCst),
+        last >= history.counter.load(SeqCst),
         "the counter went back to {last}"
     );
-    let added = seen.added.lock().unwrap().clone();
+    let added = history.added.lock().unwrap().clone();
     for node in 0..3 {
         let read = cluster
             .call(node, "/set/read", json!({"key": "s", "local": true}))
@@ -304,13 +315,13 @@ async fn check(cluster: &Cluster, seen: &Observations) {
             node + 1
         );
     }
-    let mut ids = seen.ids.lock().unwrap().clone();
+    let mut ids = history.ids.lock().unwrap().clone();
     ids.sort();
     assert!(
         ids.windows(2).all(|pair| pair[0] < pair[1]),
         "an id was given out twice"
     );
-    let mut holds = seen.holds.lock().unwrap().clone();
+    let mut holds = history.holds.lock().unwrap().clone();
     holds.sort();
     for pair in holds.windows(2) {
         assert!(
@@ -324,6 +335,6 @@ async fn check(cluster: &Cluster, seen: &Observations) {
         added.len(),
         ids.len(),
         holds.len(),
-        seen.leaders.lock().unwrap().len(),
+        history.leaders.lock().unwrap().len(),
     );
 }

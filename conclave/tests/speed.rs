@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn start() {
+async fn time_to_first_leader() {
     let mut times = Vec::new();
     for _ in 0..20 {
         let begin = Instant::now();
@@ -25,7 +25,7 @@ async fn start() {
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn writes() {
+async fn write_throughput_and_latency() {
     for connections in [1, 16, 64, 256] {
         let cluster = Cluster::start(3, &[]).await;
         let leader = cluster.leader().await;
@@ -62,7 +62,7 @@ async fn writes() {
 
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn idle() {
+async fn idle_cpu_usage() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let before: Vec<_> = cluster.nodes.iter().map(|node| node.cpu()).collect();
@@ -77,11 +77,11 @@ async fn idle() {
     }
 }
 
-/// The half-broken switch: one follower and the leader cannot reach each other, steadily or 2 s of
-/// every 3 s, while both reach the third node.
+/// Measures elections under a partial partition: one follower and the leader cannot reach each
+/// other, constantly or for 2 s of every 3 s, while both reach the third node.
 #[tokio::test]
 #[ignore = "a measurement"]
-async fn half_broken_switch() {
+async fn elections_under_a_partial_partition() {
     for flags in [
         &[][..],
         &["--no-prevote"],

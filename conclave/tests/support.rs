@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// What a healthy cluster needs much less than, however loaded the machine is.
+/// A timeout that a healthy cluster meets even on a loaded host.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A program under test, killed when it is dropped.
@@ -44,7 +44,7 @@ impl Program {
         }
     }
 
-    /// Starts it.
+    /// Starts the process.
     #[expect(
         clippy::disallowed_methods,
         reason = "a test runs the program that it tests"
@@ -59,7 +59,7 @@ impl Program {
         self.child = Some(command.args(&self.arguments).stderr(log).spawn().unwrap());
     }
 
-    /// Kills it with SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -67,7 +67,7 @@ impl Program {
         }
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) {
         kill(
             Pid::from_raw(self.child.as_ref().unwrap().id() as i32),
@@ -76,14 +76,14 @@ impl Program {
         .unwrap();
     }
 
-    fn proc(&self, file: &str) -> String {
+    fn read_proc_file(&self, file: &str) -> String {
         let id = self.child.as_ref().unwrap().id();
         std::fs::read_to_string(format!("/proc/{id}/{file}")).unwrap()
     }
 
-    /// The processor time that it has used.
+    /// The CPU time used by the process.
     pub fn cpu(&self) -> Duration {
-        let stat = self.proc("stat");
+        let stat = self.read_proc_file("stat");
         let fields: Vec<&str> = stat
             .rsplit(')')
             .next()
@@ -94,9 +94,9 @@ impl Program {
         Duration::from_millis(ticks * 10)
     }
 
-    /// How much memory and processor time it has used, in words.
+    /// The process's resident memory and CPU time, formatted for display.
     pub fn usage(&self) -> String {
-        let status = self.proc("status");
+        let status = self.read_proc_file("status");
         let resident = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
@@ -104,7 +104,7 @@ impl Program {
         format!("{} resident, {:?} of CPU", resident.trim(), self.cpu())
     }
 
-    /// What it has written to standard error.
+    /// The process's standard error so far.
     pub fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -119,7 +119,7 @@ impl Drop for Program {
     }
 }
 
-/// Carries what one node sends to another, until it is cut.
+/// A TCP proxy from one node to another, which a test can partition.
 struct Link {
     open: watch::Sender<bool>,
 }
@@ -148,7 +148,7 @@ impl Link {
     }
 }
 
-/// What a call came back with.
+/// An HTTP response with a JSON body.
 #[derive(Debug, Clone)]
 pub struct Reply {
     pub status: u16,
@@ -156,7 +156,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// The body of a 200.
+    /// Returns the body; panics unless the status is 200.
     pub fn ok(&self) -> &Value {
         assert_eq!(self.status, 200, "{}", self.body);
         &self.body
@@ -178,7 +178,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects; `None` when nobody listens.
+    /// Connects; `None` if the connection fails.
     pub async fn open(address: &str) -> Option<Connection> {
         let stream = TcpStream::connect(address).await.ok()?;
         stream.set_nodelay(true).ok()?;
@@ -190,7 +190,7 @@ impl Connection {
         })
     }
 
-    /// Sends a request and returns the response before its body has come.
+    /// Sends a request and returns the response without reading its body.
     pub async fn begin(&mut self, path: &str, body: Value) -> Option<Response<Incoming>> {
         let body = Full::new(Bytes::from(body.to_string()));
         let request = Request::post(path)
@@ -200,7 +200,7 @@ impl Connection {
         self.sender.send_request(request).await.ok()
     }
 
-    /// Sends a request and returns its answer.
+    /// Sends a request and reads the response.
     pub async fn call(&mut self, path: &str, body: Value) -> Option<Reply> {
         let response = self.begin(path, body).await?;
         let status = response.status().as_u16();
@@ -212,39 +212,39 @@ impl Connection {
     }
 }
 
-/// Sends a request; `None` when no answer came in time.
+/// Sends a request on a new connection; `None` on an error or timeout.
 pub async fn try_call(address: &str, path: &str, body: Value, limit: Duration) -> Option<Reply> {
-    let answer = async { Connection::open(address).await?.call(path, body).await };
-    timeout(limit, answer).await.ok().flatten()
+    let response = async { Connection::open(address).await?.call(path, body).await };
+    timeout(limit, response).await.ok().flatten()
 }
 
-/// Asks again and again until the answer satisfies.
-pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns a value; panics after [`DEADLINE`].
+pub async fn poll_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
-        if let Some(found) = ask().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(begin.elapsed() < DEADLINE, "waited in vain until {what}");
+        assert!(begin.elapsed() < DEADLINE, "timed out waiting until {what}");
         sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// A free port on this address, taken by nobody until the caller lets go of the listener.
-fn reserve(ip: Ipv4Addr) -> (StdListener, String) {
+/// Reserves a free port on `ip` until the returned listener is dropped.
+fn reserve_port(ip: Ipv4Addr) -> (StdListener, String) {
     let listener = StdListener::bind((ip, 0)).unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
 }
 
 /// An address in 127.0.0.0/8 that no other test uses at the same time.
-fn own_address(directory: &TempDir) -> Ipv4Addr {
+fn unique_loopback_address(directory: &TempDir) -> Ipv4Addr {
     let name = directory.path().to_string_lossy().into_owned();
     let hash = crc32fast::hash(format!("{name} {}", std::process::id()).as_bytes()).to_be_bytes();
     Ipv4Addr::new(127, hash[0] | 1, hash[1], hash[2].clamp(1, 254))
 }
 
-/// A cluster of nodes n1, n2, ...; nodes are named by their place, from 0.
+/// A cluster of nodes n1, n2, ..., which methods identify by zero-based index.
 pub struct Cluster {
     pub nodes: Vec<Program>,
     clients: Vec<String>,
@@ -256,8 +256,10 @@ impl Cluster {
     /// Starts a cluster of `size` nodes with these additional flags.
     pub async fn start(size: usize, flags: &[&str]) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
-        let ip = own_address(&directory);
-        let reserved: Vec<_> = (0..size).map(|_| (reserve(ip), reserve(ip))).collect();
+        let ip = unique_loopback_address(&directory);
+        let reserved: Vec<_> = (0..size)
+            .map(|_| (reserve_port(ip), reserve_port(ip)))
+            .collect();
         let peers: Vec<String> = reserved.iter().map(|(peer, _)| peer.1.clone()).collect();
         let clients: Vec<String> = reserved
             .iter()
@@ -270,19 +272,19 @@ impl Cluster {
             directory,
         };
         for from in 0..size {
-            let mut seen = Vec::new();
+            let mut peer_addresses = Vec::new();
             for (to, peer) in peers.iter().enumerate() {
                 if from == to {
-                    seen.push(peer.clone());
+                    peer_addresses.push(peer.clone());
                     continue;
                 }
                 let listener = TcpListener::bind((ip, 0)).await.unwrap();
-                seen.push(listener.local_addr().unwrap().to_string());
+                peer_addresses.push(listener.local_addr().unwrap().to_string());
                 cluster
                     .links
                     .insert((from, to), Link::new(listener, peer.clone()));
             }
-            let program = cluster.program(from, &seen, flags);
+            let program = cluster.program(from, &peer_addresses, flags);
             cluster.nodes.push(program);
         }
         drop(reserved);
@@ -316,7 +318,7 @@ impl Cluster {
         &self.clients[node]
     }
 
-    /// Opens or closes the links between a node and all others, in both directions.
+    /// Partitions a node from all others in both directions, or heals the partition.
     pub fn isolate(&self, node: usize, cut: bool) {
         for ((from, to), link) in &self.links {
             if *from == node || *to == node {
@@ -325,27 +327,27 @@ impl Cluster {
         }
     }
 
-    /// Opens or closes some links, each from one node to another.
+    /// Partitions or heals the given directed links.
     pub fn cut(&self, links: &[(usize, usize)], cut: bool) {
         for link in links {
             self.links[link].open.send_replace(!cut);
         }
     }
 
-    /// Calls a node; panics when it does not answer.
+    /// Sends a request to a node; panics if there is no response.
     pub async fn call(&self, node: usize, path: &str, body: Value) -> Reply {
         let reply = try_call(&self.clients[node], path, body, DEADLINE).await;
         reply.unwrap_or_else(|| panic!("n{} did not answer {path}", node + 1))
     }
 
-    /// Calls a node; `None` when it does not answer within a second.
+    /// Sends a request to a node; `None` if there is no response within a second.
     pub async fn try_call(&self, node: usize, path: &str, body: Value) -> Option<Reply> {
         try_call(&self.clients[node], path, body, Duration::from_secs(1)).await
     }
 
-    /// Calls the leader, wherever it is, until it gives an answer other than that it is not one.
-    pub async fn lead(&self, path: &str, body: Value) -> Reply {
-        until("the leader answers", async || {
+    /// Sends a request to the current leader, retrying on 421, 503 and timeouts.
+    pub async fn call_leader(&self, path: &str, body: Value) -> Reply {
+        poll_until("the leader answers", async || {
             let leader = self.leader().await;
             let limit = Duration::from_secs(10);
             let reply = try_call(&self.clients[leader], path, body.clone(), limit).await?;
@@ -354,7 +356,7 @@ impl Cluster {
         .await
     }
 
-    /// A node's status, if it answers.
+    /// A node's status, if it responds.
     pub async fn status(&self, node: usize) -> Option<Value> {
         Some(
             self.try_call(node, "/status", json!({}))
@@ -370,26 +372,26 @@ impl Cluster {
             .await
     }
 
-    /// Waits for a leader among these nodes, of which there must be enough for a majority.
+    /// Waits for a leader among `nodes`, which must be a majority.
     pub async fn leader_among(&self, nodes: &[usize]) -> usize {
-        until("there is a leader", async || {
-            let mut said = BTreeMap::new();
+        poll_until("there is a leader", async || {
+            let mut reported = BTreeMap::new();
             for node in nodes {
                 if let Some(status) = self.status(*node).await {
                     let named = (status["term"].as_u64(), status["leader"].to_string());
-                    *said.entry(named).or_insert(0) += 1;
+                    *reported.entry(named).or_insert(0) += 1;
                 }
             }
-            let ((_, name), votes) = said.last_key_value()?;
+            let ((_, name), votes) = reported.last_key_value()?;
             let number: usize = name.trim_matches('"').strip_prefix('n')?.parse().ok()?;
             (*votes * 2 > self.nodes.len() && nodes.contains(&(number - 1))).then_some(number - 1)
         })
         .await
     }
 
-    /// Waits until all nodes have applied the same, and returns what that is.
+    /// Waits until all nodes have the same state, and returns its dump.
     pub async fn converged(&self) -> Value {
-        until("all nodes have applied the same", async || {
+        poll_until("all nodes have applied the same", async || {
             let mut dumps = Vec::new();
             for node in 0..self.nodes.len() {
                 dumps.push(self.try_call(node, "/dump", json!({})).await?.ok().clone());
@@ -421,7 +423,7 @@ impl Vault {
     /// Starts a vault with these additional flags.
     pub async fn start(flags: &[&str]) -> Vault {
         let directory = tempfile::tempdir().unwrap();
-        let (listener, address) = reserve(own_address(&directory));
+        let (listener, address) = reserve_port(unique_loopback_address(&directory));
         let data = directory.path().join("data").to_string_lossy().into_owned();
         let mut arguments: Vec<String> = vec!["vault".into(), "--listen".into(), address.clone()];
         arguments.extend(["--data-dir".into(), data]);
@@ -438,16 +440,16 @@ impl Vault {
         vault
     }
 
-    /// Waits until it answers.
+    /// Waits until the vault responds.
     pub async fn ready(&self) {
         let limit = Duration::from_secs(1);
-        until("the vault answers", async || {
+        poll_until("the vault answers", async || {
             try_call(&self.address, "/health", json!({}), limit).await
         })
         .await;
     }
 
-    /// Calls it; panics when it does not answer.
+    /// Sends a request to the vault; panics if there is no response.
     pub async fn call(&self, path: &str, body: Value) -> Reply {
         try_call(&self.address, path, body, DEADLINE)
             .await

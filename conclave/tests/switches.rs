@@ -5,7 +5,7 @@
 //! (the mutation suite, because tests must not set the host clock) and `--no-fsync` (a storage unit
 //! test).
 
-use crate::support::{Cluster, until};
+use crate::support::{Cluster, poll_until};
 use crate::watches::Watch;
 use conclave::api::WatchLine;
 use nix::sys::signal::Signal;
@@ -13,10 +13,10 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 #[tokio::test]
-async fn stale_reads_are_stale_when_the_leader_was_stopped() {
+async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
     let cluster = Cluster::start(3, &["--stale-reads", "--no-check-quorum"]).await;
     cluster
-        .lead("/kv/put", json!({"key": "a", "value": "old"}))
+        .call_leader("/kv/put", json!({"key": "a", "value": "old"}))
         .await
         .ok();
     let old = cluster.leader().await;
@@ -28,7 +28,7 @@ async fn stale_reads_are_stale_when_the_leader_was_stopped() {
         .ok();
     let read = cluster.call(old, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(read.ok()["value"], "old");
-    // Without check-quorum the old leader never gives up.
+    // Without check-quorum the old leader never steps down.
     assert_eq!(cluster.status(old).await.unwrap()["role"], "leader");
 }
 
@@ -42,7 +42,10 @@ async fn early_acknowledgements_are_lost_with_the_leader() {
         .ok();
     // Without faults a read sees what was acknowledged.
     assert_eq!(
-        cluster.lead("/kv/get", json!({"key": "a"})).await.ok()["value"],
+        cluster
+            .call_leader("/kv/get", json!({"key": "a"}))
+            .await
+            .ok()["value"],
         "kept"
     );
     cluster.isolate(old, true);
@@ -77,20 +80,20 @@ async fn a_forgotten_vote_gives_a_term_two_leaders() {
 }
 
 #[tokio::test]
-async fn local_tokens_and_ids_start_again_at_every_leader() {
+async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
     let mut cluster = Cluster::start(3, &["--token-from-stale-state", "--dup-ids"]).await;
     let (mut tokens, mut ids) = (Vec::new(), Vec::new());
     for key in ["a", "b"] {
         let leader = cluster.leader().await;
         let opened = cluster
-            .lead("/session/open", json!({"ttl_ms": 60_000}))
+            .call_leader("/session/open", json!({"ttl_ms": 60_000}))
             .await;
         for n in 0..3 {
             let acquire = json!({"key": format!("{key}{n}"), "session": opened.body["session"]});
-            let granted = cluster.lead("/lock/acquire", acquire).await;
+            let granted = cluster.call_leader("/lock/acquire", acquire).await;
             tokens.push(granted.ok()["token"].as_u64().unwrap());
             ids.push(
-                cluster.lead("/ids/generate", json!({})).await.ok()["id"]
+                cluster.call_leader("/ids/generate", json!({})).await.ok()["id"]
                     .as_u64()
                     .unwrap(),
             );
@@ -104,10 +107,10 @@ async fn local_tokens_and_ids_start_again_at_every_leader() {
 }
 
 #[tokio::test]
-async fn a_watch_with_a_gap_skips_what_it_was_asked_for() {
+async fn with_watch_gap_a_resumed_watch_skips_events() {
     let cluster = Cluster::start(1, &["--watch-gap"]).await;
     cluster
-        .lead("/kv/put", json!({"key": "a", "value": "missed"}))
+        .call_leader("/kv/put", json!({"key": "a", "value": "missed"}))
         .await
         .ok();
     let mut watch = Watch::open(cluster.address(0), Some(1)).await;
@@ -116,7 +119,7 @@ async fn a_watch_with_a_gap_skips_what_it_was_asked_for() {
         Some(WatchLine::Progress { .. })
     ));
     cluster
-        .lead("/kv/put", json!({"key": "a", "value": "seen"}))
+        .call_leader("/kv/put", json!({"key": "a", "value": "seen"}))
         .await
         .ok();
     loop {
@@ -127,7 +130,7 @@ async fn a_watch_with_a_gap_skips_what_it_was_asked_for() {
 }
 
 #[tokio::test]
-async fn without_pre_vote_a_node_that_was_cut_off_unseats_the_leader() {
+async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
     let cluster = Cluster::start(3, &["--no-prevote"]).await;
     let leader = cluster.leader().await;
     let term = cluster.status(leader).await.unwrap()["term"]
@@ -135,12 +138,12 @@ async fn without_pre_vote_a_node_that_was_cut_off_unseats_the_leader() {
         .unwrap();
     let cut = cluster.others(leader)[0];
     cluster.isolate(cut, true);
-    until("the term of the node that is cut off grows", async || {
+    poll_until("the term of the node that is cut off grows", async || {
         (cluster.status(cut).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
     cluster.isolate(cut, false);
-    until("the others follow it", async || {
+    poll_until("the others follow it", async || {
         (cluster.status(leader).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
@@ -148,15 +151,15 @@ async fn without_pre_vote_a_node_that_was_cut_off_unseats_the_leader() {
 }
 
 #[tokio::test]
-async fn with_stale_reads_a_leader_that_wakes_up_answers_what_it_remembers() {
+async fn with_stale_reads_a_resumed_leader_returns_an_old_value() {
     let cluster = Cluster::start(3, &["--stale-reads"]).await;
     cluster
-        .lead("/kv/put", json!({"key": "a", "value": 0}))
+        .call_leader("/kv/put", json!({"key": "a", "value": 0}))
         .await
         .ok();
-    // The read and the news of the new leader race in the old one; the read wins sooner or later.
+    // In the old leader, the read races with the new leader's messages; retry until the read wins.
     let mut round = 0;
-    until("an old value is read", async || {
+    poll_until("an old value is read", async || {
         round += 1;
         let old = cluster.leader().await;
         cluster.nodes[old].signal(Signal::SIGSTOP);

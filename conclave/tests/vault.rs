@@ -43,7 +43,7 @@ async fn old_tokens_are_refused_also_after_a_crash() {
         .ok();
     let get = vault.call("/get", json!({"key": "a"})).await;
     assert_eq!(get.ok(), &json!({"v": null, "token": 35, "seq": 4}));
-    // Another key has its own tokens, and the order goes over all keys.
+    // Tokens are per key, but sequence numbers span all keys.
     let other = json!({"key": "b", "v": 1, "token": 2});
     assert_eq!(vault.call("/put", other).await.ok()["seq"], 5);
 }

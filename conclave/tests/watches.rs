@@ -1,4 +1,4 @@
-//! Watches: every event once and in order, over lost connections and changes of leader.
+//! Tests that watches deliver every event once and in order, across reconnects and leader changes.
 
 use crate::support::{Cluster, Connection, DEADLINE, try_call};
 use conclave::api::WatchLine;
@@ -37,7 +37,7 @@ impl Watch {
             }
             let frame = timeout(DEADLINE, self.response.frame())
                 .await
-                .expect("something comes");
+                .expect("the watch sends a line in time");
             self.buffer.extend_from_slice(frame?.ok()?.data_ref()?);
         }
     }
@@ -58,14 +58,14 @@ async fn a_watch_that_is_resumed_misses_nothing() {
         for n in 0..20 {
             let value = json!(round * 100 + n);
             let put = json!({"key": "a", "value": value});
-            let put = cluster.lead("/kv/put", put).await;
+            let put = cluster.call_leader("/kv/put", put).await;
             written.push((put.ok()["revision"].as_u64().unwrap(), value));
             cluster
-                .lead("/kv/put", json!({"key": "b", "value": n}))
+                .call_leader("/kv/put", json!({"key": "b", "value": n}))
                 .await
                 .ok();
         }
-        // The watched node dies in the middle of it; the watch goes on at another.
+        // Kill the watched node, and resume the watch on another.
         cluster.nodes[watched].kill();
         while let Some(line) = watch.next().await {
             if let WatchLine::Event(event) = line {
@@ -86,7 +86,7 @@ async fn a_watch_that_is_resumed_misses_nothing() {
 }
 
 #[tokio::test]
-async fn a_watch_says_when_it_asks_for_too_much() {
+async fn a_watch_from_a_compacted_revision_reports_the_oldest_one() {
     let cluster = Cluster::start(1, &[]).await;
     let leader = cluster.leader().await;
     let address = cluster.address(leader).to_owned();
