@@ -1,4 +1,4 @@
-//! The built-in systems, [`SYSTEMS`]. Each is a directory in `systems/` with an entry in `FOLDERS`.
+//! The built-in systems, [`SYSTEMS`]. Each is a directory in `systems/` with an entry in `DEFINITIONS`.
 
 use std::sync::{Arc, LazyLock};
 
@@ -6,7 +6,7 @@ use crate::client::Program;
 use crate::system::System;
 
 /// Embeds the files of a directory in `systems/`.
-macro_rules! folder {
+macro_rules! definition {
     ($name:literal: $($file:literal),+) => {
         (
             $name,
@@ -15,42 +15,42 @@ macro_rules! folder {
     };
 }
 
-/// A folder by its name: each file with its text.
+/// A system's name, and the name and text of each of its files.
 type BuiltIn = (&'static str, &'static [(&'static str, &'static str)]);
 
-static FOLDERS: &[BuiltIn] = &[
-    folder!("conclave": "system.toml", "claims.toml"),
-    folder!("etcd": "system.toml", "claims.toml"),
-    folder!("redis": "system.toml", "claims.toml", "client.py", "streams.py"),
-    folder!("redis-sentinel": "system.toml", "claims.toml", "client.py"),
-    folder!("redis-cluster": "system.toml", "client.py"),
-    folder!("zookeeper": "system.toml", "claims.toml", "client.py"),
-    folder!("nats": "system.toml", "claims.toml", "client.py", "jetstream.py"),
-    folder!("postgres": "system.toml", "client.py"),
-    folder!("postgres-lease": "system.toml", "claims.toml", "client.py"),
-    folder!("kubernetes-lease": "system.toml", "claims.toml", "api.py", "events.py"),
-    folder!("locked-job": "system.toml", "job.sh", "report.sh"),
-    folder!("patroni": "system.toml", "claims.toml", "client.py"),
-    folder!("keepalived": "system.toml", "client.py", "server.py"),
-    folder!("consul": "system.toml", "claims.toml", "client.py"),
-    folder!("hashicorp-vault": "system.toml", "client.py"),
-    folder!("mongodb": "system.toml", "client.py", "initiate.py"),
-    folder!("nats-streams": "system.toml", "client.py"),
-    folder!("id-service": "system.toml", "client.py", "replica.py"),
-    folder!("kafka": "system.toml", "client.py"),
+static DEFINITIONS: &[BuiltIn] = &[
+    definition!("conclave": "system.toml", "claims.toml"),
+    definition!("etcd": "system.toml", "claims.toml"),
+    definition!("redis": "system.toml", "claims.toml", "client.py", "streams.py"),
+    definition!("redis-sentinel": "system.toml", "claims.toml", "client.py"),
+    definition!("redis-cluster": "system.toml", "client.py"),
+    definition!("zookeeper": "system.toml", "claims.toml", "client.py"),
+    definition!("nats": "system.toml", "claims.toml", "client.py", "jetstream.py"),
+    definition!("postgres": "system.toml", "client.py"),
+    definition!("postgres-lease": "system.toml", "claims.toml", "client.py"),
+    definition!("kubernetes-lease": "system.toml", "claims.toml", "api.py", "events.py"),
+    definition!("locked-job": "system.toml", "job.sh", "report.sh"),
+    definition!("patroni": "system.toml", "claims.toml", "client.py"),
+    definition!("keepalived": "system.toml", "client.py", "server.py"),
+    definition!("consul": "system.toml", "claims.toml", "client.py"),
+    definition!("hashicorp-vault": "system.toml", "client.py"),
+    definition!("mongodb": "system.toml", "client.py", "initiate.py"),
+    definition!("nats-streams": "system.toml", "client.py"),
+    definition!("id-service": "system.toml", "client.py", "replica.py"),
+    definition!("kafka": "system.toml", "client.py"),
 ];
 
-/// All systems that have a name of their own, in the order in which they are listed.
+/// The built-in systems, in listing order.
 pub static SYSTEMS: LazyLock<Vec<Arc<System>>> = LazyLock::new(|| {
-    let folders = FOLDERS.iter();
-    folders
+    let definitions = DEFINITIONS.iter();
+    definitions
         .map(|(name, files)| Arc::new(System::built_in(name, files)))
         .collect()
 });
 
-/// The resource that the locks of a test protect, if its suite names no other.
+/// The default protected resource for lock workloads.
 pub static VAULT: LazyLock<Arc<System>> = LazyLock::new(|| {
-    let (name, files) = folder!("vault": "system.toml");
+    let (name, files) = definition!("vault": "system.toml");
     Arc::new(System::built_in(name, files))
 });
 
@@ -98,14 +98,14 @@ mod tests {
             let mut files = entries(&root.join(&name)).into_iter();
             assert_eq!(files.find(|file| file.ends_with(".rs")), None, "{name}");
         }
-        for (name, files) in FOLDERS {
+        for (name, files) in DEFINITIONS {
             let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
             assert_eq!(entries(&root.join(name)), listed, "{name}");
         }
     }
 
     #[test]
-    fn every_mistake_of_conclave_is_a_parameter() {
+    fn every_bug_flag_of_conclave_is_a_parameter() {
         let conclave = find("conclave").unwrap();
         let declared = conclave.defaults().iter();
         let declared = declared.filter(|(_, value)| value.is_boolean());

@@ -20,33 +20,33 @@ use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ServedBy};
 use crate::transport::{Message, Transport, TransportError};
 
 const READ_BYTES: usize = 64 << 10;
-/// How much of its standard error is kept, in lines, and of each in characters.
+/// The number of standard error lines to keep, and their maximum length.
 const ERROR_LINES: usize = 20;
 const ERROR_CHARS: usize = 400;
-/// How long the end of its output and its exit may be apart.
-const END_WITHIN: Duration = Duration::from_millis(500);
+/// How long to wait for the exit after end of output, and vice versa.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Where its standard error goes.
+/// The destination of a client program's standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Errors {
-    /// Where ours goes.
+    /// Inherited from this process.
     Passed,
-    /// Its last lines are kept, to be told if it fails.
+    /// Captured; the last lines are included in error messages.
     Kept,
 }
 
-/// A running client program. Dropping it ends its input, and the program if it does not end by
-/// that.
+/// A running client program. Dropping it closes the program's input, which should make it exit.
 #[derive(Debug)]
 pub struct Child {
     stdin: mpsc::UnboundedSender<Vec<u8>>,
     shared: Arc<Shared>,
 }
 
-/// What a program says unasked. The channel closes when the program ends or breaks the protocol.
+/// A program's unsolicited events. The channel closes when the program exits or violates the
+/// protocol.
 pub type Events = mpsc::UnboundedReceiver<ClientEvent<'static>>;
 
-/// The result of an operation, and who served it.
+/// The result of an operation, with the server and group that served it.
 type Response = (Result<Value, Failure>, ServedBy);
 
 #[derive(Debug, Default)]
@@ -58,11 +58,11 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     next_id: u64,
-    greeted: Option<oneshot::Sender<ClientHello>>,
+    hello_sender: Option<oneshot::Sender<ClientHello>>,
     events: Option<mpsc::UnboundedSender<ClientEvent<'static>>>,
     transport: Transport<oneshot::Sender<Response>>,
-    /// What it said that the protocol does not allow, or that it is gone.
-    trouble: Option<String>,
+    /// The protocol violation or exit that made the program unusable.
+    error: Option<String>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -70,10 +70,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Child {
-    /// Runs a line of shell in a folder; `shell` takes it after `-c`.
+    /// Runs the shell command `line` in `dir`, as `shell -c line`.
     ///
     /// # Errors
-    /// [`Error::Client`] if there is no shell.
+    /// [`Error::Client`] if the shell cannot be started.
     pub fn start(
         shell: &[String],
         line: &str,
@@ -83,7 +83,7 @@ impl Child {
     ) -> Result<(Child, Events), Error> {
         #[expect(
             clippy::disallowed_methods,
-            reason = "it belongs to this process and ends with it, as this one does with its node"
+            reason = "the child exits with this process, which exits with its node"
         )]
         let mut child = Command::new(&shell[0])
             .args(&shell[1..])
@@ -101,9 +101,9 @@ impl Child {
             .map_err(|error| Error::Client(format!("cannot run `{line}`: {error}")))?;
         let shared = Arc::new(Shared::default());
         let (stdin, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
-        let (events, told) = mpsc::unbounded_channel();
+        let (events, event_receiver) = mpsc::unbounded_channel();
         lock(&shared.state).events = Some(events);
-        let mut input = child.stdin.take().expect("it is piped");
+        let mut input = child.stdin.take().expect("the stream is piped");
         tokio::spawn(async move {
             while let Some(bytes) = to_write.recv().await {
                 if input.write_all(&bytes).await.is_err() {
@@ -111,92 +111,100 @@ impl Child {
                 }
             }
         });
-        let kept = child.stderr.take().map(|stderr| {
+        let stderr_task = child.stderr.take().map(|stderr| {
             let shared = Arc::clone(&shared);
             tokio::spawn(async move {
-                each_line(stderr, |line| shared.keep(&String::from_utf8_lossy(line))).await;
+                for_each_line(stderr, |line| {
+                    shared.record_stderr_line(&String::from_utf8_lossy(line))
+                })
+                .await;
             })
         });
-        let output = child.stdout.take().expect("it is piped");
+        let output = child.stdout.take().expect("the stream is piped");
         let own = Arc::clone(&shared);
         tokio::spawn(async move {
             let mut reading = pin!(own.read(output));
             tokio::select! {
                 () = &mut reading => {}
-                // A process that it started may keep the pipe open.
+                // A descendant process may keep the pipe open.
                 _ = child.wait() => {
-                    let _ = OpTimeout::new(END_WITHIN).wait(reading).await;
+                    let _ = OpTimeout::new(EXIT_TIMEOUT).wait(reading).await;
                 }
             }
-            if let Some(kept) = kept {
-                let _ = tokio::time::timeout(END_WITHIN, kept).await;
+            if let Some(stderr_task) = stderr_task {
+                let _ = tokio::time::timeout(EXIT_TIMEOUT, stderr_task).await;
             }
-            let ended = tokio::time::timeout(END_WITHIN, child.wait()).await;
-            own.end(match ended {
+            let ended = tokio::time::timeout(EXIT_TIMEOUT, child.wait()).await;
+            own.mark_failed(match ended {
                 Ok(Ok(status)) => format!("the client program exited ({status})"),
                 _ => "the client program closed its output".to_owned(),
             });
         });
-        Ok((Child { stdin, shared }, told))
+        Ok((Child { stdin, shared }, event_receiver))
     }
 
-    /// Says hello and waits for the answer.
+    /// Performs the handshake and returns the client's hello.
     ///
     /// # Errors
-    /// [`Error::Client`] with what it said instead.
-    pub async fn greet(&self, hello: &Hello, within: Duration) -> Result<ClientHello, Error> {
-        let (greeted, answer) = oneshot::channel();
+    /// [`Error::Client`] if the program exits, violates the protocol or times out.
+    pub async fn greet(&self, hello: &Hello, timeout: Duration) -> Result<ClientHello, Error> {
+        let (hello_sender, response) = oneshot::channel();
         let line = {
             let mut state = lock(&self.shared.state);
-            state.greeted = Some(greeted);
+            state.hello_sender = Some(hello_sender);
             state.transport.hello(hello);
             state.transport.take_output()
         };
-        // If it is gone, there will be no answer.
+        // If the program has exited, the wait below reports it.
         let _ = self.stdin.send(line);
-        match tokio::time::timeout(within, answer).await {
+        match tokio::time::timeout(timeout, response).await {
             Ok(Ok(hello)) => Ok(hello),
-            Ok(Err(_)) => Err(Error::Client(self.shared.trouble())),
+            Ok(Err(_)) => Err(Error::Client(self.shared.failure_message())),
             Err(_) => Err(Error::Client(format!(
                 "{}{}",
-                TransportError::HandshakeTimeout(within),
-                self.shared.last_words()
+                TransportError::HandshakeTimeout(timeout),
+                self.shared.stderr_tail()
             ))),
         }
     }
 
-    /// Asks for an operation and waits for its end. The id is chosen here.
+    /// Sends an operation with a fresh id and waits for its result.
     ///
     /// # Errors
-    /// What the program says; indefinite if it is gone.
+    /// The failure that the program reports; indefinite if it exits while the operation is pending.
     pub async fn invoke(&self, invoke: Invoke<'_>) -> Result<Value, Failure> {
         self.request(invoke).await.0
     }
 
     /// Like [`invoke`](Self::invoke), with the server and group that the response names.
     pub(crate) async fn request(&self, invoke: Invoke<'_>) -> Response {
-        let (answer, answered) = oneshot::channel();
+        let (response, response_receiver) = oneshot::channel();
         let line = {
             let mut state = lock(&self.shared.state);
-            if let Some(trouble) = &state.trouble {
-                let failure = Failure::definite(format!("unavailable: {trouble}"));
+            if let Some(error) = &state.error {
+                let failure = Failure::definite(format!("unavailable: {error}"));
                 return (Err(failure), ServedBy::default());
             }
             let id = state.next_id;
             state.next_id += 1;
-            state.transport.invoke(&Invoke { id, ..invoke }, answer);
+            state.transport.invoke(&Invoke { id, ..invoke }, response);
             state.transport.take_output()
         };
         let _ = self.stdin.send(line);
-        let gone = || Failure::indefinite(format!("connection-lost: {}", self.shared.trouble()));
-        answered
+        let connection_lost = || {
+            Failure::indefinite(format!(
+                "connection-lost: {}",
+                self.shared.failure_message()
+            ))
+        };
+        response_receiver
             .await
-            .unwrap_or_else(|_| (Err(gone()), ServedBy::default()))
+            .unwrap_or_else(|_| (Err(connection_lost()), ServedBy::default()))
     }
 
-    /// What is wrong with it, if anything is.
+    /// The exit or protocol violation that made the program unusable, if any.
     pub fn trouble(&self) -> Option<String> {
-        lock(&self.shared.state).trouble.clone()
+        lock(&self.shared.state).error.clone()
     }
 }
 
@@ -211,7 +219,7 @@ impl Shared {
         self.deliver();
     }
 
-    /// Passes each decoded message to its receiver, if that still waits.
+    /// Passes each decoded message to its receiver, if one is still waiting.
     fn deliver(&self) {
         let mut state = lock(&self.state);
         while let Some(message) = state.transport.next_served() {
@@ -220,8 +228,8 @@ impl Shared {
                     drop(caller.send((result, served_by)))
                 }
                 Ok((Message::Hello(hello), _)) => {
-                    if let Some(greeted) = state.greeted.take() {
-                        let _ = greeted.send(hello);
+                    if let Some(hello_sender) = state.hello_sender.take() {
+                        let _ = hello_sender.send(hello);
                     }
                 }
                 Ok((Message::Event(event), _)) => {
@@ -231,13 +239,14 @@ impl Shared {
                 }
                 Err(error) => {
                     drop(state);
-                    return self.end(format!("the client program violated the protocol: {error}"));
+                    return self
+                        .mark_failed(format!("the client program violated the protocol: {error}"));
                 }
             }
         }
     }
 
-    fn keep(&self, line: &str) {
+    fn record_stderr_line(&self, line: &str) {
         let mut errors = lock(&self.errors);
         if errors.len() == ERROR_LINES {
             errors.pop_front();
@@ -245,21 +254,21 @@ impl Shared {
         errors.push_back(line.chars().take(ERROR_CHARS).collect());
     }
 
-    /// Nothing can be expected of it any more.
-    fn end(&self, why: String) {
+    /// Marks the program as unusable and drops all pending requests.
+    fn mark_failed(&self, reason: String) {
         let mut state = lock(&self.state);
-        state.trouble.get_or_insert(why);
-        state.greeted = None;
+        state.error.get_or_insert(reason);
+        state.hello_sender = None;
         state.transport = Transport::default();
         state.events = None;
     }
 
-    fn trouble(&self) -> String {
-        let trouble = lock(&self.state).trouble.clone();
-        trouble.unwrap_or_default() + &self.last_words()
+    fn failure_message(&self) -> String {
+        let error = lock(&self.state).error.clone();
+        error.unwrap_or_default() + &self.stderr_tail()
     }
 
-    fn last_words(&self) -> String {
+    fn stderr_tail(&self) -> String {
         let errors = lock(&self.errors);
         if errors.is_empty() {
             return String::new();
@@ -269,7 +278,7 @@ impl Shared {
     }
 }
 
-async fn each_line(mut stream: impl AsyncRead + Unpin, mut take: impl FnMut(&[u8])) {
+async fn for_each_line(mut stream: impl AsyncRead + Unpin, mut take: impl FnMut(&[u8])) {
     let (mut lines, mut buffer) = (Lines::default(), vec![0; READ_BYTES]);
     while let Ok(read @ 1..) = stream.read(&mut buffer).await {
         lines.take(&buffer[..read], |line| match line {

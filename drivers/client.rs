@@ -23,14 +23,14 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::protocol::{Hello, Invoke, ServedBy};
 
-/// A client program that comes with schism: `schism client NAME`.
+/// A built-in client program, run as `schism client NAME`.
 #[derive(Debug, Clone, Copy)]
 pub struct Program {
-    /// The name of what it talks to.
+    /// The name of the system that the client connects to.
     pub name: &'static str,
-    /// The functions that it knows.
+    /// The supported functions.
     pub can: &'static [&'static str],
-    /// Makes the client of the worker with this number.
+    /// Creates the client for a worker, given its thread number.
     pub client: fn(&Rc<Setup>, u64) -> Box<dyn Client>,
 }
 
@@ -50,45 +50,45 @@ impl Client for NoFunctions {
     }
 }
 
-/// The operations of one worker.
+/// Performs the operations of one worker.
 #[async_trait(?Send)]
 pub trait Client {
-    /// Does an operation and says what came out.
+    /// Performs an operation and returns its result.
     ///
     /// # Errors
-    /// [`Failure::Definite`] only where it is certain that the operation had no effect and never
-    /// will have one.
+    /// [`Failure::Definite`] only if the operation certainly did not and will not take effect.
     async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure>;
 
-    /// The server and group of the last operation, if known. It is called once after each.
+    /// The server and group that served the last operation, if known. Called once after each
+    /// operation.
     fn take_served_by(&mut self) -> ServedBy {
         ServedBy::default()
     }
 }
 
-/// Why an operation did not end well. The text is a code from the list in
-/// `docs/client-protocol.md`, where more is to be said followed by a colon and words.
+/// The failure of an operation. The text is an error code from `docs/client-protocol.md`,
+/// optionally followed by a colon and details.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// It did not happen and never will.
+    /// The operation did not and will not take effect.
     Definite(Cow<'static, str>),
-    /// It may have happened, or may yet.
+    /// The operation may have taken effect, or may do so later.
     Indefinite(Cow<'static, str>),
 }
 
 impl Failure {
-    /// It did not happen and never will.
+    /// A failure of an operation that did not and will not take effect.
     pub fn definite(error: impl Into<Cow<'static, str>>) -> Failure {
         Failure::Definite(error.into())
     }
 
-    /// It may have happened, or may yet.
+    /// A failure of an operation whose outcome is unknown.
     pub fn indefinite(error: impl Into<Cow<'static, str>>) -> Failure {
         Failure::Indefinite(error.into())
     }
 
-    /// The same text as a definite failure. For a step of an operation that has no effect of its
-    /// own, so that the operation did not happen whatever became of the step.
+    /// Converts to a definite failure with the same text. Use it for a step without side effects,
+    /// whose failure means that the operation did not take effect.
     #[must_use]
     pub fn harmless(self) -> Failure {
         match self {
@@ -96,25 +96,25 @@ impl Failure {
         }
     }
 
-    /// The code and the words.
+    /// The error code and details.
     pub fn text(&self) -> &str {
         match self {
             Failure::Definite(error) | Failure::Indefinite(error) => error,
         }
     }
 
-    /// Whether it is a definite failure with this code, with or without words after it.
+    /// Whether this is a definite failure with the given code, ignoring any details.
     pub(crate) fn is_definite(&self, code: &str) -> bool {
         matches!(self, Failure::Definite(error) if error.split(':').next() == Some(code))
     }
 
-    /// An argument that the function cannot take: nothing was sent.
+    /// The definite failure for an invalid argument.
     pub fn bad_argument(op: &Op, expected: &str) -> Failure {
         let (f, value) = (&op.f, &op.value);
         Failure::definite(format!("bad-argument: {f} takes {expected}, not {value}"))
     }
 
-    /// A function that the client does not know: nothing was sent.
+    /// The definite failure for an unsupported function.
     pub fn unknown_function(op: &Op) -> Failure {
         Failure::definite(format!("unknown-function: {}", op.f))
     }
@@ -126,19 +126,19 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// The key where an operation names none.
+/// The key of operations that specify none.
 pub const DEFAULT_KEY: &str = "default";
 
-/// An operation to be done.
+/// An operation for a client to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Op {
-    /// The id that the answer carries.
+    /// The request id, which the response repeats.
     pub id: u64,
-    /// The process that the history names.
+    /// The logical process in the history.
     pub process: u64,
-    /// The worker that does it.
+    /// The worker that performs the operation.
     pub thread: u64,
-    /// The server to ask, an index into the nodes of the hello; `None` leaves it to the client.
+    /// The target server, as an index into the hello's nodes; `None` lets the client choose.
     pub node: Option<usize>,
     /// The function.
     pub f: String,
@@ -151,10 +151,10 @@ pub struct Op {
 }
 
 impl Op {
-    /// Takes an invocation for itself.
+    /// Converts an invocation to an owned operation, resolving its node name.
     ///
     /// # Errors
-    /// A definite failure if it names a node that the hello did not.
+    /// A definite failure if the node is not in `nodes`.
     pub fn new(invoke: Invoke<'_>, nodes: &[String]) -> Result<Op, Failure> {
         let node = match invoke.node {
             None => None,
@@ -175,7 +175,7 @@ impl Op {
         })
     }
 
-    /// The key as a name: an integer in decimal digits, `default` where there is none.
+    /// The key as a string, or `default` if the operation has no key.
     pub fn key_or(&self, default: &str) -> String {
         match &self.key {
             Value::Null => default.to_owned(),
@@ -184,26 +184,25 @@ impl Op {
         }
     }
 
-    /// A whole number of its argument, an object.
+    /// An unsigned integer field of the argument object.
     pub fn int(&self, name: &str) -> Option<u64> {
         self.value.get(name).and_then(Value::as_u64)
     }
 }
 
-/// How long an operation may still wait for the system. Only time spent waiting is counted: what a
-/// client does by itself, or is told to sleep, is not, so that a client that was frozen in between
-/// still sends what it was about to send. Time during which the process is paused is not counted
-/// either, so that it still reads the reply.
+/// The remaining timeout of an operation. Only time spent waiting for the system counts, so a
+/// client that sleeps or is paused between steps still sends its next request. Process pauses
+/// during a wait do not count either, so the client still reads the reply.
 #[derive(Debug, Clone, Copy)]
 pub struct OpTimeout {
     left: Duration,
 }
 
-/// A wait is cut into slices of this length. One that ends more than a slice late was interrupted
-/// by a pause.
+/// Waits are split into slices of this length. A slice that ends more than one slice late was
+/// interrupted by a pause.
 const SLICE: Duration = Duration::from_millis(100);
 
-/// It took too long.
+/// The operation's timeout expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimedOut;
 
@@ -212,20 +211,20 @@ pub struct TimedOut;
 pub type Patience = OpTimeout;
 
 impl OpTimeout {
-    /// That much.
+    /// A timeout with `left` remaining.
     pub fn new(left: Duration) -> OpTimeout {
         OpTimeout { left }
     }
 
-    /// Waits for something no longer than there is patience.
+    /// Waits for a future, and deducts the wait from the remaining time.
     ///
     /// # Errors
-    /// [`TimedOut`] if it was not ready by then.
-    pub async fn wait<T>(&mut self, what: impl Future<Output = T>) -> Result<T, TimedOut> {
-        let mut what = pin!(what);
+    /// [`TimedOut`] if the remaining time runs out first.
+    pub async fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T, TimedOut> {
+        let mut future = pin!(future);
         loop {
             let (began, slice) = (Instant::now(), self.left.min(SLICE));
-            let waited = tokio::time::timeout_at(began + slice, what.as_mut()).await;
+            let waited = tokio::time::timeout_at(began + slice, future.as_mut()).await;
             let elapsed = began.elapsed();
             if elapsed <= slice + SLICE {
                 self.left = self.left.saturating_sub(elapsed);
@@ -237,7 +236,7 @@ impl OpTimeout {
     }
 }
 
-/// What the clients of one process know of the test; shared by its workers.
+/// The test configuration from the hello, shared by all workers of a client process.
 #[derive(Debug)]
 pub struct Setup {
     /// The server nodes, in the order of the hello.
@@ -251,14 +250,14 @@ pub struct Setup {
 /// A server node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where it listens for clients.
+    /// The node's client address.
     pub addr: SocketAddr,
 }
 
 impl Setup {
-    /// Reads a hello.
+    /// Builds the configuration from a hello.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if an address is not an IP address with a port, or there is no node.
@@ -279,7 +278,7 @@ impl Setup {
         })
     }
 
-    /// One for tests.
+    /// A configuration with sample nodes, for tests.
     #[cfg(test)]
     pub(crate) fn sample(workload: &str, nodes: u8) -> Setup {
         let nodes = (1..=nodes).map(|at| Node {
@@ -300,41 +299,44 @@ impl Setup {
 }
 
 fn socket_addr(text: &str) -> Result<SocketAddr, Error> {
-    // Names are not resolved: a resolver asks the network, and faults must not change whom a
-    // client talks to.
+    // Host names are not resolved: DNS uses the network, and faults must not change which server a
+    // client contacts.
     text.parse()
         .map_err(|_| Error::Unsupported(format!("`{text}` is not an IP address with a port")))
 }
 
-/// Which server a worker asks when an operation does not say: the one that it takes for the
-/// leader. It learns only between operations.
+/// A worker's default server, the presumed leader, for operations that specify none. It changes
+/// only between operations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
-    guess: usize,
+    presumed_leader: usize,
     nodes: usize,
 }
 
 impl Route {
-    /// Begins with some node, a different one for each of several workers.
+    /// Starts at a node chosen by the thread number, to spread workers over the nodes.
     pub fn new(nodes: usize, thread: u64) -> Route {
-        let guess = usize::try_from(thread).unwrap_or(0) % nodes;
-        Route { guess, nodes }
+        let presumed_leader = usize::try_from(thread).unwrap_or(0) % nodes;
+        Route {
+            presumed_leader,
+            nodes,
+        }
     }
 
-    /// The server to ask.
-    pub fn choose(&self, asked: Option<usize>) -> usize {
-        asked.unwrap_or(self.guess)
+    /// The requested server, or else the presumed leader.
+    pub fn choose(&self, requested: Option<usize>) -> usize {
+        requested.unwrap_or(self.presumed_leader)
     }
 
-    /// A node said who leads. The next operation goes there.
+    /// Directs later operations to the leader that a node reported.
     pub fn hint(&mut self, leader: usize) {
-        self.guess = leader;
+        self.presumed_leader = leader;
     }
 
-    /// A node was of no use. The next operation goes to another.
+    /// Directs later operations to the next node, if `node` is the current default.
     pub fn avoid(&mut self, node: usize) {
-        if self.guess == node {
-            self.guess = (node + 1) % self.nodes;
+        if self.presumed_leader == node {
+            self.presumed_leader = (node + 1) % self.nodes;
         }
     }
 }
@@ -346,15 +348,15 @@ mod tests {
 
     #[test]
     fn an_io_error_is_never_definite() {
-        fn fails() -> Result<(), Failure> {
+        fn convert_io_error() -> Result<(), Failure> {
             Err(io::Error::from(io::ErrorKind::ConnectionRefused))?;
             Ok(())
         }
-        assert!(matches!(fails(), Err(Failure::Indefinite(_))));
+        assert!(matches!(convert_io_error(), Err(Failure::Indefinite(_))));
     }
 
     #[test]
-    fn an_operation_for_a_node_that_nobody_knows_is_not_done() {
+    fn an_operation_for_an_unknown_node_fails_definitely() {
         let nodes = ["n1".to_owned()];
         let op = |node| {
             let invoke = Invoke {
@@ -378,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_changes_only_when_it_is_told() {
+    fn a_route_changes_only_on_a_hint_or_a_failure_of_its_node() {
         let mut route = Route::new(3, 4);
         assert_eq!(route.choose(None), 1);
         assert_eq!(route.choose(Some(0)), 0);
@@ -386,7 +388,7 @@ mod tests {
         assert_eq!(
             route.choose(None),
             1,
-            "another node's trouble changes nothing"
+            "another node's failure must not change the route"
         );
         route.avoid(1);
         assert_eq!(route.choose(None), 2);
@@ -395,7 +397,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_pause_does_not_use_up_patience() {
+    async fn a_process_pause_does_not_consume_the_timeout() {
         let mut op_timeout = OpTimeout::new(Duration::from_secs(2));
         let reply = tokio::time::sleep(Duration::from_secs(41));
         let pause = tokio::time::advance(Duration::from_secs(40));
@@ -406,7 +408,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_waiting_uses_up_patience() {
+    async fn only_waiting_consumes_the_timeout() {
         let mut op_timeout = OpTimeout::new(Duration::from_secs(2));
         tokio::time::sleep(Duration::from_secs(60)).await;
         let wait = tokio::time::sleep(Duration::from_millis(1_500));

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::etcd::{ERRORS, ErrorClass};
-use crate::folder::DESCRIPTION;
+use crate::folder::DEFINITION_FILE;
 use crate::{SYSTEMS, System, is_untested};
 
 /// The page as Markdown.
@@ -14,19 +14,19 @@ pub fn markdown() -> String {
          copy and adapt. This page is written by `schism docs --write docs`.\n",
     );
     for system in SYSTEMS.iter().filter(|system| !is_untested(system.name())) {
-        describe(&mut page, system);
+        write_system_section(&mut page, system);
         if system.name() == "etcd" {
-            etcd_notes(&mut page);
+            write_etcd_notes(&mut page);
         }
     }
     page.push_str("\n# Untested templates\n\nThese are not supported. Copy one with `schism init --from NAME`.\n");
     for system in SYSTEMS.iter().filter(|system| is_untested(system.name())) {
-        describe(&mut page, system);
+        write_system_section(&mut page, system);
     }
     page
 }
 
-fn etcd_notes(page: &mut String) {
+fn write_etcd_notes(page: &mut String) {
     page.push_str(ETCD_NOTES);
     for ErrorClass {
         message,
@@ -59,7 +59,7 @@ on a read is `fail`, since reads have no effect.
 |---|---|---|
 ";
 
-fn describe(page: &mut String, system: &System) {
+fn write_system_section(page: &mut String, system: &System) {
     let _ = writeln!(page, "\n## {}\n\n{}\n", system.name(), system.about());
     if !system.packages().is_empty() {
         let _ = writeln!(page, "    apt install {}\n", system.packages().join(" "));
@@ -83,7 +83,7 @@ fn describe(page: &mut String, system: &System) {
 
 /// The comment that follows the header of a fault's table.
 fn fault_comment(system: &System, fault: &str) -> String {
-    let source = system.folder().text(DESCRIPTION).unwrap_or_default();
+    let source = system.folder().text(DEFINITION_FILE).unwrap_or_default();
     let header = format!("[faults.{fault}]");
     let table = source.lines().skip_while(|line| *line != header).skip(1);
     let comment: Vec<&str> = table.map_while(|line| line.strip_prefix("# ")).collect();

@@ -27,19 +27,19 @@ use crate::client::{Client, Op, OpTimeout, Program, Setup};
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
 use crate::protocol::{ClientHello, Hello, Reply, Request, ServedBy};
 
-/// How much is read at a time, in bytes.
+/// The initial size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
-/// The variable that names the descriptor to talk on instead of standard input and output.
+/// The environment variable with a socket descriptor to use instead of standard input and output.
 pub const CLIENT_FD: &str = "SCHISM_CLIENT_FD";
 
 /// The result of a client's handshake.
 pub struct Handshake {
-    /// Its answer.
+    /// The client's response to the hello.
     pub hello: ClientHello,
-    /// The server nodes, as operations name them.
+    /// The names of the server nodes.
     pub nodes: Vec<String>,
-    /// Makes the client of a worker.
+    /// Creates the client for a worker, given its thread number.
     pub client: Box<dyn Fn(u64) -> Box<dyn Client>>,
 }
 
@@ -47,13 +47,13 @@ pub struct Handshake {
 #[deprecated(note = "use `Handshake`")]
 pub type Greeted = Handshake;
 
-/// A program that does the operations of a test.
+/// A client program that [`run`] can drive.
 #[async_trait(?Send)]
 pub trait Greet {
-    /// Readies itself for a test.
+    /// Handles the harness's hello and prepares for the test.
     ///
     /// # Errors
-    /// [`Error::Client`] or [`Error::Unsupported`] if it cannot take part.
+    /// [`Error::Client`] or [`Error::Unsupported`] if the program cannot run this test.
     async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error>;
 }
 
@@ -75,30 +75,29 @@ impl Greet for Program {
     }
 }
 
-/// Is a client program until its input ends.
+/// Runs a client program until end of input.
 ///
 /// # Errors
-/// [`Error::Client`] if the harness says what the protocol does not allow, or cannot be read or
-/// written.
+/// An error if the handshake fails, the harness violates the protocol, or I/O with it fails.
 pub fn run(program: &dyn Greet) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Error::Client(format!("cannot start a runtime: {error}")))?;
-    // Not `block_on` and then drop: a blocked read of standard input would never end.
-    let ended = LocalSet::new().block_on(&runtime, async {
-        let (input, output) = channels()?;
+    // Do not just drop the runtime: that would wait forever for a blocked read of standard input.
+    let result = LocalSet::new().block_on(&runtime, async {
+        let (input, output) = open_harness_streams()?;
         serve(program, input, output).await
     });
     runtime.shutdown_background();
-    ended
+    result
 }
 
 type Input = Box<dyn AsyncRead + Unpin>;
 type Output = Box<dyn AsyncWrite + Unpin>;
 
-/// Where lines come from and go to.
-fn channels() -> Result<(Input, Output), Error> {
+/// Opens the streams to the harness: the socket in [`CLIENT_FD`], or standard input and output.
+fn open_harness_streams() -> Result<(Input, Output), Error> {
     let unusable =
         |error: io::Error| Error::Client(format!("cannot communicate with the harness: {error}"));
     if let Some(fd) = std::env::var_os(CLIENT_FD) {
@@ -110,17 +109,17 @@ fn channels() -> Result<(Input, Output), Error> {
                     format!("{CLIENT_FD}: expected a socket descriptor above 2, found {fd:?}");
                 Error::Client(problem)
             })?;
-        // SAFETY: the descriptor is open, as was just seen, and by the variable whoever started
-        // this program promised it to us; this function runs once.
+        // SAFETY: the descriptor was just checked to be an open socket, the parent hands over its
+        // ownership by setting the variable, and this function runs only once.
         let socket = unsafe { OwnedFd::from_raw_fd(number) };
         let socket = std::os::unix::net::UnixStream::from(socket);
         socket.set_nonblocking(true).map_err(unusable)?;
         let (input, output) = UnixStream::from_std(socket).map_err(unusable)?.into_split();
         return Ok((Box::new(input), Box::new(output)));
     }
-    let input = owned(io::stdin()).map_err(unusable)?;
-    let output = owned(io::stdout()).map_err(unusable)?;
-    // Pipes, the usual case, are waited for directly; a terminal or a file is read by a thread.
+    let input = duplicate_fd(io::stdin()).map_err(unusable)?;
+    let output = duplicate_fd(io::stdout()).map_err(unusable)?;
+    // Pipes, the usual case, are polled directly; a terminal or file is read on another thread.
     let input: Input = match pipe::Receiver::from_owned_fd(input) {
         Ok(pipe) => Box::new(pipe),
         Err(_) => Box::new(tokio::io::stdin()),
@@ -137,26 +136,26 @@ fn is_socket(fd: RawFd) -> bool {
     metadata.is_ok_and(|metadata| metadata.file_type().is_socket())
 }
 
-fn owned(stream: impl AsFd) -> io::Result<OwnedFd> {
+fn duplicate_fd(stream: impl AsFd) -> io::Result<OwnedFd> {
     stream.as_fd().try_clone_to_owned()
 }
 
-/// Talks until the input ends.
+/// Serves requests and writes responses until end of input.
 async fn serve(
     program: &dyn Greet,
     input: impl AsyncRead + Unpin,
     output: impl AsyncWrite + Unpin,
 ) -> Result<(), Error> {
     let outbox = Rc::new(Outbox::default());
-    let listening = async {
-        listen(program, Lines::new(input), &outbox).await?;
+    let dispatching = async {
+        dispatch_requests(program, Lines::new(input), &outbox).await?;
         outbox.close();
         Ok(())
     };
-    tokio::try_join!(listening, outbox.drain(output)).map(|((), ())| ())
+    tokio::try_join!(dispatching, outbox.drain(output)).map(|((), ())| ())
 }
 
-async fn listen<R: AsyncRead + Unpin>(
+async fn dispatch_requests<R: AsyncRead + Unpin>(
     program: &dyn Greet,
     mut lines: Lines<R>,
     outbox: &Rc<Outbox>,
@@ -168,26 +167,26 @@ async fn listen<R: AsyncRead + Unpin>(
         let problem = "the first line must be a `hello`";
         return Err(Error::Client(problem.to_owned()));
     };
-    let greeted = program.greet(*hello, outbox).await?;
-    outbox.push(&Reply::Hello(greeted.hello.clone()));
+    let handshake = program.greet(*hello, outbox).await?;
+    outbox.push(&Reply::Hello(handshake.hello.clone()));
     let mut workers: HashMap<u64, mpsc::UnboundedSender<Op>> = HashMap::new();
     while let Some(line) = lines.next().await? {
         let invoke = match Request::parse(line).map_err(Error::Protocol)? {
             Request::Invoke(invoke) => invoke,
             Request::Hello(_) => return Err(Error::Client("unexpected second `hello`".to_owned())),
         };
-        outbox.admit().await;
+        outbox.reserve_slot().await;
         let (id, thread) = (invoke.id, invoke.thread);
-        match Op::new(invoke, &greeted.nodes) {
-            Err(failure) => outbox.answer(id, Err(failure), &ServedBy::default()),
+        match Op::new(invoke, &handshake.nodes) {
+            Err(failure) => outbox.respond(id, Err(failure), &ServedBy::default()),
             Ok(op) => {
                 let worker = match workers.entry(thread) {
                     Entry::Occupied(worker) => worker.into_mut(),
-                    Entry::Vacant(place) => {
-                        let client = (greeted.client)(thread);
-                        let (ops, taken) = mpsc::unbounded_channel();
-                        tokio::task::spawn_local(work(client, taken, Rc::clone(outbox)));
-                        place.insert(ops)
+                    Entry::Vacant(entry) => {
+                        let client = (handshake.client)(thread);
+                        let (ops, receiver) = mpsc::unbounded_channel();
+                        tokio::task::spawn_local(run_worker(client, receiver, Rc::clone(outbox)));
+                        entry.insert(ops)
                     }
                 };
                 let sent = worker.send(op);
@@ -195,13 +194,13 @@ async fn listen<R: AsyncRead + Unpin>(
             }
         }
     }
-    // Nobody will ask any more. What is open ends soon: every operation has a timeout.
-    outbox.settle().await;
+    // End of input. Pending operations finish soon, because each has a timeout.
+    outbox.wait_until_idle().await;
     Ok(())
 }
 
-/// Does the operations of one worker, one after another.
-async fn work(
+/// Runs one worker's operations sequentially.
+async fn run_worker(
     mut client: Box<dyn Client>,
     mut ops: mpsc::UnboundedReceiver<Op>,
     outbox: Rc<Outbox>,
@@ -209,19 +208,19 @@ async fn work(
     while let Some(op) = ops.recv().await {
         let mut op_timeout = OpTimeout::new(op.timeout);
         let result = client.invoke(&op, &mut op_timeout).await;
-        outbox.answer(op.id, result, &client.take_served_by());
+        outbox.respond(op.id, result, &client.take_served_by());
     }
 }
 
-/// Cuts a stream into lines without copying them.
+/// Splits a stream into lines without copying them.
 struct Lines<R> {
     input: R,
     buffer: Vec<u8>,
-    /// Where the next line begins.
+    /// The offset of the next line.
     start: usize,
-    /// Up to where no end of line is, at least `start`.
+    /// The offset up to which no line feed was found; at least `start`.
     searched: usize,
-    /// How much of the buffer is filled.
+    /// The number of bytes in the buffer.
     end: usize,
 }
 
@@ -236,8 +235,8 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         }
     }
 
-    /// The next line without its end; `None` at the end of input. What follows the last end of line
-    /// is a torn line and dropped.
+    /// The next line without its line feed; `None` at end of input. An unterminated last line is
+    /// dropped.
     async fn next(&mut self) -> Result<Option<&[u8]>, Error> {
         loop {
             let unsearched = &self.buffer[self.searched..self.end];

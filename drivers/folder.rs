@@ -13,40 +13,41 @@ use std::time::SystemTime;
 
 use sha2::{Digest as _, Sha256};
 
-/// The description.
-pub(crate) const DESCRIPTION: &str = "system.toml";
+/// The name of a system's definition file.
+pub(crate) const DEFINITION_FILE: &str = "system.toml";
 
-/// What the Python module that speaks the protocol is called, and its text.
-pub(crate) const MODULE: (&str, &str) = ("schism.py", include_str!("../systems/init/schism.py"));
+/// The file name and source of the Python module that implements the protocol.
+pub(crate) const PYTHON_MODULE: (&str, &str) =
+    ("schism.py", include_str!("../systems/init/schism.py"));
 
-/// Every run has a copy: what is larger belongs elsewhere.
+/// The size limit of a system's directory, which every run copies.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// What is made anew wherever it is missing, and must not be copied into itself.
-const LEFT_OUT: &[&str] = &["__pycache__", "results"];
+/// Generated entries that are not copied; `results` may contain the copy itself.
+const EXCLUDED: &[&str] = &["__pycache__", "results"];
 
-/// Private keys have no place in what a run leaves.
-const SECRET: &[u8] = b"PRIVATE KEY-----";
+/// The PEM marker of private keys, which must not be copied into results.
+const PRIVATE_KEY_MARKER: &[u8] = b"PRIVATE KEY-----";
 
-/// Why a folder cannot be used.
+/// An error in reading or copying a system's directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// It cannot be read or copied.
+    /// A file cannot be read or written.
     #[error("{}: {error}", .path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         error: io::Error,
     },
-    /// It is too large.
+    /// The directory exceeds the size limit.
     #[error(
         "the directory exceeds {} MiB and is copied for every run: move large files out \
          and pass their paths as parameters",
         BYTES_MAX >> 20
     )]
     TooLarge,
-    /// It holds what must not be copied.
+    /// The named file contains a private key.
     #[error(
         "`{0}` contains a private key, which every run would copy: move it out and pass \
          its path as a parameter"
@@ -58,7 +59,7 @@ pub enum FolderError {
 #[derive(Debug, Clone, Default)]
 pub struct Folder {
     files: BTreeMap<PathBuf, Entry>,
-    /// Hidden entries, and where they are.
+    /// Hidden entries, with their absolute paths.
     links: BTreeMap<PathBuf, PathBuf>,
 }
 
@@ -69,8 +70,8 @@ struct Entry {
     modified: Option<SystemTime>,
 }
 
-/// Removes carriage returns and the byte order mark from scripts and TOML files: a shell would
-/// take them for parts of its commands. Other files stay as they are.
+/// Removes carriage returns and the byte order mark from scripts and TOML files, because a shell
+/// would treat them as part of a command. Other files are unchanged.
 fn with_unix_newlines(name: &str, content: Vec<u8>) -> Vec<u8> {
     let text = str::from_utf8(&content).map(|text| text.trim_start_matches('\u{feff}'));
     match text {
@@ -82,7 +83,7 @@ fn with_unix_newlines(name: &str, content: Vec<u8>) -> Vec<u8> {
 }
 
 impl Folder {
-    /// One that the program brings along.
+    /// Creates a directory from the embedded files of a built-in system.
     pub(crate) fn built_in(files: &[(&str, &str)]) -> Folder {
         let files = files.iter().map(|(name, text)| {
             let entry = Entry {
@@ -98,54 +99,59 @@ impl Folder {
         }
     }
 
-    /// Reads one from the disk.
+    /// Reads a system's directory from disk.
     ///
     /// # Errors
     /// [`FolderError`].
     pub(crate) fn read(dir: &Path) -> Result<Folder, FolderError> {
         let mut folder = Folder::default();
         let mut bytes = 0;
-        folder.take(dir, Path::new(""), &mut bytes)?;
+        folder.add_directory(dir, Path::new(""), &mut bytes)?;
         Ok(folder)
     }
 
-    fn take(&mut self, root: &Path, below: &Path, bytes: &mut u64) -> Result<(), FolderError> {
-        let dir = root.join(below);
-        for entry in fs::read_dir(&dir).map_err(failed(&dir))? {
-            let entry = entry.map_err(failed(&dir))?;
+    fn add_directory(
+        &mut self,
+        root: &Path,
+        subdirectory: &Path,
+        bytes: &mut u64,
+    ) -> Result<(), FolderError> {
+        let dir = root.join(subdirectory);
+        for entry in fs::read_dir(&dir).map_err(io_error_at(&dir))? {
+            let entry = entry.map_err(io_error_at(&dir))?;
             let (name, path) = (entry.file_name(), entry.path());
             let name = name.to_string_lossy();
-            let place = below.join(&*name);
-            if LEFT_OUT.contains(&&*name) {
+            let relative = subdirectory.join(&*name);
+            if EXCLUDED.contains(&&*name) {
                 continue;
             }
             if name.starts_with('.') {
-                let whole = fs::canonicalize(&path).map_err(failed(&path))?;
-                self.links.insert(place, whole);
+                let absolute = fs::canonicalize(&path).map_err(io_error_at(&path))?;
+                self.links.insert(relative, absolute);
                 continue;
             }
-            let facts = fs::metadata(&path).map_err(failed(&path))?;
-            if facts.is_dir() {
-                self.take(root, &place, bytes)?;
+            let metadata = fs::metadata(&path).map_err(io_error_at(&path))?;
+            if metadata.is_dir() {
+                self.add_directory(root, &relative, bytes)?;
                 continue;
             }
-            if !facts.is_file() {
+            if !metadata.is_file() {
                 continue;
             }
-            *bytes += facts.len();
+            *bytes += metadata.len();
             if *bytes > BYTES_MAX {
                 return Err(FolderError::TooLarge);
             }
-            let content = fs::read(&path).map_err(failed(&path))?;
-            if memchr::memmem::find(&content, SECRET).is_some() {
-                return Err(FolderError::Secret(place.display().to_string()));
+            let content = fs::read(&path).map_err(io_error_at(&path))?;
+            if memchr::memmem::find(&content, PRIVATE_KEY_MARKER).is_some() {
+                return Err(FolderError::Secret(relative.display().to_string()));
             }
             let entry = Entry {
                 bytes: with_unix_newlines(&name, content),
-                mode: facts.permissions().mode() & 0o777,
-                modified: facts.modified().ok(),
+                mode: metadata.permissions().mode() & 0o777,
+                modified: metadata.modified().ok(),
             };
-            self.files.insert(place, entry);
+            self.files.insert(relative, entry);
         }
         Ok(())
     }
@@ -156,40 +162,40 @@ impl Folder {
         Some(String::from_utf8_lossy(&entry.bytes).into_owned())
     }
 
-    /// All files with what they hold.
+    /// The path and content of each file.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         let files = self.files.iter();
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))
     }
 
-    /// Writes a copy, with the module for clients in Python.
+    /// Writes a copy to `dir`, adding the Python client module if it is missing.
     ///
     /// # Errors
     /// [`FolderError::Io`].
     pub fn write_to(&self, dir: &Path) -> Result<(), FolderError> {
-        fs::create_dir_all(dir).map_err(failed(dir))?;
+        fs::create_dir_all(dir).map_err(io_error_at(dir))?;
         for (name, entry) in &self.files {
             let path = dir.join(name);
             if let Some(parent) = path.parent() {
-                fs::create_dir_all(parent).map_err(failed(parent))?;
+                fs::create_dir_all(parent).map_err(io_error_at(parent))?;
             }
-            entry.write(&path).map_err(failed(&path))?;
+            entry.write(&path).map_err(io_error_at(&path))?;
         }
         for (name, target) in &self.links {
             let path = dir.join(name);
             if !path.exists() {
-                symlink(target, &path).map_err(failed(&path))?;
+                symlink(target, &path).map_err(io_error_at(&path))?;
             }
         }
-        let (name, text) = MODULE;
+        let (name, text) = PYTHON_MODULE;
         let module = dir.join(name);
         if !module.exists() {
-            fs::write(&module, text).map_err(failed(&module))?;
+            fs::write(&module, text).map_err(io_error_at(&module))?;
         }
         Ok(())
     }
 
-    /// What makes two folders the same.
+    /// A SHA-256 digest of the file names and contents, in hexadecimal.
     pub fn digest(&self) -> String {
         let mut hash = Sha256::new();
         for (name, entry) in &self.files {
@@ -207,7 +213,7 @@ impl Entry {
         let mut file = File::create(path)?;
         file.write_all(&self.bytes)?;
         file.set_permissions(Permissions::from_mode(self.mode))?;
-        // A client that is compiled when it is older than its source must not be, once more.
+        // Preserve the modification time, so that an up-to-date client is not recompiled.
         match self.modified {
             Some(modified) => file.set_modified(modified),
             None => Ok(()),
@@ -215,7 +221,7 @@ impl Entry {
     }
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
+fn io_error_at(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
     let path = path.to_owned();
     |error| FolderError::Io { path, error }
 }
@@ -225,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_is_the_same_folder() {
+    fn a_copy_keeps_contents_modes_and_digest() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let source = from.path();
         fs::create_dir_all(source.join("lib")).unwrap();

@@ -42,7 +42,7 @@ use crate::leases::{NOT_HELD, find_lease};
 use crate::outbox::Outbox;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedBy};
 
-/// What a holder does on the resource, beside what its system's client does.
+/// The functions that the holder adds to those of the system's client.
 pub const FUNCTIONS: &[&str] = &["put", "get", "delete", "fence", "act", "run"];
 
 /// The first half of a `put`: checks the lease, and responds instead of writing.
@@ -50,41 +50,40 @@ pub const BARRIER_CHECK: &str = "barrier-check";
 /// The second half of a `put`: writes without another check. Must directly follow [`BARRIER_CHECK`].
 pub const BARRIER_PUT: &str = "barrier-put";
 
-/// How long the programs below it may take to answer the hello.
-const HELLO_WITHIN: Duration = Duration::from_secs(30);
+/// The handshake timeout of the holder's client programs.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The program `schism holder`: the shell lines of the client programs of the system and of the
-/// resource.
+/// The program `schism holder`, configured with the shell commands of its two clients.
 #[derive(Debug)]
 pub struct Holders {
-    /// Talks to the system.
+    /// The command of the system's client.
     pub client: String,
-    /// Talks to the resource.
+    /// The command of the protected resource's client.
     pub resource: String,
 }
 
 #[async_trait(?Send)]
 impl Greet for Holders {
     async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error> {
-        let trust = Trust::of(&hello.params)?;
-        let pause = pause(&hello.params)?;
+        let safeguard = Safeguard::from_params(&hello.params)?;
+        let pause = parse_pause(&hello.params)?;
         let record = record_function(&hello.params);
         let nodes: Vec<String> = hello.nodes.iter().map(|node| node.id.clone()).collect();
-        let (system, events) = start(&self.client)?;
-        let said = system.greet(&hello, HELLO_WITHIN).await?;
+        let (system, events) = start_client(&self.client)?;
+        let client_hello = system.greet(&hello, HANDSHAKE_TIMEOUT).await?;
         let system = Rc::new(system);
-        pass_on("system", &system, events, outbox);
-        let knows_put = said.can.iter().any(|can| can == "put");
-        if knows_put {
+        forward_events("system", &system, events, outbox);
+        let supports_put = client_hello.can.iter().any(|can| can == "put");
+        if supports_put {
             let names = nodes.clone();
             return Ok(Handshake {
-                hello: said,
+                hello: client_hello,
                 nodes,
                 client: Box::new(move |_| Box::new(Relay::new(&system, &names))),
             });
         }
         let addr = hello.vault.as_ref().map(|vault| vault.addr.clone());
-        let (resource, events) = start(&self.resource)?;
+        let (resource, events) = start_client(&self.resource)?;
         let to_resource = Hello {
             nodes: vec![NodeAddr {
                 id: "vault".to_owned(),
@@ -93,9 +92,9 @@ impl Greet for Holders {
             vault: None,
             ..hello
         };
-        resource.greet(&to_resource, HELLO_WITHIN).await?;
+        resource.greet(&to_resource, HANDSHAKE_TIMEOUT).await?;
         let resource = Rc::new(resource);
-        pass_on("resource", &resource, events, outbox);
+        forward_events("resource", &resource, events, outbox);
         let own = FUNCTIONS
             .iter()
             .chain(&[BARRIER_CHECK, BARRIER_PUT])
@@ -103,8 +102,8 @@ impl Greet for Holders {
         let (outbox, names) = (Rc::clone(outbox), nodes.clone());
         Ok(Handshake {
             hello: ClientHello {
-                can: said.can.iter().cloned().chain(own).collect(),
-                ..said
+                can: client_hello.can.iter().cloned().chain(own).collect(),
+                ..client_hello
             },
             nodes,
             client: Box::new(move |_| {
@@ -112,7 +111,7 @@ impl Greet for Holders {
                     system: Relay::new(&system, &names),
                     resource: Relay::new(&resource, &names),
                     outbox: Rc::clone(&outbox),
-                    trust,
+                    safeguard,
                     pause,
                     record,
                     held: BTreeMap::new(),
@@ -132,14 +131,14 @@ pub fn record_function(params: &Map<String, Value>) -> &'static str {
     }
 }
 
-fn start(line: &str) -> Result<(Child, Events), Error> {
+fn start_client(line: &str) -> Result<(Child, Events), Error> {
     let shell = ["/bin/sh".to_owned()];
     Child::start(&shell, line, Path::new("."), &[], Errors::Passed)
 }
 
-/// Forwards the unsolicited events of a program. When it ends or breaks the protocol, the holder
-/// exits with an error, so that the harness sees it.
-fn pass_on(role: &'static str, child: &Rc<Child>, mut events: Events, outbox: &Rc<Outbox>) {
+/// Forwards a client program's unsolicited events. If the program exits or violates the protocol,
+/// the holder exits with an error, so that the harness notices.
+fn forward_events(role: &'static str, child: &Rc<Child>, mut events: Events, outbox: &Rc<Outbox>) {
     let (child, outbox) = (Rc::clone(child), Rc::clone(outbox));
     tokio::task::spawn_local(async move {
         while let Some(event) = events.recv().await {
@@ -151,7 +150,7 @@ fn pass_on(role: &'static str, child: &Rc<Child>, mut events: Events, outbox: &R
     });
 }
 
-/// Hands operations on as they are.
+/// Forwards operations unchanged to a client program.
 #[derive(Debug)]
 struct Relay {
     child: Rc<Child>,
@@ -168,7 +167,7 @@ impl Relay {
         }
     }
 
-    async fn ask(&mut self, op: &Op, f: &str, value: &Value) -> Result<Value, Failure> {
+    async fn request(&mut self, op: &Op, f: &str, value: &Value) -> Result<Value, Failure> {
         let node = op.node.and_then(|node| self.nodes.get(node));
         let invoke = Invoke {
             id: 0,
@@ -189,7 +188,7 @@ impl Relay {
 #[async_trait(?Send)]
 impl Client for Relay {
     async fn invoke(&mut self, op: &Op, _: &mut OpTimeout) -> Result<Value, Failure> {
-        self.ask(op, &op.f, &op.value).await
+        self.request(op, &op.f, &op.value).await
     }
 
     fn take_served_by(&mut self) -> ServedBy {
@@ -197,20 +196,20 @@ impl Client for Relay {
     }
 }
 
-/// What a holder trusts.
+/// The check that a holder makes before a guarded operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Trust {
-    /// That it would have been told.
-    Nothing,
-    /// Its own clock.
+enum Safeguard {
+    /// No check: the lease is assumed to be valid.
+    Unchecked,
+    /// The lease's deadline is checked on the local monotonic clock.
     Deadline,
 }
 
-impl Trust {
-    fn of(params: &Map<String, Value>) -> Result<Trust, Error> {
+impl Safeguard {
+    fn from_params(params: &Map<String, Value>) -> Result<Safeguard, Error> {
         match params.get("holder").and_then(Value::as_str) {
-            None | Some("naive" | "fenced") => Ok(Trust::Nothing),
-            Some("deadline") => Ok(Trust::Deadline),
+            None | Some("naive" | "fenced") => Ok(Safeguard::Unchecked),
+            Some("deadline") => Ok(Safeguard::Deadline),
             Some(other) => Err(Error::Unsupported(format!(
                 "unknown holder `{other}` (one of naive, deadline, fenced)"
             ))),
@@ -221,7 +220,7 @@ impl Trust {
 /// A lease that a worker believes it holds.
 #[derive(Debug, Clone, PartialEq)]
 struct HeldLease {
-    /// Many locks have none.
+    /// The fencing token, if the system issues one.
     token: Option<u64>,
     ttl: Duration,
     deadline: Instant,
@@ -233,13 +232,13 @@ struct Holder {
     system: Relay,
     resource: Relay,
     outbox: Rc<Outbox>,
-    trust: Trust,
+    safeguard: Safeguard,
     pause: Duration,
-    /// The function of the resource that records a job's run.
+    /// The resource's function for recording a job's run.
     record: &'static str,
-    /// By key.
+    /// The held leases, by key.
     held: BTreeMap<String, HeldLease>,
-    /// The leases that it has lost and not released yet, by key.
+    /// The leases that were lost but not yet released, by key.
     lost: BTreeMap<String, HeldLease>,
     /// The argument of a write that has passed its check and waits at the barrier.
     checked: Option<Value>,
@@ -248,7 +247,7 @@ struct Holder {
 impl Holder {
     async fn acquire(&mut self, op: &Op) -> Result<Value, Failure> {
         let sent = Instant::now();
-        let granted = self.system.ask(op, &op.f, &op.value).await?;
+        let granted = self.system.request(op, &op.f, &op.value).await?;
         if granted == Value::Bool(false) {
             return Ok(granted);
         }
@@ -267,24 +266,25 @@ impl Holder {
 
     async fn renew(&mut self, op: &Op) -> Result<Value, Failure> {
         let sent = Instant::now();
-        let key = self.find(op).ok_or(NOT_HELD)?;
-        let renewed = self.system.ask(op, &op.f, &op.value).await;
+        let key = self.find_held_key(op).ok_or(NOT_HELD)?;
+        let renewed = self.system.request(op, &op.f, &op.value).await;
         match (&renewed, self.held.get_mut(&key)) {
             (Ok(reply), Some(held)) => {
                 held.ttl = ttl_of(reply).unwrap_or(held.ttl);
                 held.deadline = sent + held.ttl.min(FOREVER);
             }
-            (Err(failure), _) if is_not_held(failure) => self.lose(op, key),
+            (Err(failure), _) if is_not_held(failure) => self.mark_lost(op, key),
             _ => {}
         }
         renewed
     }
 
-    /// The release of a lost lease reaches the system too, which must leave the successor's alone.
+    /// Releases a lease. A lost lease is released too, to test that the system leaves the
+    /// successor's lease intact.
     async fn release(&mut self, op: &Op) -> Result<Value, Failure> {
         let lost = || find_lease(&self.lost, op, |lost| lost.token);
-        let key = self.find(op).or_else(lost).ok_or(NOT_HELD)?;
-        let released = self.system.ask(op, &op.f, &op.value).await;
+        let key = self.find_held_key(op).or_else(lost).ok_or(NOT_HELD)?;
+        let released = self.system.request(op, &op.f, &op.value).await;
         if released.is_ok() || released.as_ref().is_err_and(is_not_held) {
             self.held.remove(&key);
             self.lost.remove(&key);
@@ -292,22 +292,22 @@ impl Holder {
         released
     }
 
-    fn find(&self, op: &Op) -> Option<String> {
+    fn find_held_key(&self, op: &Op) -> Option<String> {
         find_lease(&self.held, op, |held| held.token)
     }
 
     /// Applies the safeguard, and returns the argument of the write with its token.
-    fn check(&mut self, op: &Op) -> Result<Value, Failure> {
-        let key = self.find(op);
+    fn check_lease(&mut self, op: &Op) -> Result<Value, Failure> {
+        let key = self.find_held_key(op);
         let held = key.as_ref().and_then(|key| self.held[key].token);
         let token = op.int("token").or(held);
-        match (self.trust, key) {
-            (Trust::Nothing, None) if token.is_none() => return Err(NOT_HELD),
-            (Trust::Nothing, _) => {}
-            (Trust::Deadline, None) => return Err(NOT_HELD),
-            (Trust::Deadline, Some(key)) => {
+        match (self.safeguard, key) {
+            (Safeguard::Unchecked, None) if token.is_none() => return Err(NOT_HELD),
+            (Safeguard::Unchecked, _) => {}
+            (Safeguard::Deadline, None) => return Err(NOT_HELD),
+            (Safeguard::Deadline, Some(key)) => {
                 if Instant::now() >= self.held[&key].deadline {
-                    self.lose(op, key);
+                    self.mark_lost(op, key);
                     return Err(Failure::definite("deadline-passed"));
                 }
             }
@@ -320,14 +320,14 @@ impl Holder {
     }
 
     async fn check_and_sleep(&mut self, op: &Op) -> Result<Value, Failure> {
-        let value = self.check(op)?;
+        let value = self.check_lease(op)?;
         if !self.pause.is_zero() {
             tokio::time::sleep(self.pause).await;
         }
         Ok(value)
     }
 
-    fn lose(&mut self, op: &Op, key: String) {
+    fn mark_lost(&mut self, op: &Op, key: String) {
         let lease = self.held.remove(&key);
         let token = lease.as_ref().and_then(|lease| lease.token);
         self.lost.extend(lease.map(|lease| (key.clone(), lease)));
@@ -339,22 +339,22 @@ impl Holder {
         });
     }
 
-    /// Runs a job: records its firing in the resource, under a key of its own.
-    async fn run(&mut self, op: &Op) -> Result<Value, Failure> {
+    /// Runs a job by recording this firing in the resource, under a separate key.
+    async fn run_job(&mut self, op: &Op) -> Result<Value, Failure> {
         let token = self.check_and_sleep(op).await?["token"].as_u64();
         let row = Op {
             key: format!("{}/{}", op.key_or(DEFAULT_KEY), op.value).into(),
             value: json!({"v": op.value, "token": token.unwrap_or(0)}),
             ..op.clone()
         };
-        self.resource.ask(&row, self.record, &row.value).await?;
+        self.resource.request(&row, self.record, &row.value).await?;
         Ok(op.value.clone())
     }
 
-    /// A guarded operation: the token goes along, whoever named it.
-    async fn guarded(&mut self, op: &Op) -> Result<Value, Failure> {
+    /// Applies the safeguard, then sends the operation to the resource with its fencing token.
+    async fn guarded_write(&mut self, op: &Op) -> Result<Value, Failure> {
         let value = self.check_and_sleep(op).await?;
-        self.resource.ask(op, &op.f, &value).await
+        self.resource.request(op, &op.f, &value).await
     }
 }
 
@@ -366,7 +366,7 @@ fn is_not_held(failure: &Failure) -> bool {
     failure.is_definite(NOT_HELD.text())
 }
 
-/// Longer than any test.
+/// The TTL of a lease that never expires: longer than any test.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[async_trait(?Send)]
@@ -375,21 +375,21 @@ impl Client for Holder {
         let checked = self.checked.take();
         match &*op.f {
             BARRIER_CHECK => {
-                self.checked = Some(self.check(op)?);
+                self.checked = Some(self.check_lease(op)?);
                 Ok(Value::Null)
             }
             BARRIER_PUT => {
                 let value = checked.ok_or_else(|| Failure::bad_argument(op, "a checked write"))?;
-                self.resource.ask(op, "put", &value).await
+                self.resource.request(op, "put", &value).await
             }
             "acquire" => self.acquire(op).await,
             "renew" => self.renew(op).await,
             "release" => self.release(op).await,
-            "put" | "delete" | "fence" => self.guarded(op).await,
-            "run" => self.run(op).await,
-            "get" => self.resource.ask(op, &op.f, &op.value).await,
+            "put" | "delete" | "fence" => self.guarded_write(op).await,
+            "run" => self.run_job(op).await,
+            "get" => self.resource.request(op, &op.f, &op.value).await,
             "act" => self.check_and_sleep(op).await.map(|_| Value::Null),
-            _ => self.system.ask(op, &op.f, &op.value).await,
+            _ => self.system.request(op, &op.f, &op.value).await,
         }
     }
 
@@ -399,11 +399,10 @@ impl Client for Holder {
     }
 }
 
-/// How long to sleep between the check and the write: a duration as users write it, or
-/// milliseconds.
+/// The parameter for the sleep between check and write: a duration string, or milliseconds.
 const PAUSE: &str = "check-to-write-pause";
 
-fn pause(params: &Map<String, Value>) -> Result<Duration, Error> {
+fn parse_pause(params: &Map<String, Value>) -> Result<Duration, Error> {
     let wrong = |found: &dyn std::fmt::Display| {
         let message = format!("`{PAUSE}`: expected a duration or milliseconds, found {found}");
         Error::Unsupported(message)

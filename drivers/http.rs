@@ -25,30 +25,30 @@ use tokio::net::TcpStream;
 
 use crate::client::{Failure, OpTimeout, TimedOut};
 
-/// The largest answer that is read, in bytes: a set with a million elements fits.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// The maximum response size, enough for a set with a million elements.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 type Sender = SendRequest<Full<Bytes>>;
 type Driver = Pin<Box<http1::Connection<TokioIo<TcpStream>, Full<Bytes>>>>;
 
-/// A server, and the connection to it if there is one.
+/// A server's address, and the connection to it if one is open.
 #[derive(Debug)]
 pub struct Endpoint {
     addr: SocketAddr,
     host: HeaderValue,
-    open: Option<Open>,
+    open: Option<IdleConnection>,
 }
 
-/// An open connection without a question.
+/// An open connection with no pending request.
 #[derive(Debug)]
-struct Open {
+struct IdleConnection {
     sender: Sender,
-    /// Moves the bytes. It is polled by whoever waits for an answer, not by a task of its own, so
-    /// that an answer and a timeout that are both there are seen together.
+    /// Performs the connection's I/O. The waiting operation polls it, rather than a separate task,
+    /// so that a response that has already arrived wins over a timeout.
     driver: Driver,
 }
 
-/// What a server answered.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// The status code.
@@ -58,29 +58,30 @@ pub struct Answer {
 }
 
 impl Endpoint {
-    /// A server that is not connected yet.
+    /// Creates an endpoint without connecting.
     pub fn new(addr: SocketAddr) -> Endpoint {
         let host = HeaderValue::from_str(&addr.to_string()).expect("an address is a header value");
         let open = None;
         Endpoint { addr, host, open }
     }
 
-    /// Posts an object and waits for the answer.
+    /// Posts a JSON body and waits for the response.
     ///
     /// # Errors
-    /// `unreachable`, definite: the server could not be connected, and nothing was sent.
-    /// `timeout` and `connection-lost`, indefinite: the request may have arrived.
+    /// `unreachable` (definite) if connecting failed, so nothing was sent. `timeout` or
+    /// `connection-lost` (indefinite) if the request may have arrived.
     pub async fn post<T: Serialize>(
         &mut self,
         path: &'static str,
         body: &T,
         op_timeout: &mut OpTimeout,
     ) -> Result<Answer, Failure> {
-        let body = serde_json::to_vec(body).expect("requests always become JSON");
-        self.ask(Method::POST, path, body.into(), op_timeout).await
+        let body = serde_json::to_vec(body).expect("requests serialize to JSON");
+        self.request(Method::POST, path, body.into(), op_timeout)
+            .await
     }
 
-    /// Gets a page.
+    /// Sends a GET request and waits for the response.
     ///
     /// # Errors
     /// As [`Endpoint::post`].
@@ -89,10 +90,11 @@ impl Endpoint {
         path: &'static str,
         op_timeout: &mut OpTimeout,
     ) -> Result<Answer, Failure> {
-        self.ask(Method::GET, path, Bytes::new(), op_timeout).await
+        self.request(Method::GET, path, Bytes::new(), op_timeout)
+            .await
     }
 
-    async fn ask(
+    async fn request(
         &mut self,
         method: Method,
         path: &str,
@@ -105,10 +107,10 @@ impl Endpoint {
             .header(HOST, self.host.clone())
             .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
             .body(Full::new(body))
-            .expect("paths are written in the program");
-        let open = self.connected(op_timeout).await?;
-        // While the question is open the connection is not in `self`: an operation that is given
-        // up here takes it along.
+            .expect("paths are constants");
+        let open = self.reuse_or_connect(op_timeout).await?;
+        // The connection is moved out of `self` during the request, so a timeout or cancellation
+        // closes it.
         let (answer, open) = op_timeout
             .wait(exchange(open, request))
             .await
@@ -117,22 +119,26 @@ impl Endpoint {
         Ok(answer)
     }
 
-    /// The connection, a new one if there is none that lives.
-    async fn connected(&mut self, op_timeout: &mut OpTimeout) -> Result<Open, Failure> {
+    /// Takes the idle connection if it is still open, or else connects.
+    async fn reuse_or_connect(
+        &mut self,
+        op_timeout: &mut OpTimeout,
+    ) -> Result<IdleConnection, Failure> {
         if let Some(mut open) = self.open.take() {
-            // The server may have closed it meanwhile. To see that costs nothing and sends nothing.
+            // The server may have closed the connection. Polling detects that without sending
+            // anything.
             let ended = poll_fn(|cx| Poll::Ready(open.driver.as_mut().poll(cx).is_ready())).await;
             if !ended && open.sender.is_ready() {
                 return Ok(open);
             }
         }
         let socket = self.connect(op_timeout).await?;
-        // HTTP/1.1 says nothing when it begins: still nothing was sent.
+        // The HTTP/1.1 handshake sends no bytes, so a failure is still definite.
         let (sender, driver) = http1::handshake(TokioIo::new(socket))
             .await
             .map_err(|error| unreachable(&error))?;
         let driver = Box::pin(driver);
-        Ok(Open { sender, driver })
+        Ok(IdleConnection { sender, driver })
     }
 
     async fn connect(&self, op_timeout: &mut OpTimeout) -> Result<TcpStream, Failure> {
@@ -153,52 +159,55 @@ fn unreachable(why: &dyn std::fmt::Display) -> Failure {
     Failure::definite(format!("unreachable: {why}"))
 }
 
-fn lost(error: &dyn std::fmt::Display) -> Failure {
+fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
     Failure::indefinite(format!("connection-lost: {error}"))
 }
 
-/// Sends a request and reads the whole answer. Gives the connection back if it can be used again.
+/// Sends a request and reads the complete response. Also returns the connection if it is reusable.
 async fn exchange(
-    open: Open,
+    open: IdleConnection,
     request: Request<Full<Bytes>>,
-) -> Result<(Answer, Option<Open>), Failure> {
-    let Open {
+) -> Result<(Answer, Option<IdleConnection>), Failure> {
+    let IdleConnection {
         mut sender,
         mut driver,
     } = open;
     let mut driver_ended = false;
     let answer = {
-        let mut talk = pin!(talk(&mut sender, request));
+        let mut response = pin!(send_and_read(&mut sender, request));
         poll_fn(|cx| {
-            if let Poll::Ready(answer) = talk.as_mut().poll(cx) {
+            if let Poll::Ready(answer) = response.as_mut().poll(cx) {
                 return Poll::Ready(answer);
             }
             if !driver_ended && driver.as_mut().poll(cx).is_ready() {
                 driver_ended = true;
             }
-            talk.as_mut().poll(cx)
+            response.as_mut().poll(cx)
         })
         .await?
     };
-    // The driver sees that the answer is complete only when it is polled once more.
+    // The driver must be polled once more to notice that the response is complete.
     let ready = poll_fn(|cx| {
         driver_ended = driver_ended || driver.as_mut().poll(cx).is_ready();
         Poll::Ready(!driver_ended && sender.is_ready())
     })
     .await;
-    Ok((answer, ready.then_some(Open { sender, driver })))
+    Ok((answer, ready.then_some(IdleConnection { sender, driver })))
 }
 
-async fn talk(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Answer, Failure> {
+async fn send_and_read(
+    sender: &mut Sender,
+    request: Request<Full<Bytes>>,
+) -> Result<Answer, Failure> {
     let response = sender
         .send_request(request)
         .await
-        .map_err(|error| lost(&error))?;
+        .map_err(|error| connection_lost(&error))?;
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX)
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
         .collect()
         .await
-        .map_err(|error| lost(&error))?
+        .map_err(|error| connection_lost(&error))?
         .to_bytes();
     Ok(Answer { status, body })
 }
@@ -210,7 +219,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    const SOON: Duration = Duration::from_secs(20);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn listener() -> (TcpListener, Endpoint) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -226,29 +235,29 @@ mod tests {
 
     /// Reads one request, whose body is `{}`.
     async fn read_request(socket: &mut TcpStream) {
-        let mut seen = Vec::new();
-        while !seen.ends_with(b"{}") {
+        let mut received = Vec::new();
+        while !received.ends_with(b"{}") {
             let mut chunk = [0; 1024];
             let n = socket.read(&mut chunk).await.unwrap();
             assert!(n > 0, "the client hung up within a request");
-            seen.extend_from_slice(&chunk[..n]);
+            received.extend_from_slice(&chunk[..n]);
         }
     }
 
     const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
 
     #[tokio::test]
-    async fn a_port_where_nobody_listens_is_definite() {
+    async fn a_refused_connection_is_a_definite_failure() {
         let (listener, mut endpoint) = listener().await;
         drop(listener);
-        match post(&mut endpoint, SOON).await {
+        match post(&mut endpoint, LONG_TIMEOUT).await {
             Err(Failure::Definite(text)) => assert!(text.starts_with("unreachable: "), "{text}"),
             other => panic!("{other:?}"),
         }
     }
 
     #[tokio::test]
-    async fn silence_and_hanging_up_are_not() {
+    async fn timeouts_and_closed_connections_are_indefinite() {
         let (listener, mut endpoint) = listener().await;
         let (socket, answer) = tokio::join!(
             listener.accept(),
@@ -261,10 +270,10 @@ mod tests {
             let (mut socket, _) = listener.accept().await.unwrap();
             read_request(&mut socket).await;
             drop(socket);
-            // It must not come again by itself.
+            // The client must not reconnect and retry.
             tokio::time::timeout(Duration::from_millis(50), listener.accept()).await
         };
-        let (again, answer) = tokio::join!(serve, post(&mut endpoint, SOON));
+        let (again, answer) = tokio::join!(serve, post(&mut endpoint, LONG_TIMEOUT));
         assert!(again.is_err(), "the client connected a second time");
         match answer {
             Err(Failure::Indefinite(text)) => {
@@ -284,7 +293,7 @@ mod tests {
                 socket.write_all(OK).await.unwrap();
                 socket
             },
-            post(&mut endpoint, SOON)
+            post(&mut endpoint, LONG_TIMEOUT)
         );
         assert_eq!(answer.unwrap().body, "hi");
         let ((), answer) = tokio::join!(
@@ -292,11 +301,11 @@ mod tests {
                 read_request(&mut socket).await;
                 socket.write_all(OK).await.unwrap();
             },
-            post(&mut endpoint, SOON)
+            post(&mut endpoint, LONG_TIMEOUT)
         );
         assert_eq!(answer.unwrap().status, 200);
 
-        // The server closes while nobody asks anything; the end arrives on loopback at once.
+        // The server closes the idle connection; on loopback the FIN arrives immediately.
         drop(socket);
         tokio::time::sleep(Duration::from_millis(50)).await;
         let ((), answer) = tokio::join!(
@@ -305,13 +314,13 @@ mod tests {
                 read_request(&mut socket).await;
                 socket.write_all(OK).await.unwrap();
             },
-            post(&mut endpoint, SOON)
+            post(&mut endpoint, LONG_TIMEOUT)
         );
         assert_eq!(answer.unwrap().body, "hi", "over a new connection");
     }
 
     #[tokio::test]
-    async fn a_redirect_is_an_answer() {
+    async fn a_redirect_is_not_followed() {
         let (listener, mut endpoint) = listener().await;
         let ((), answer) = tokio::join!(
             async {
@@ -321,7 +330,7 @@ mod tests {
                     content-length: 0\r\n\r\n";
                 socket.write_all(moved).await.unwrap();
             },
-            post(&mut endpoint, SOON)
+            post(&mut endpoint, LONG_TIMEOUT)
         );
         assert_eq!(answer.unwrap().status, 307);
     }

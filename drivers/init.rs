@@ -5,21 +5,21 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::System;
-use crate::folder::{DESCRIPTION, MODULE};
+use crate::folder::{DEFINITION_FILE, PYTHON_MODULE};
 
-/// A language for clients.
+/// A language for which `schism init` can generate a client.
 #[derive(Debug, Clone, Copy)]
 pub struct Language {
-    /// `python`, ...
+    /// The language's name, such as `python`.
     pub name: &'static str,
-    /// The shell line that runs the client.
+    /// The shell command that runs the client.
     client: &'static str,
-    /// Debian's package of the language.
+    /// The Debian package that provides the language.
     package: &'static str,
     files: &'static [(&'static str, &'static str)],
 }
 
-/// The languages for which there is a beginning. Any other one speaks the protocol as well.
+/// The languages with a client template. Clients may be written in any other language too.
 pub static LANGUAGES: &[Language] = &[
     Language {
         name: "python",
@@ -27,12 +27,12 @@ pub static LANGUAGES: &[Language] = &[
         package: "python3",
         files: &[
             ("client.py", include_str!("../systems/init/client.py")),
-            MODULE,
+            PYTHON_MODULE,
         ],
     },
     Language {
         name: "go",
-        // Built by whoever comes first, and again when it is older than its source.
+        // The first process to start builds the client, and rebuilds it after a source change.
         client: r#"flock . sh -c '[ -z "$(find *.go -newer client 2>&1)" ] || go build -o client *.go' && exec ./client"#,
         package: "golang-go",
         files: &[
@@ -81,33 +81,33 @@ pub fn files_of(system: &System) -> Files {
         })
         .collect();
     if files.iter().any(|(name, _)| name.ends_with(".py")) {
-        files.push((MODULE.0.to_owned(), MODULE.1.to_owned()));
+        files.push((PYTHON_MODULE.0.to_owned(), PYTHON_MODULE.1.to_owned()));
     }
     files
 }
 
-/// Writes a folder for a new system, and returns its files.
+/// Writes the directory of a new system, and returns the paths of its files.
 ///
 /// # Errors
-/// The file, and what the system said; nothing that is there already is touched.
+/// The path and the cause. Existing files are never overwritten.
 pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, io::Error)> {
     let name = dir
         .file_name()
         .map(|name| name.to_string_lossy().into_owned());
     let name = name.unwrap_or_else(|| "my-system".to_owned());
-    let named = |text: &str| {
+    let substitute = |text: &str| {
         text.replace("NAME", &name)
-            .replace("\"CLIENT\"", &quoted(language.client))
+            .replace("\"CLIENT\"", &toml_string(language.client))
             .replace("PACKAGE", language.package)
     };
     let own = [
         (
-            DESCRIPTION,
-            named(include_str!("../systems/init/system.toml")),
+            DEFINITION_FILE,
+            substitute(include_str!("../systems/init/system.toml")),
         ),
         (
             "suite.toml",
-            named(include_str!("../systems/init/suite.toml")),
+            substitute(include_str!("../systems/init/suite.toml")),
         ),
     ];
     let own = own.into_iter().map(|(file, text)| (file.to_owned(), text));
@@ -141,8 +141,8 @@ pub fn write_files(dir: &Path, files: &Files) -> Result<Vec<PathBuf>, (PathBuf, 
     Ok(written)
 }
 
-/// A shell line as TOML.
-fn quoted(line: &str) -> String {
+/// Quotes a shell command as a TOML string.
+fn toml_string(line: &str) -> String {
     if line.contains('\'') {
         format!("'''{line}'''")
     } else {
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_a_system() {
+    fn every_template_loads_as_a_system() {
         for language in LANGUAGES {
             let dir = tempfile::tempdir().unwrap();
             let dir = dir.path().join("my-own");
@@ -165,7 +165,10 @@ mod tests {
             assert!(system.about().starts_with("my-own: a cluster"));
             let line = system.client_line(system.defaults(), "s").unwrap();
             assert_eq!(line, language.client);
-            assert!(write(&dir, language).is_err(), "it overwrites");
+            assert!(
+                write(&dir, language).is_err(),
+                "existing files were overwritten"
+            );
         }
     }
 }

@@ -14,24 +14,24 @@ use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 /// The error of an operation that needs a lease which the worker does not have.
 pub const NOT_HELD: Failure = Failure::Definite(Cow::Borrowed("not-held"));
 
-/// What a system grants.
+/// A lease that the system has granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
     /// The fencing token.
     pub token: u64,
-    /// The session or lease behind it.
+    /// The id of the underlying session or lease.
     pub session: u64,
-    /// How long it lasts without a renewal.
+    /// How long the lease lasts without a renewal.
     pub ttl: Duration,
 }
 
-/// How a system grants leases.
+/// A system's lease operations.
 #[async_trait(?Send)]
 pub trait Leases {
-    /// Takes the lock or the leadership for a new session.
+    /// Acquires the lock or leadership with a new session.
     ///
     /// # Errors
-    /// `held`, definite, if another one has it.
+    /// `held` (definite) if another session holds the lock.
     async fn acquire(
         &mut self,
         op: &Op,
@@ -39,10 +39,10 @@ pub trait Leases {
         op_timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure>;
 
-    /// Makes the session last for another TTL.
+    /// Extends the session by another TTL.
     ///
     /// # Errors
-    /// `not-held`, definite, if it is over.
+    /// `not-held` (definite) if the lease has expired.
     async fn renew(
         &mut self,
         op: &Op,
@@ -50,10 +50,10 @@ pub trait Leases {
         op_timeout: &mut OpTimeout,
     ) -> Result<(), Failure>;
 
-    /// Gives the lock or the leadership back.
+    /// Releases the lock or leadership.
     ///
     /// # Errors
-    /// `not-held`, definite, if it is over.
+    /// `not-held` (definite) if the lease has expired.
     async fn release(
         &mut self,
         op: &Op,
@@ -62,14 +62,14 @@ pub trait Leases {
     ) -> Result<(), Failure>;
 }
 
-/// The leases that a worker has, as far as it knows.
+/// The leases that a worker believes it holds.
 #[derive(Debug, Default)]
 pub struct Leaseholder {
     held: BTreeMap<String, Grant>,
 }
 
 impl Leaseholder {
-    /// Does `acquire`, `renew` or `release`.
+    /// Performs `acquire`, `renew` or `release`.
     ///
     /// # Errors
     /// As the functions of [`Leases`].
@@ -84,16 +84,16 @@ impl Leaseholder {
         }
         let key = find_lease(&self.held, op, |grant| Some(grant.token)).ok_or(NOT_HELD)?;
         let grant = self.held[&key];
-        let ended = match &*op.f {
+        let result = match &*op.f {
             "renew" => leases.renew(op, grant, op_timeout).await,
             "release" => leases.release(op, grant, op_timeout).await,
             _ => return Err(Failure::unknown_function(op)),
         };
         // A lost lease is kept, so that its release reaches the system.
-        if op.f == "release" && (ended.is_ok() || ended == Err(NOT_HELD)) {
+        if op.f == "release" && (result.is_ok() || result == Err(NOT_HELD)) {
             self.held.remove(&key);
         }
-        ended.map(|()| match &*op.f {
+        result.map(|()| match &*op.f {
             "renew" => json!({ "ttl_ms": millis(grant.ttl) }),
             _ => Value::Null,
         })
@@ -105,14 +105,14 @@ impl Leaseholder {
         op: &Op,
         op_timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
-        let Some(asked) = op.int("ttl_ms").filter(|&ttl| ttl > 0) else {
+        let Some(ttl_ms) = op.int("ttl_ms").filter(|&ttl| ttl > 0) else {
             return Err(Failure::bad_argument(op, "{\"ttl_ms\": N}"));
         };
         let sent = Instant::now();
-        let ttl = Duration::from_millis(asked);
+        let ttl = Duration::from_millis(ttl_ms);
         let grant = leases.acquire(op, ttl, op_timeout).await?;
         self.held.insert(op.key_or(DEFAULT_KEY), grant);
-        let left = left(grant.ttl, sent.elapsed());
+        let left = reported_ttl(grant.ttl, sent.elapsed());
         Ok(if left == ttl {
             json!({ "token": grant.token })
         } else {
@@ -121,8 +121,8 @@ impl Leaseholder {
     }
 }
 
-/// The key of the lease that an operation is about. Tokens of different locks may be equal, so the
-/// token alone decides only if the operation does not name a lock.
+/// The key of the lease that an operation refers to. Different locks may have equal tokens, so the
+/// token alone is used only if the operation does not name a lock.
 pub(crate) fn find_lease<L>(
     held: &BTreeMap<String, L>,
     op: &Op,
@@ -148,11 +148,11 @@ fn millis(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What to tell of the TTL of a lease that began with the request, when the lock was had so much
-/// later: what is left, if much of it is gone.
-fn left(ttl: Duration, since: Duration) -> Duration {
-    if since > ttl / 20 {
-        ttl.saturating_sub(since)
+/// The TTL to report for a lease that was granted `elapsed` after the request: the remainder if
+/// more than 5% has passed, or else the full TTL.
+fn reported_ttl(ttl: Duration, elapsed: Duration) -> Duration {
+    if elapsed > ttl / 20 {
+        ttl.saturating_sub(elapsed)
     } else {
         ttl
     }
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn locks_with_equal_tokens_are_told_apart() {
+    fn locks_with_equal_tokens_are_distinguished_by_key() {
         let held = BTreeMap::from([("T1".to_owned(), 7), ("T2".to_owned(), 7)]);
         for (f, key, token, expected) in [
             ("renew", "T2", 7, Some("T2")),

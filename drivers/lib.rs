@@ -48,16 +48,16 @@ pub use crate::template::quote;
 /// A node that runs a system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// `n1`, `n2`, ...
+    /// The node's name: `n1`, `n2`, ...
     pub name: String,
-    /// Its address in the test network.
+    /// The node's address in the test network.
     pub addr: IpAddr,
-    /// The folder on the node where its data and configuration go.
+    /// The directory on the node for its data and configuration.
     pub dir: PathBuf,
 }
 
 impl Server {
-    /// One that does not exist, to try templates on.
+    /// A fictitious server, for validating templates.
     pub(crate) fn sample(number: usize) -> Server {
         let last = u8::try_from(number).unwrap_or(u8::MAX);
         Server {
@@ -67,41 +67,43 @@ impl Server {
         }
     }
 
-    /// The address of one of its ports.
+    /// The socket address of a port on this server.
     pub fn port(&self, port: u16) -> SocketAddr {
         SocketAddr::new(self.addr, port)
     }
 }
 
-/// A process that runs on a node for as long as the test does.
+/// A process that runs on a node throughout a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    /// Its name, unique on the node: `etcd`.
+    /// The service's name, unique on the node, such as `etcd`.
     pub name: String,
-    /// The shell script that starts it, in the node's folder.
+    /// The shell script that starts the service, run in the node's directory.
     pub script: String,
-    /// Files that must be there before its first start: path below the node's folder, and content.
+    /// Files to create before the first start: the path in the node's directory, and the content.
     pub files: Vec<(String, Vec<u8>)>,
 }
 
-/// What a node says of itself: the answer to `status`.
+/// A node's response to `status`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Status {
-    /// Whether clients can use it; they can where it does not say.
+    /// Whether the node can serve clients; true if absent.
     pub ready: Option<bool>,
-    /// The leader's node name, null if the node knows none; absent where there are no leaders.
-    #[serde(default, deserialize_with = "present")]
+    /// The leader's node name; null if the node knows none, and absent in leaderless systems.
+    #[serde(default, deserialize_with = "deserialize_present")]
     pub leader: Option<Option<String>>,
-    /// The term in which that node leads, if the node says one that can be trusted.
+    /// The leader's term, if the node reports a reliable one.
     pub term: Option<u64>,
-    /// The term of the last log entry that the node applied, where that is all that it says. It
-    /// lags behind the leader's term, so that two leaders may show the same one without harm.
+    /// The term of the last applied entry, for nodes that report no other. It lags behind the
+    /// leader's term, so two leaders with the same value are no violation.
     pub applied_term: Option<u64>,
 }
 
-/// A field that is there, though it may be null.
-fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+/// Deserializes a present field, so that null differs from absent.
+fn deserialize_present<'de, D: Deserializer<'de>>(
+    field: D,
+) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(field).map(Some)
 }
 
@@ -117,12 +119,12 @@ impl Status {
     }
 }
 
-/// How long a system takes to notice that somebody is gone, where it says so.
+/// A system's failure detection times, if it declares them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timing {
-    /// The longest time after which a follower that hears nothing asks for an election, in ns.
+    /// The maximum time without a leader before a follower starts an election, in ns.
     pub election_timeout: Option<u64>,
-    /// The shortest such time, in ns.
+    /// The minimum time without a leader before a follower starts an election, in ns.
     pub election_timeout_min: Option<u64>,
 }
 
@@ -144,16 +146,16 @@ impl Default for LeaseSlack {
     }
 }
 
-/// Why a client program cannot be used.
+/// A fatal error of a client program.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Parameters that it does not understand.
+    /// The hello has parameters that the program does not support.
     #[error("{0}")]
     Unsupported(String),
-    /// A line that the protocol does not allow.
+    /// A line violates the protocol.
     #[error(transparent)]
     Protocol(protocol::ProtocolError),
-    /// It cannot go on.
+    /// Any other failure, such as an I/O error or an exit.
     #[error("{0}")]
     Client(String),
 }

@@ -3,58 +3,58 @@
 
 use crate::protocol::ProtocolError;
 
-/// The longest line, in bytes without the line feed: a set with a million elements fits.
+/// The maximum line length without the line feed, enough for a set with a million elements.
 pub const LINE_BYTES_MAX: usize = 16 << 20;
 
-/// What has been read of a stream, up to its last line feed and beyond.
+/// An incremental line splitter, which buffers the unterminated last line.
 #[derive(Debug, Default)]
 pub struct Lines {
-    /// The beginning of a line that has not ended.
-    begun: Vec<u8>,
-    /// Whether that line was too long, and told of; what follows of it is dropped.
-    skips: bool,
+    /// The unterminated last line.
+    partial: Vec<u8>,
+    /// Whether that line was reported as too long, so its remainder is discarded.
+    is_discarding: bool,
 }
 
 impl Lines {
-    /// Takes the next bytes and hands over each line that ends in them. One that is too long is an
-    /// error as soon as that is seen.
+    /// Consumes bytes and passes each completed line to `each`. An overlong line is reported as an
+    /// error as soon as it exceeds the limit.
     pub fn take(&mut self, bytes: &[u8], mut each: impl FnMut(Result<&[u8], ProtocolError>)) {
         let mut rest = bytes;
         loop {
             let end = rest.iter().position(|&byte| byte == b'\n');
             let piece = &rest[..end.unwrap_or(rest.len())];
-            if !self.skips && self.begun.len() + piece.len() > LINE_BYTES_MAX {
-                let begin = if self.begun.is_empty() {
+            if !self.is_discarding && self.partial.len() + piece.len() > LINE_BYTES_MAX {
+                let begin = if self.partial.is_empty() {
                     piece
                 } else {
-                    &self.begun
+                    &self.partial
                 };
                 each(Err(ProtocolError::too_long(begin, LINE_BYTES_MAX)));
-                self.begun = Vec::new();
-                self.skips = true;
+                self.partial = Vec::new();
+                self.is_discarding = true;
             }
             let Some(end) = end else {
-                if !self.skips {
-                    self.begun.extend_from_slice(piece);
+                if !self.is_discarding {
+                    self.partial.extend_from_slice(piece);
                 }
                 return;
             };
-            if self.skips {
-                self.skips = false;
-            } else if self.begun.is_empty() {
+            if self.is_discarding {
+                self.is_discarding = false;
+            } else if self.partial.is_empty() {
                 each(Ok(piece));
             } else {
-                self.begun.extend_from_slice(piece);
-                each(Ok(&self.begun));
-                self.begun.clear();
+                self.partial.extend_from_slice(piece);
+                each(Ok(&self.partial));
+                self.partial.clear();
             }
             rest = &rest[end + 1..];
         }
     }
 
-    /// What came after the last line feed.
+    /// The bytes after the last line feed.
     pub fn end(self) -> Vec<u8> {
-        self.begun
+        self.partial
     }
 }
 
@@ -62,8 +62,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    /// Lines as text, and `too long` for an error.
-    fn read(pieces: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
+    /// Splits chunks into lines, with `too long` for an error. Also returns the unterminated rest.
+    fn split_chunks(pieces: &[&[u8]]) -> (Vec<String>, Vec<u8>) {
         let (mut lines, mut read) = (Lines::default(), Vec::new());
         for piece in pieces {
             lines.take(piece, |line| {
@@ -75,30 +75,30 @@ mod tests {
                     }
                 });
             });
-            assert!(lines.begun.len() <= LINE_BYTES_MAX);
+            assert!(lines.partial.len() <= LINE_BYTES_MAX);
         }
         (read, lines.end())
     }
 
     #[test]
-    fn lines_are_the_same_however_they_arrive() {
+    fn lines_do_not_depend_on_chunk_boundaries() {
         let text = b"one\n\ntwo three\nfo";
         for size in 1..=text.len() {
             let pieces: Vec<&[u8]> = text.chunks(size).collect();
             let expected = ["one", "", "two three"].map(str::to_owned).to_vec();
-            assert_eq!(read(&pieces), (expected, b"fo".to_vec()));
+            assert_eq!(split_chunks(&pieces), (expected, b"fo".to_vec()));
         }
     }
 
     #[test]
-    fn a_line_without_end_is_told_of_once_and_not_kept() {
+    fn an_overlong_line_is_reported_once_and_discarded() {
         let mebibyte = vec![b'x'; 1 << 20];
         let mut pieces: Vec<&[u8]> = vec![b"a\n"];
         pieces.extend([mebibyte.as_slice(); 40]);
         pieces.push(b"x\nb\n");
         let expected = ["a", "too long", "b"].map(str::to_owned).to_vec();
-        assert_eq!(read(&pieces), (expected, Vec::new()));
+        assert_eq!(split_chunks(&pieces), (expected, Vec::new()));
         let longest = vec![b'x'; LINE_BYTES_MAX];
-        assert_eq!(read(&[&longest, b"\n"]).0[0].len(), LINE_BYTES_MAX);
+        assert_eq!(split_chunks(&[&longest, b"\n"]).0[0].len(), LINE_BYTES_MAX);
     }
 }

@@ -17,44 +17,44 @@ use crate::secrets::{SecretError, Secrets};
 use crate::{FolderError, System};
 
 /// How long a client gets to exit at the end of its input.
-const EXIT_WITHIN: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a system cannot be tested here.
+/// An error in probing a system's version or client.
 #[derive(Debug, thiserror::Error)]
 pub enum LookError {
-    /// Its folder cannot be copied.
+    /// The system's directory cannot be copied.
     #[error(transparent)]
     Folder(#[from] FolderError),
-    /// There is no room for a copy.
+    /// The temporary directory cannot be created.
     #[error("cannot create a temporary directory: {0}")]
     Temporary(std::io::Error),
-    /// A template of its description cannot be filled.
+    /// A template in the definition cannot be rendered.
     #[error(transparent)]
     Spec(#[from] params::SpecError),
-    /// It has a secret that cannot be had.
+    /// A secret cannot be fetched.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// It is not installed, most likely.
-    #[error("`{line}` printed no version: {said}{}", hint(.install))]
+    /// The version command printed no version, probably because the system is not installed.
+    #[error("`{line}` printed no version: {said}{}", install_hint(.install))]
     Version {
-        /// The shell line.
+        /// The version command.
         line: String,
-        /// What it said instead.
+        /// The command's output or error.
         said: String,
-        /// How it is installed.
+        /// The installation instructions.
         install: String,
     },
-    /// Its client program does not answer as it must.
-    #[error("its client: {error}{}", hint(.install))]
+    /// The client program's handshake failed.
+    #[error("its client: {error}{}", install_hint(.install))]
     Client {
-        /// What it did.
+        /// The client's error.
         error: crate::Error,
-        /// How it is installed.
+        /// The installation instructions.
         install: String,
     },
 }
 
-fn hint(install: &str) -> String {
+fn install_hint(install: &str) -> String {
     match install {
         "" => String::new(),
         install => format!("\n  to install: {install}"),
@@ -64,9 +64,9 @@ fn hint(install: &str) -> String {
 /// A system's version and its client's capabilities.
 #[derive(Debug, Clone)]
 pub struct SystemInfo {
-    /// Its version, `unknown` where nothing says it.
+    /// The system's version; `unknown` if it has no version command.
     pub version: String,
-    /// What its client program says of itself.
+    /// The client program's handshake response.
     pub client: ClientHello,
 }
 
@@ -75,7 +75,7 @@ pub struct SystemInfo {
 pub type Seen = SystemInfo;
 
 impl SystemInfo {
-    /// Whether the client knows a function.
+    /// Whether the client supports a function.
     pub fn can(&self, function: &str) -> bool {
         self.client.can.iter().any(|can| can == function)
     }
@@ -97,18 +97,18 @@ pub fn missing_functions<'a>(
     missing.collect()
 }
 
-/// The program that runs a line of shell, given after `-c`, as on a node: in this folder, with
-/// these secrets.
+/// Returns the argv of a shell that runs a `-c` command as on a node, given the working directory
+/// and the secrets.
 pub type Shell<'a> = &'a (dyn Fn(&Path, &Secrets) -> Vec<String> + Sync);
 
-/// The shell of this machine.
+/// The [`Shell`] of the local host.
 pub fn here(_: &Path, _: &Secrets) -> Vec<String> {
     vec!["/bin/sh".to_owned()]
 }
 
 impl System {
-    /// Finds out its version and what its client can do, each within this time: some programs load
-    /// a virtual machine first. `schism` is the running executable.
+    /// Probes the system's version and its client's capabilities. `timeout` applies to each, and
+    /// should allow for starting a JVM. `schism` is the running executable.
     ///
     /// # Errors
     /// [`LookError`].
@@ -116,19 +116,19 @@ impl System {
         &self,
         params: &Params,
         schism: &str,
-        within: Duration,
+        timeout: Duration,
         shell: Shell<'_>,
     ) -> Result<SystemInfo, LookError> {
         let version = self
-            .probe_version(self.version_line(params, schism)?, within, shell)
+            .probe_version(self.version_line(params, schism)?, timeout, shell)
             .await?;
         let client = self
-            .probe_client(&self.client_line(params, schism)?, within, shell)
+            .probe_client(&self.client_line(params, schism)?, timeout, shell)
             .await?;
         Ok(SystemInfo { version, client })
     }
 
-    /// A temporary copy of its directory, and the command of a shell in it.
+    /// Creates a temporary copy of the system's directory, and the argv of a shell that runs in it.
     fn copy_with_shell(
         &self,
         shell: Shell<'_>,
@@ -147,15 +147,15 @@ impl System {
     pub async fn probe_client(
         &self,
         line: &str,
-        within: Duration,
+        timeout: Duration,
         shell: Shell<'_>,
     ) -> Result<ClientHello, LookError> {
         self.ask_secrets().await?;
-        self.handshake(line, within, shell, self.secrets()).await
+        self.handshake(line, timeout, shell, self.secrets()).await
     }
 
-    /// Starts its client on this host and returns the handshake. The commands that print its
-    /// secrets are not run, and their variables are empty.
+    /// Starts the client on this host and returns its handshake. The commands that print secrets
+    /// are not run, and their variables are empty.
     ///
     /// # Errors
     /// As [`System::probe_client`].
@@ -163,16 +163,16 @@ impl System {
         &self,
         params: &Params,
         schism: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<ClientHello, LookError> {
         let (line, secrets) = (self.client_line(params, schism)?, self.empty_secrets());
-        self.handshake(&line, within, &here, &secrets).await
+        self.handshake(&line, timeout, &here, &secrets).await
     }
 
     async fn handshake(
         &self,
         line: &str,
-        within: Duration,
+        timeout: Duration,
         shell: Shell<'_>,
         secrets: &Secrets,
     ) -> Result<ClientHello, LookError> {
@@ -183,13 +183,13 @@ impl System {
         };
         let (child, mut events) =
             Child::start(&shell, line, copy.path(), secrets.env(), Errors::Kept).map_err(failed)?;
-        // Not the system's port: a server that we did not start may listen there.
+        // Avoid the system's port, where an unrelated server may listen.
         let reserved = closed_port().ok();
         let port = reserved.as_ref().map_or(0, |(_, port)| *port);
         let hello = Hello {
             protocol: PROTOCOL,
             system: self.name().to_owned(),
-            // Nobody is there; a client connects when it is asked for something.
+            // Nothing listens here, which is fine: clients connect only for an operation.
             nodes: vec![NodeAddr {
                 id: "n1".to_owned(),
                 addr: format!("127.0.0.1:{port}"),
@@ -199,11 +199,11 @@ impl System {
             params: Map::new(),
             vault: None,
         };
-        let greeted = child.greet(&hello, within).await;
+        let greeted = child.greet(&hello, timeout).await;
         drop(child);
         // Files that a container wrote can be deleted only after it has exited.
         let exited = async { while events.recv().await.is_some() {} };
-        let _ = tokio::time::timeout(EXIT_WITHIN, exited).await;
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, exited).await;
         greeted.map_err(failed)
     }
 
@@ -214,7 +214,7 @@ impl System {
     pub async fn probe_version(
         &self,
         line: Option<String>,
-        within: Duration,
+        timeout: Duration,
         shell: Shell<'_>,
     ) -> Result<String, LookError> {
         let Some(line) = line else {
@@ -223,7 +223,7 @@ impl System {
         let (copy, shell) = self.copy_with_shell(shell, self.ask_secrets().await?)?;
         #[expect(
             clippy::disallowed_methods,
-            reason = "it asks the installed program for its version and runs on no node"
+            reason = "queries the installed program's version, outside any node"
         )]
         let run = Command::new(&shell[0])
             .args(&shell[1..])
@@ -233,13 +233,13 @@ impl System {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let said = match tokio::time::timeout(within, run).await {
+        let said = match tokio::time::timeout(timeout, run).await {
             Ok(Ok(output)) => {
                 let both = [output.stdout, output.stderr].concat();
                 String::from_utf8_lossy(&both).trim().to_owned()
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("timed out after {within:?}"),
+            Err(_) => format!("timed out after {timeout:?}"),
         };
         version_in(&said).ok_or_else(|| LookError::Version {
             line,
@@ -257,7 +257,7 @@ fn closed_port() -> std::io::Result<(TcpSocket, u16)> {
     Ok((socket, port))
 }
 
-/// The first number with a dot in it.
+/// Extracts a version from a command's output: the first number with a dot.
 pub fn version_in(text: &str) -> Option<String> {
     let digits = |c: char| c.is_ascii_digit();
     // A JVM starts its warnings with its uptime: `[0.009s][warning]`.

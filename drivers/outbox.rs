@@ -10,16 +10,16 @@ use crate::Error;
 use crate::client::Failure;
 use crate::protocol::{ClientEvent, Reply, ServedBy};
 
-/// How many operations one client process has open at once; when there are more it stops reading.
+/// The maximum number of pending operations in a client process; at the limit it stops reading.
 pub const IN_FLIGHT_MAX: u32 = 4_096;
 
-/// Lines that wait to be written.
+/// The output lines that have not been written yet, and the count of pending operations.
 #[derive(Debug, Default)]
 pub struct Outbox {
     lines: RefCell<Vec<u8>>,
     filled: Notify,
     in_flight: Cell<u32>,
-    answered: Notify,
+    completed: Notify,
     closed: Cell<bool>,
     aborted: RefCell<Option<String>>,
 }
@@ -30,7 +30,7 @@ impl Outbox {
         self.filled.notify_one();
     }
 
-    pub(crate) fn answer(&self, id: u64, result: Result<Value, Failure>, served_by: &ServedBy) {
+    pub(crate) fn respond(&self, id: u64, result: Result<Value, Failure>, served_by: &ServedBy) {
         self.push(&match result {
             Ok(value) => Reply::Ok { id, value },
             Err(Failure::Definite(error)) => Reply::Fail { id, error },
@@ -38,15 +38,15 @@ impl Outbox {
         });
         served_by.extend_line(&mut self.lines.borrow_mut());
         self.in_flight.set(self.in_flight.get() - 1);
-        self.answered.notify_one();
+        self.completed.notify_one();
     }
 
-    /// Tells something unasked.
+    /// Queues an unsolicited event.
     pub fn event(&self, event: ClientEvent<'_>) {
         self.push(&Reply::Event(event));
     }
 
-    /// Writes lines as they come, until the box is closed and empty.
+    /// Writes queued lines until the outbox is closed and empty.
     pub(crate) async fn drain(&self, mut output: impl AsyncWrite + Unpin) -> Result<(), Error> {
         let failed = |error| Error::Client(format!("cannot write a response: {error}"));
         let mut batch = Vec::new();
@@ -60,30 +60,30 @@ impl Outbox {
         self.aborted.take().map(Error::Client).map_or(Ok(()), Err)
     }
 
-    /// Ends the program with this error, once the waiting lines are written.
+    /// Makes the program exit with this error, after writing the queued lines.
     pub(crate) fn abort(&self, error: String) {
         self.aborted.borrow_mut().get_or_insert(error);
         self.close();
     }
 
-    /// Nothing will be put in any more.
+    /// Makes [`Outbox::drain`] return once the queued lines are written.
     pub(crate) fn close(&self) {
         self.closed.set(true);
         self.filled.notify_one();
     }
 
-    /// Counts a new operation, when there is room for it.
-    pub(crate) async fn admit(&self) {
+    /// Waits until there is capacity, then counts a new pending operation.
+    pub(crate) async fn reserve_slot(&self) {
         while self.in_flight.get() >= IN_FLIGHT_MAX {
-            self.answered.notified().await;
+            self.completed.notified().await;
         }
         self.in_flight.set(self.in_flight.get() + 1);
     }
 
-    /// Waits until every operation is answered.
-    pub(crate) async fn settle(&self) {
+    /// Waits until no operation is pending.
+    pub(crate) async fn wait_until_idle(&self) {
         while self.in_flight.get() > 0 {
-            self.answered.notified().await;
+            self.completed.notified().await;
         }
     }
 }

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The version of the protocol that this crate speaks.
+/// The protocol version that this crate implements.
 pub const PROTOCOL: u32 = 1;
 
 /// The handshake parameter that must precede every key in an attached cluster.
@@ -22,14 +22,14 @@ pub const KEY_PREFIX: &str = "key_prefix";
 /// The function that deletes all keys under that prefix. A client that lists it honours the prefix.
 pub const DELETE_PREFIX: &str = "delete-prefix";
 
-/// How much of a bad line is quoted, in bytes.
+/// The maximum length of a line quoted in an error.
 const QUOTED_BYTES_MAX: usize = 300;
 
 /// A protocol violation, with the offending line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{problem} in the line `{line}`")]
 pub struct ProtocolError {
-    /// What is wrong with it.
+    /// A description of the violation.
     pub problem: String,
     /// The line, shortened when it is long.
     pub line: String,
@@ -52,24 +52,24 @@ impl ProtocolError {
         }
     }
 
-    /// A line of which only the beginning was kept.
+    /// The error for a line that exceeds `bytes_max`, given its beginning.
     pub fn too_long(begin: &[u8], bytes_max: usize) -> ProtocolError {
         let mebibytes = bytes_max >> 20;
         ProtocolError::new(format!("more than {mebibytes} MiB"), begin)
     }
 }
 
-/// The first line that a client gets: all that it may know of the test.
+/// The first line that a client receives, which describes the test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hello {
     /// The version of the protocol, [`PROTOCOL`].
     pub protocol: u32,
-    /// The system under test: `conclave`.
+    /// The name of the system under test, such as `conclave`.
     pub system: String,
-    /// Its server nodes.
+    /// The server nodes.
     pub nodes: Vec<NodeAddr>,
-    /// The workload: `lock`.
+    /// The workload's name, such as `lock`.
     pub workload: String,
     /// The seed of the run, for clients that draw random numbers.
     pub seed: u64,
@@ -81,17 +81,17 @@ pub struct Hello {
     pub vault: Option<VaultAddr>,
 }
 
-/// A server node as clients reach it.
+/// A server node's name and client address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeAddr {
-    /// Its name, as in the `node` of an invocation.
+    /// The node's name, as in the `node` of an invocation.
     pub id: String,
     /// IP address and port.
     pub addr: String,
 }
 
-/// The vault as clients reach it.
+/// The protected resource's client address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultAddr {
@@ -99,18 +99,17 @@ pub struct VaultAddr {
     pub addr: String,
 }
 
-/// An operation to be done, as it is read or written. Everything is borrowed from the line or from
-/// the generator.
+/// A request to perform an operation. Its fields borrow from the parsed line or the generator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Invoke<'a> {
-    /// The id that the answer must carry.
+    /// The request id, which the response must repeat.
     pub id: u64,
-    /// The process that the history names.
+    /// The logical process in the history.
     pub process: u64,
-    /// The worker that does it. `process` changes after an indeterminate operation, this does not:
-    /// sessions and connections belong to it. The same as `process` where a line leaves it out.
+    /// The worker that performs the operation, and owns sessions and connections. Unlike `process`,
+    /// it does not change after an indefinite failure. Defaults to `process`.
     pub thread: u64,
-    /// The server to ask; `None` leaves it to the client.
+    /// The target server; `None` lets the client choose.
     pub node: Option<Cow<'a, str>>,
     /// The function.
     pub f: Cow<'a, str>,
@@ -125,43 +124,43 @@ pub struct Invoke<'a> {
 /// A line from the harness to a client.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request<'a> {
-    /// The first one.
+    /// The handshake, which is the first line.
     Hello(Box<Hello>),
-    /// Every other one.
+    /// An operation.
     Invoke(Invoke<'a>),
 }
 
 /// A line from a client to the harness.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply<'a> {
-    /// The answer to the hello.
+    /// The response to the hello.
     Hello(ClientHello),
-    /// It happened.
+    /// The operation succeeded.
     Ok {
         /// The id of the invocation.
         id: u64,
-        /// What came out.
+        /// The operation's result.
         value: Value,
     },
-    /// It did not happen and never will.
+    /// The operation did not and will not take effect.
     Fail {
         /// The id of the invocation.
         id: u64,
-        /// Why: a code, and words after a colon.
+        /// An error code, optionally followed by a colon and details.
         error: Cow<'a, str>,
     },
-    /// It may have happened, or may yet.
+    /// The operation may have taken effect, or may do so later.
     Info {
         /// The id of the invocation.
         id: u64,
-        /// Why it is not known.
+        /// The reason why the outcome is unknown.
         error: Cow<'a, str>,
     },
-    /// Something that nobody asked for.
+    /// An unsolicited event.
     Event(ClientEvent<'a>),
 }
 
-/// Who served or refused a request, as far as its reply says.
+/// The server and group that served or refused a request, if its reply names them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServedBy {
@@ -171,40 +170,40 @@ pub struct ServedBy {
     pub group: Option<String>,
 }
 
-/// What a client says of itself.
+/// A client's response to the hello: its identity and capabilities.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClientHello {
-    /// Its name and version.
+    /// The client's name and version.
     pub client: String,
-    /// The functions that it knows.
+    /// The supported functions.
     pub can: Vec<String>,
-    /// How many operations may be open at once; at least 1.
+    /// The maximum number of pending operations; at least 1.
     pub max_in_flight: u32,
-    /// `background` if its library keeps leases alive by itself, so that `renew` only looks whether
-    /// that has worked.
+    /// `background` if the client's library renews leases itself, so that `renew` only checks that
+    /// the lease is still held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renews: Option<Renews>,
 }
 
-/// Who renews leases.
+/// How a client's leases are renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Renews {
-    /// The client's library, for as long as the client runs.
+    /// The client's library renews leases for as long as the client runs.
     Background,
 }
 
 /// An unsolicited event from a client, such as a lost lock or a watch notification.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClientEvent<'a> {
-    /// What it is: `lost`, `event`.
+    /// The kind of event, such as `lost` or `event`.
     pub f: Cow<'a, str>,
-    /// The process that it concerns; `None` for the only one of the client.
+    /// The affected process; `None` if the client has only one.
     pub process: Option<u64>,
     /// The key, null for none.
     pub key: Value,
-    /// What there is to say.
+    /// The event's payload.
     pub value: Value,
 }
 
@@ -212,14 +211,14 @@ pub struct ClientEvent<'a> {
 #[deprecated(note = "use `ClientEvent`")]
 pub type Unasked<'a> = ClientEvent<'a>;
 
-/// A text that is borrowed where it stands in the line without escapes. (serde borrows a `Cow` only
-/// as a field of its own, not inside an `Option`.)
+/// A string that borrows from the line unless it has escapes. (serde borrows a `Cow` only as a
+/// direct field, not inside an `Option`.)
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// All keys of all lines from the harness. One flat type, because a tagged one would make serde
-/// copy each line into a tree before it looks at it.
+/// The union of the keys of all request lines. It is flat because serde would buffer every line of
+/// a tagged enum in a tree.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RequestLine<'a> {
@@ -246,7 +245,7 @@ struct RequestLine<'a> {
     vault: Option<VaultAddr>,
 }
 
-/// All keys of all lines from a client.
+/// The union of the keys of all reply lines.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReplyLine<'a> {
@@ -270,29 +269,32 @@ struct ReplyLine<'a> {
     group: Option<String>,
 }
 
-/// Refuses keys that stand in a line of another kind.
-fn refuse(kind: &str, keys: &[(&str, bool)]) -> Result<(), String> {
-    match keys.iter().find(|(_, there)| *there) {
+/// Fails if a key is present that does not belong in this kind of line.
+fn reject_keys(kind: &str, keys: &[(&str, bool)]) -> Result<(), String> {
+    match keys.iter().find(|(_, is_present)| *is_present) {
         Some((key, _)) => Err(format!("`{key}` does not belong in a `{kind}` line")),
         None => Ok(()),
     }
 }
 
-fn need<T>(value: Option<T>, kind: &str, key: &str) -> Result<T, String> {
+fn require_key<T>(value: Option<T>, kind: &str, key: &str) -> Result<T, String> {
     value.ok_or_else(|| format!("a `{kind}` line needs `{key}`"))
 }
 
 impl<'a> Request<'a> {
-    /// Reads a line, with or without its end.
+    /// Parses a line, with or without its line feed.
     ///
     /// # Errors
-    /// [`ProtocolError`] if it is no JSON object, of no known kind, or has a key too many or too few.
+    /// [`ProtocolError`] if the line is not a JSON object, has an unknown kind, or has a missing or
+    /// unexpected key.
     pub fn parse(line: &'a [u8]) -> Result<Request<'a>, ProtocolError> {
         let parsed: RequestLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
         let request = match &*parsed.x {
-            "invoke" => parsed.invoke().map(Request::Invoke),
-            "hello" => parsed.hello().map(|hello| Request::Hello(Box::new(hello))),
+            "invoke" => parsed.into_invoke().map(Request::Invoke),
+            "hello" => parsed
+                .into_hello()
+                .map(|hello| Request::Hello(Box::new(hello))),
             other => Err(format!("unknown kind `{other}` (hello, invoke)")),
         };
         request.map_err(|problem| ProtocolError::new(problem, line))
@@ -300,8 +302,8 @@ impl<'a> Request<'a> {
 }
 
 impl<'a> RequestLine<'a> {
-    fn invoke(self) -> Result<Invoke<'a>, String> {
-        refuse(
+    fn into_invoke(self) -> Result<Invoke<'a>, String> {
+        reject_keys(
             "invoke",
             &[
                 ("protocol", self.protocol.is_some()),
@@ -316,21 +318,21 @@ impl<'a> RequestLine<'a> {
         if !matches!(self.key, Value::Null | Value::String(_) | Value::Number(_)) {
             return Err("`key` is neither a string nor a number".to_owned());
         }
-        let process = need(self.process, "invoke", "process")?;
+        let process = require_key(self.process, "invoke", "process")?;
         Ok(Invoke {
-            id: need(self.id, "invoke", "id")?,
+            id: require_key(self.id, "invoke", "id")?,
             process,
             thread: self.thread.unwrap_or(process),
             node: self.node.map(|node| node.0),
-            f: need(self.f, "invoke", "f")?.0,
+            f: require_key(self.f, "invoke", "f")?.0,
             key: Cow::Owned(self.key),
             value: Cow::Owned(self.value),
-            timeout_ms: need(self.timeout_ms, "invoke", "timeout_ms")?,
+            timeout_ms: require_key(self.timeout_ms, "invoke", "timeout_ms")?,
         })
     }
 
-    fn hello(self) -> Result<Hello, String> {
-        refuse(
+    fn into_hello(self) -> Result<Hello, String> {
+        reject_keys(
             "hello",
             &[
                 ("id", self.id.is_some()),
@@ -343,7 +345,7 @@ impl<'a> RequestLine<'a> {
                 ("timeout_ms", self.timeout_ms.is_some()),
             ],
         )?;
-        let protocol = need(self.protocol, "hello", "protocol")?;
+        let protocol = require_key(self.protocol, "hello", "protocol")?;
         if protocol != PROTOCOL {
             return Err(format!(
                 "unsupported protocol {protocol}, expected {PROTOCOL}"
@@ -351,10 +353,10 @@ impl<'a> RequestLine<'a> {
         }
         Ok(Hello {
             protocol,
-            system: need(self.system, "hello", "system")?,
-            nodes: need(self.nodes, "hello", "nodes")?,
-            workload: need(self.workload, "hello", "workload")?,
-            seed: need(self.seed, "hello", "seed")?,
+            system: require_key(self.system, "hello", "system")?,
+            nodes: require_key(self.nodes, "hello", "nodes")?,
+            workload: require_key(self.workload, "hello", "workload")?,
+            seed: require_key(self.seed, "hello", "seed")?,
             params: self.params.unwrap_or_default(),
             vault: self.vault,
         })
@@ -362,15 +364,16 @@ impl<'a> RequestLine<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// Reads a line, with or without its end.
+    /// Parses a line, with or without its line feed.
     ///
     /// # Errors
-    /// [`ProtocolError`] if it is no JSON object, of no known kind, or has a key too many or too few.
+    /// [`ProtocolError`] if the line is not a JSON object, has an unknown kind, or has a missing or
+    /// unexpected key.
     pub fn parse(line: &'a [u8]) -> Result<Reply<'a>, ProtocolError> {
         Reply::parse_served(line).map(|(reply, _)| reply)
     }
 
-    /// Reads a line, and the server and group that it names.
+    /// Parses a line, and also returns the server and group that it names.
     pub(crate) fn parse_served(line: &'a [u8]) -> Result<(Reply<'a>, ServedBy), ProtocolError> {
         let parsed: ReplyLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
@@ -378,7 +381,7 @@ impl<'a> Reply<'a> {
             node: parsed.node.clone(),
             group: parsed.group.clone(),
         };
-        let reply = parsed.reply();
+        let reply = parsed.into_reply();
         Ok((
             reply.map_err(|problem| ProtocolError::new(problem, line))?,
             served_by,
@@ -387,7 +390,7 @@ impl<'a> Reply<'a> {
 }
 
 impl<'a> ReplyLine<'a> {
-    fn reply(self) -> Result<Reply<'a>, String> {
+    fn into_reply(self) -> Result<Reply<'a>, String> {
         let is_hello = self.x == "hello";
         let is_event = self.x == "event";
         let has_error = self.x == "fail" || self.x == "info";
@@ -397,7 +400,7 @@ impl<'a> ReplyLine<'a> {
                 "unknown kind `{kind}` (hello, ok, fail, info, event)"
             ));
         }
-        refuse(
+        reject_keys(
             &self.x,
             &[
                 ("id", (is_hello || is_event) && self.id.is_some()),
@@ -416,35 +419,35 @@ impl<'a> ReplyLine<'a> {
         )?;
         Ok(match &*self.x {
             "ok" => Reply::Ok {
-                id: need(self.id, "ok", "id")?,
+                id: require_key(self.id, "ok", "id")?,
                 value: self.value,
             },
             "fail" => Reply::Fail {
-                id: need(self.id, "fail", "id")?,
-                error: need(self.error, "fail", "error")?.0,
+                id: require_key(self.id, "fail", "id")?,
+                error: require_key(self.error, "fail", "error")?.0,
             },
             "info" => Reply::Info {
-                id: need(self.id, "info", "id")?,
-                error: need(self.error, "info", "error")?.0,
+                id: require_key(self.id, "info", "id")?,
+                error: require_key(self.error, "info", "error")?.0,
             },
             "event" => Reply::Event(ClientEvent {
-                f: need(self.f, "event", "f")?.0,
+                f: require_key(self.f, "event", "f")?.0,
                 process: self.process,
                 key: self.key,
                 value: self.value,
             }),
-            _ => Reply::Hello(self.client_hello()?),
+            _ => Reply::Hello(self.into_client_hello()?),
         })
     }
 
-    fn client_hello(self) -> Result<ClientHello, String> {
-        let max_in_flight = need(self.max_in_flight, "hello", "max_in_flight")?;
+    fn into_client_hello(self) -> Result<ClientHello, String> {
+        let max_in_flight = require_key(self.max_in_flight, "hello", "max_in_flight")?;
         if max_in_flight == 0 {
             return Err("`max_in_flight` must be at least 1".to_owned());
         }
         Ok(ClientHello {
-            client: need(self.client, "hello", "client")?,
-            can: need(self.can, "hello", "can")?,
+            client: require_key(self.client, "hello", "client")?,
+            can: require_key(self.can, "hello", "can")?,
             max_in_flight,
             renews: self.renews,
         })
@@ -452,15 +455,15 @@ impl<'a> ReplyLine<'a> {
 }
 
 impl Hello {
-    /// Appends the line, with its end.
+    /// Appends the message to `out` as one JSON line.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"x\":\"hello\",");
-        write_rest(out, self);
+        write_remaining_fields(out, self);
     }
 }
 
 impl Invoke<'_> {
-    /// Appends the line, with its end.
+    /// Appends the message to `out` as one JSON line.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"x\":\"invoke\",\"id\":");
         write_int(out, self.id);
@@ -485,12 +488,12 @@ impl Invoke<'_> {
 }
 
 impl Reply<'_> {
-    /// Appends the line, with its end.
+    /// Appends the message to `out` as one JSON line.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Reply::Hello(hello) => {
                 out.extend_from_slice(b"{\"x\":\"hello\",");
-                write_rest(out, hello);
+                write_remaining_fields(out, hello);
             }
             Reply::Ok { id, value } => {
                 out.extend_from_slice(b"{\"x\":\"ok\",\"id\":");
@@ -516,7 +519,7 @@ impl Reply<'_> {
 }
 
 impl ServedBy {
-    /// Adds its fields to the last line of `out`, which is a response.
+    /// Adds `node` and `group` to the last line of `out`, which must be a response.
     pub(crate) fn extend_line(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {
@@ -537,8 +540,8 @@ fn write_failure(out: &mut Vec<u8>, head: &[u8], id: u64, error: &str) {
     out.extend_from_slice(b"}\n");
 }
 
-/// Appends an object whose opening brace and first key are already there.
-fn write_rest<T: Serialize>(out: &mut Vec<u8>, object: &T) {
+/// Appends an object's fields and closing brace, after an opening brace and first key in `out`.
+fn write_remaining_fields<T: Serialize>(out: &mut Vec<u8>, object: &T) {
     let brace = out.len();
     write_json(out, object);
     out.remove(brace);
@@ -557,7 +560,7 @@ fn write_int(out: &mut Vec<u8>, int: u64) {
 }
 
 fn write_json<T: Serialize>(out: &mut Vec<u8>, value: &T) {
-    serde_json::to_writer(out, value).expect("values with string keys always become JSON");
+    serde_json::to_writer(out, value).expect("values with string keys serialize to JSON");
 }
 
 #[cfg(test)]
@@ -569,7 +572,7 @@ mod tests {
     const HELLO: &str = r#"{"x":"hello","protocol":1,"system":"conclave","nodes":[{"id":"n1","addr":"10.9.0.1:7100"}],"workload":"lock","seed":7,"params":{"holder":"naive"},"vault":{"addr":"10.9.0.9:7200"}}"#;
 
     #[test]
-    fn the_examples_of_the_document_are_read() {
+    fn the_examples_in_the_specification_parse() {
         let document = include_str!("../docs/client-protocol.md");
         let mut lines = 0;
         for line in document.lines() {
@@ -585,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_survives_the_way() {
+    fn a_hello_round_trips() {
         let Ok(Request::Hello(hello)) = Request::parse(HELLO.as_bytes()) else {
             panic!("{HELLO}");
         };
@@ -596,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn the_thread_is_the_process_unless_it_is_named() {
+    fn the_thread_defaults_to_the_process() {
         for (line, thread) in [
             (
                 r#"{"x":"invoke","id":1,"process":3,"f":"read","timeout_ms":9}"#,
@@ -628,7 +631,7 @@ mod tests {
 
     #[test]
     fn bad_requests_are_refused_and_quoted() {
-        for (line, says) in [
+        for (line, expected) in [
             ("hello there", "expected"),
             ("[1]", "invalid"),
             (r#"{"id":1}"#, "missing field `x`"),
@@ -663,14 +666,14 @@ mod tests {
             ),
         ] {
             let error = Request::parse(line.as_bytes()).expect_err(line);
-            assert!(error.problem.contains(says), "{line}: {error}");
+            assert!(error.problem.contains(expected), "{line}: {error}");
             assert!(error.to_string().contains(line), "{error}");
         }
     }
 
     #[test]
     fn bad_replies_are_refused_and_quoted() {
-        for (line, says) in [
+        for (line, expected) in [
             ("connected!", "expected"),
             (r#"{"x":"ok"}"#, "needs `id`"),
             (
@@ -690,7 +693,7 @@ mod tests {
             (r#"{"x":"done","id":1}"#, "unknown kind `done`"),
         ] {
             let error = Reply::parse(line.as_bytes()).expect_err(line);
-            assert!(error.problem.contains(says), "{line}: {error}");
+            assert!(error.problem.contains(expected), "{line}: {error}");
             assert!(error.to_string().contains(line), "{error}");
         }
     }
@@ -716,7 +719,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_again(
+        fn requests_and_replies_round_trip(
             ids in any::<(u64, u64, u64, u64)>(),
             node in proptest::option::of(any::<String>()),
             f in any::<String>(),
@@ -746,7 +749,7 @@ mod tests {
         }
 
         #[test]
-        fn no_line_makes_it_panic(line in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn parsing_arbitrary_bytes_never_panics(line in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = Request::parse(&line);
             let _ = Reply::parse(&line);
         }

@@ -18,42 +18,42 @@ use tokio::process::Command;
 
 use self::masking::Mask;
 
-/// The shortest secret. A shorter one would also mask unrelated text.
+/// The minimum length of a secret. Masking a shorter one would also mask unrelated text.
 pub const LEAST_BYTES: usize = 8;
 
-/// Why there is no secret.
+/// An error in fetching a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// The line failed.
+    /// The command that prints the secret failed.
     #[error("the secret or variable `{name}`: `{line}` {why}")]
     Line {
-        /// Its name.
+        /// The secret's name.
         name: String,
-        /// The shell line that prints it.
+        /// The shell command.
         line: String,
-        /// What it did.
+        /// How the command failed.
         why: String,
     },
-    /// It could not be told from other text.
+    /// The named secret is shorter than [`LEAST_BYTES`].
     #[error(
         "the secret `{0}` has fewer than {LEAST_BYTES} characters, too few to redact \
          reliably: use a longer one for tests"
     )]
     Short(String),
-    /// Each run copies the folder.
+    /// The secret appears in the system's directory, which every run copies.
     #[error(
         "{file} contains the secret `{name}` and is copied for every run: move the \
          secret to a hidden file, which is not copied, or out of the directory"
     )]
     InFolder {
-        /// Its name.
+        /// The secret's name.
         name: String,
         /// The file.
         file: String,
     },
 }
 
-/// The secrets of a system. How they look is no part of `Debug`.
+/// The secrets of a system. `Debug` prints only their names.
 #[derive(Clone)]
 pub struct Secrets {
     variables: Vec<(String, String)>,
@@ -83,7 +83,7 @@ impl Secrets {
     ///
     /// # Errors
     /// [`SecretError`].
-    pub(crate) async fn ask(
+    pub(crate) async fn fetch(
         lines: &BTreeMap<String, String>,
         unmasked: &BTreeMap<String, String>,
         dir: &Path,
@@ -97,9 +97,9 @@ impl Secrets {
             };
             #[expect(
                 clippy::disallowed_methods,
-                reason = "it asks the machine of the controller and runs on no node"
+                reason = "runs on the controller's host, outside any node"
             )]
-            let said = Command::new("/bin/sh")
+            let output = Command::new("/bin/sh")
                 .args(["-c", line])
                 .env("SCHISM", std::env::current_exe().unwrap_or_default())
                 .current_dir(dir)
@@ -108,11 +108,11 @@ impl Secrets {
                 .kill_on_drop(true)
                 .output()
                 .await;
-            let said = said.map_err(|error| failed(format!("cannot be run: {error}")))?;
-            if !said.status.success() {
-                return Err(failed(format!("failed ({})", said.status)));
+            let output = output.map_err(|error| failed(format!("cannot be run: {error}")))?;
+            if !output.status.success() {
+                return Err(failed(format!("failed ({})", output.status)));
             }
-            let secret = String::from_utf8(said.stdout)
+            let secret = String::from_utf8(output.stdout)
                 .map_err(|_| failed("printed invalid UTF-8".to_owned()))?;
             let secret = secret.trim_end_matches(['\r', '\n']).to_owned();
             if secret.len() < LEAST_BYTES && lines.contains_key(name) {
@@ -127,7 +127,7 @@ impl Secrets {
         })
     }
 
-    /// The same, with these variables added or replaced.
+    /// Adds or replaces variables.
     pub(crate) fn with(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Secrets {
         for variable in variables {
             self.variables.retain(|(name, _)| *name != variable.0);
@@ -137,7 +137,7 @@ impl Secrets {
         self
     }
 
-    /// Names of variables and their values, for programs that need them.
+    /// The environment variables to pass to services and clients.
     pub fn env(&self) -> &[(String, String)] {
         &self.variables
     }
@@ -156,21 +156,21 @@ impl Secrets {
 
     fn mask(&self) -> Option<&Mask> {
         let secrets = self.masked().map(|(_, secret)| secret.as_str());
-        self.mask.get_or_init(|| Mask::of(secrets)).as_ref()
+        self.mask.get_or_init(|| Mask::new(secrets)).as_ref()
     }
 
-    /// The same text with stars for secrets.
+    /// Replaces every secret in a text with asterisks.
     pub fn hide(&self, text: String) -> String {
         match self.mask() {
-            Some(mask) => mask.text(&text),
+            Some(mask) => mask.mask_text(&text),
             None => text,
         }
     }
 
-    /// Overwrites the secrets in all files of a folder. What links point to is not of the folder.
+    /// Masks the secrets in all files under a directory, without following symbolic links.
     ///
     /// # Errors
-    /// Which file may still have them, and why.
+    /// The path of a file that may still contain secrets, and the cause.
     pub fn hide_in(&self, dir: &Path) -> Result<(), (String, io::Error)> {
         let Some(mask) = self.mask() else {
             return Ok(());
@@ -187,15 +187,15 @@ impl Secrets {
                 if kind.is_dir() {
                     dirs.push(path);
                 } else if kind.is_file() {
-                    mask.file(&path).map_err(at(&path))?;
+                    mask.mask_file(&path).map_err(at(&path))?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Refuses a file that holds one of them.
-    pub(crate) fn refuse_in(&self, file: &str, content: &[u8]) -> Result<(), SecretError> {
+    /// Fails if a file's content contains a secret.
+    pub(crate) fn check_absent_from(&self, file: &str, content: &[u8]) -> Result<(), SecretError> {
         let held =
             |(_, secret): &&(String, String)| memmem::find(content, secret.as_bytes()).is_some();
         match self.masked().find(held) {
@@ -213,7 +213,7 @@ pub(crate) fn is_reserved(name: &str) -> bool {
     ["PATH", "HOME", "LANG", "TZ"].contains(&variable(name).as_str())
 }
 
-/// `api-key` is in `API_KEY`.
+/// The environment variable of a secret: `API_KEY` for `api-key`.
 pub(crate) fn variable(name: &str) -> String {
     name.to_ascii_uppercase().replace('-', "_")
 }
@@ -226,23 +226,23 @@ mod tests {
     use super::masking::READ_BYTES;
     use super::*;
 
-    async fn ask(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
+    async fn fetch(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
         let lines = lines
             .iter()
             .map(|&(name, line)| (name.to_owned(), line.to_owned()));
-        Secrets::ask(&lines.collect(), &BTreeMap::new(), Path::new("/")).await
+        Secrets::fetch(&lines.collect(), &BTreeMap::new(), Path::new("/")).await
     }
 
     #[tokio::test]
-    async fn what_a_line_prints_is_hidden_wherever_it_stands() {
-        let secrets = ask(&[("api-key", "echo 'a \"long\" secret'")])
+    async fn a_fetched_secret_is_masked_in_text_and_files() {
+        let secrets = fetch(&[("api-key", "echo 'a \"long\" secret'")])
             .await
             .unwrap();
         let variable = ("API_KEY".to_owned(), "a \"long\" secret".to_owned());
         assert_eq!(secrets.env(), [variable]);
         assert_eq!(format!("{secrets:?}"), "{\"API_KEY\"}");
-        let told = r#"ü: a "long" secret, {"error":"a \"long\" secret"}"#.to_owned();
-        let hidden = secrets.hide(told);
+        let text = r#"ü: a "long" secret, {"error":"a \"long\" secret"}"#.to_owned();
+        let hidden = secrets.hide(text);
         assert_eq!(
             hidden,
             r#"ü: ***************, {"error":"*****************"}"#
@@ -250,8 +250,8 @@ mod tests {
 
         let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
-        let plain = variable_bytes(&secrets);
-        // Across the border between two reads, at the end, and in a folder of its own.
+        let plain = first_secret_bytes(&secrets);
+        // The secret spans two reads and also ends the file, which is in a subdirectory.
         let mut long = vec![b'.'; READ_BYTES - 5];
         long.extend(&plain);
         long.extend(vec![b'.'; READ_BYTES]);
@@ -272,11 +272,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_found_within_headers_and_addresses() {
-        let secrets = ask(&[("key", "echo 'p\u{e4}ss w/rd'")]).await.unwrap();
+    async fn secrets_are_masked_in_basic_auth_and_urls() {
+        let secrets = fetch(&[("key", "echo 'p\u{e4}ss w/rd'")]).await.unwrap();
         for user in ["a", "ab", "abc"] {
-            let told = STANDARD_NO_PAD.encode(format!("{user}:p\u{e4}ss w/rd"));
-            let hidden = secrets.hide(format!("Basic {told}"));
+            let text = STANDARD_NO_PAD.encode(format!("{user}:p\u{e4}ss w/rd"));
+            let hidden = secrets.hide(format!("Basic {text}"));
             assert!(hidden.matches('*').count() > 9, "{hidden}");
         }
         let hidden = secrets.hide("?key=p%C3%A4ss%20w%2Frd&x".to_owned());
@@ -286,19 +286,19 @@ mod tests {
         );
     }
 
-    fn variable_bytes(secrets: &Secrets) -> Vec<u8> {
+    fn first_secret_bytes(secrets: &Secrets) -> Vec<u8> {
         secrets.env()[0].1.clone().into_bytes()
     }
 
     #[tokio::test]
-    async fn lines_that_print_no_secret_are_told() {
-        for (line, says) in [
+    async fn failed_or_unusable_secret_commands_are_errors() {
+        for (line, expected) in [
             ("exit 3", "`exit 3` failed (exit status: 3)"),
             ("echo test", "fewer than 8 characters"),
             ("printf '\\377'", "invalid UTF-8"),
         ] {
-            let error = ask(&[("key", line)]).await.unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+            let error = fetch(&[("key", line)]).await.unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -21,17 +21,17 @@ use serde::Deserialize;
 use tokio::sync::OnceCell;
 use toml::Spanned;
 
-use crate::folder::{DESCRIPTION, Folder, FolderError};
+use crate::folder::{DEFINITION_FILE, Folder, FolderError};
 use crate::secrets::{SecretError, Secrets};
-use crate::template::{self, Place};
+use crate::template::{self, TemplateContext};
 use crate::{Server, Service};
 use services::{ServiceDefinition, Shorthand};
 
-/// Stands in for the client of a system that has none. It supports no function.
+/// The client command of a system without a client. It supports no function.
 const NO_CLIENT: &str = "{{schism}} client none";
 
-/// Last words of the runtimes that most servers are written for.
-const LAST_WORDS: &[&str] = &[
+/// Patterns for the panic and crash messages of common language runtimes.
+const CRASH_PATTERNS: &[&str] = &[
     // Rust.
     r"\bpanicked at ",
     // Go.
@@ -49,10 +49,10 @@ const LAST_WORDS: &[&str] = &[
 /// The secrets of a system that has none.
 static NO_SECRETS: Secrets = Secrets::none();
 
-/// The grammar of `system.toml`.
+/// The schema of `system.toml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct Raw {
+struct RawDefinition {
     client: Option<Spanned<String>>,
     functions: Option<Spanned<Vec<String>>>,
     start: Option<Spanned<String>>,
@@ -92,33 +92,33 @@ struct Raw {
     membership: Option<hooks::Membership>,
 }
 
-/// A text of the description, and where it stands.
+/// A string from `system.toml`, with its byte range in the file.
 #[derive(Debug, Clone)]
-struct Text {
+struct SourceText {
     text: String,
     span: Range<usize>,
 }
 
-impl From<Spanned<String>> for Text {
-    fn from(text: Spanned<String>) -> Text {
+impl From<Spanned<String>> for SourceText {
+    fn from(text: Spanned<String>) -> SourceText {
         let span = text.span();
-        Text {
+        SourceText {
             text: text.into_inner(),
             span,
         }
     }
 }
 
-/// A system that can be tested.
+/// A loaded and validated system definition.
 #[derive(Debug, Clone)]
 pub struct System {
     name: String,
     is_built_in: bool,
     folder: Folder,
-    /// The description as it was named, and its text.
+    /// The path of `system.toml` as given, and its text.
     path: String,
     source: String,
-    client: Text,
+    client: SourceText,
     functions: Option<Spanned<Vec<String>>>,
     services: Vec<(String, ServiceDefinition)>,
     roles: Vec<roles::Role>,
@@ -127,14 +127,14 @@ pub struct System {
     site: OnceLock<instance::Site>,
     /// All secrets, once `setup` has generated its own.
     generated: OnceLock<Secrets>,
-    files: Vec<(String, Text)>,
+    files: Vec<(String, SourceText)>,
     layout: layout::Layout,
     is_confined: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
     packages: Vec<String>,
     from: Option<String>,
-    version: Option<Text>,
+    version: Option<SourceText>,
     bad_log: Vec<String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
@@ -145,37 +145,37 @@ pub struct System {
 }
 
 impl System {
-    /// Reads the folder of a system.
+    /// Loads the system in a directory.
     ///
     /// # Errors
-    /// What is wrong with its description, and where; or that there is none.
+    /// The directory is unreadable, or its `system.toml` is missing or invalid.
     pub fn load(dir: &Path) -> Result<Arc<System>, SpecError> {
-        let path = dir.join(DESCRIPTION).display().to_string();
+        let path = dir.join(DEFINITION_FILE).display().to_string();
         let unreadable = |error: FolderError| SpecError::at(&path, "", 0..0, error.to_string());
-        let whole = dir.canonicalize();
-        let name = whole.as_deref().unwrap_or(dir).file_name();
+        let absolute = dir.canonicalize();
+        let name = absolute.as_deref().unwrap_or(dir).file_name();
         let name = name.map_or_else(|| "system".into(), |name| name.to_string_lossy());
         let folder = Folder::read(dir).map_err(unreadable)?;
         System::new(&name, &path, folder, false).map(Arc::new)
     }
 
-    /// One that the program brings along.
+    /// Loads a built-in system from its embedded files; panics if they are invalid.
     pub(crate) fn built_in(name: &str, files: &[(&str, &str)]) -> System {
-        let path = format!("systems/{name}/{DESCRIPTION}");
+        let path = format!("systems/{name}/{DEFINITION_FILE}");
         let system = System::new(name, &path, Folder::built_in(files), true);
         system.unwrap_or_else(|error| panic!("{error}"))
     }
 
     fn new(name: &str, path: &str, folder: Folder, is_built_in: bool) -> Result<System, SpecError> {
-        let Some(source) = folder.text(DESCRIPTION) else {
+        let Some(source) = folder.text(DEFINITION_FILE) else {
             let message = "no such file: it is required to define how the system starts";
             let error = SpecError::at(path, "", 0..0, message);
             return Err(error.help("`schism init NAME` creates a working system definition"));
         };
-        let mut raw: Raw = toml::from_str(&source)
+        let mut raw: RawDefinition = toml::from_str(&source)
             .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
         let at = |span, message: String| SpecError::at(path, &source, span, message);
-        let services = services::read(name, &mut raw, &at)?;
+        let services = services::take_services(name, &mut raw, &at)?;
         let layout = layout::Layout::take(&mut raw);
         let client = match raw.client {
             Some(client) => client,
@@ -188,9 +188,9 @@ impl System {
             }
         };
         let defaults =
-            parameters::defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
-        let roles = roles::read(raw.roles, &services, &defaults, &at)?;
-        let mut bad_log: Vec<String> = LAST_WORDS.iter().map(|&one| one.to_owned()).collect();
+            parameters::parse_defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
+        let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
+        let mut bad_log: Vec<String> = CRASH_PATTERNS.iter().map(|&one| one.to_owned()).collect();
         for pattern in raw.bad_log {
             regex::Regex::new(pattern.get_ref())
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
@@ -230,7 +230,7 @@ impl System {
             roles,
             setup: raw
                 .setup
-                .map(|setup| Shorthand::expand(setup, hooks::Setup::of)),
+                .map(|setup| Shorthand::expand(setup, hooks::Setup::from_script)),
             events: raw.events,
             site: OnceLock::new(),
             generated: OnceLock::new(),
@@ -245,7 +245,7 @@ impl System {
             defaults,
             packages: raw.packages,
             from: raw.from,
-            version: raw.version.map(Text::from),
+            version: raw.version.map(SourceText::from),
             bad_log,
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),
@@ -262,22 +262,22 @@ impl System {
         Ok(system)
     }
 
-    /// Its name: that of its folder.
+    /// The system's name, which is that of its directory.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether the program brings it along, so that its name is enough to find it.
+    /// Whether the system is embedded in schism, so that its name identifies it.
     pub fn is_built_in(&self) -> bool {
         self.is_built_in
     }
 
-    /// Its files.
+    /// The system's files.
     pub fn folder(&self) -> &Folder {
         &self.folder
     }
 
-    /// The absolute path of the directory that it was loaded from; `None` if it is built in.
+    /// The absolute path of the system's directory; `None` for a built-in system.
     pub fn directory(&self) -> Option<std::path::PathBuf> {
         let description = std::path::absolute(&self.path)
             .ok()
@@ -285,7 +285,7 @@ impl System {
         description.parent()?.canonicalize().ok()
     }
 
-    /// What its description says first, in a comment.
+    /// The first paragraph of the comment at the top of `system.toml`.
     pub fn about(&self) -> String {
         let comment = self.source.lines().map_while(|line| line.strip_prefix('#'));
         let words: Vec<&str> = comment
@@ -295,12 +295,12 @@ impl System {
         words.join(" ")
     }
 
-    /// Debian's packages that it and its client program need.
+    /// The Debian packages that the system and its client need.
     pub fn packages(&self) -> &[String] {
         &self.packages
     }
 
-    /// How it is installed, in a line; empty where its description does not say.
+    /// One line of installation instructions; empty if the definition has none.
     pub fn install(&self) -> String {
         let packages = self.packages.join(" ");
         let apt = (!packages.is_empty()).then(|| format!("apt install {packages}"));
@@ -313,12 +313,12 @@ impl System {
         self.port_of("n1")
     }
 
-    /// False if it declares that it needs containers without the engine's confinement.
+    /// False if the system needs containers without the engine's confinement.
     pub fn is_confined(&self) -> bool {
         self.is_confined
     }
 
-    /// Whether one of its files has one of these words, such as the name of a program.
+    /// Whether any of the system's files contains one of these words, such as a program's name.
     pub fn mentions(&self, words: &[&str]) -> bool {
         let mut all = self
             .folder
@@ -327,7 +327,7 @@ impl System {
         all.any(|word| words.iter().any(|other| other.as_bytes() == word))
     }
 
-    /// Every TCP port that its nodes are declared to listen on.
+    /// Every TCP port that the system's nodes are declared to listen on.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         let client_ports = self
             .layout
@@ -340,7 +340,7 @@ impl System {
             .map(NonZeroU16::get)
     }
 
-    /// Those of [`System::ports`] that one server listens on.
+    /// The subset of [`System::ports`] that one server listens on.
     pub fn ports_of(&self, node: &str) -> impl Iterator<Item = u16> + use<'_> {
         let client_port = NonZeroU16::new(self.port_of(node)).into_iter();
         client_port
@@ -348,12 +348,12 @@ impl System {
             .map(NonZeroU16::get)
     }
 
-    /// Its parameters with their defaults.
+    /// The system's parameters with their default values.
     pub fn defaults(&self) -> &Params {
         &self.defaults
     }
 
-    /// Its parameters with some of them given.
+    /// The system's parameters, with `given` overriding the defaults.
     ///
     /// # Errors
     /// As [`Params::like`].
@@ -364,7 +364,7 @@ impl System {
         Params::like(&self.defaults, given)
     }
 
-    /// A node's parameters after it joins the running cluster once more.
+    /// A node's parameters with its join count incremented, for joining the running cluster.
     pub fn params_after_join(params: &Params) -> Params {
         let joins = template::joins(params) + 1;
         params.merged(&Params::from_iter([(
@@ -378,32 +378,32 @@ impl System {
         &self.bad_log
     }
 
-    /// Those of [`System::bad_log`] that its definition lists, without the panic and crash messages
-    /// of language runtimes.
+    /// The patterns of [`System::bad_log`] that the definition lists, without the crash messages of
+    /// language runtimes.
     pub fn own_bad_log(&self) -> &[String] {
-        self.bad_log.get(LAST_WORDS.len()..).unwrap_or_default()
+        self.bad_log.get(CRASH_PATTERNS.len()..).unwrap_or_default()
     }
 
-    /// Asks for its secrets, once.
+    /// Fetches the system's secrets on the first call, and returns them.
     ///
     /// # Errors
     /// [`SecretError`].
     pub async fn ask_secrets(&self) -> Result<&Secrets, SecretError> {
-        let ask = async || {
+        let fetch = async || {
             let dir = Path::new(&self.path).parent();
             let dir = dir.filter(|dir| !dir.as_os_str().is_empty() && !self.is_built_in);
             let dir = dir.unwrap_or(Path::new("."));
-            let secrets = Secrets::ask(&self.secret_lines, &self.environment_lines, dir).await?;
+            let secrets = Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
             for (file, content) in self.folder.files() {
-                secrets.refuse_in(&file.display().to_string(), content)?;
+                secrets.check_absent_from(&file.display().to_string(), content)?;
             }
             // A client may read a generated secret as it loads, also when it is only probed.
             Ok(secrets.with(self.generated_variables().map(|name| (name, String::new()))))
         };
-        self.secrets.get_or_try_init(ask).await
+        self.secrets.get_or_try_init(fetch).await
     }
 
-    /// Its secrets with empty values, for a client that is started only for its handshake.
+    /// The system's secrets with empty values, for a client that is started only for its handshake.
     pub(crate) fn empty_secrets(&self) -> Secrets {
         let names = self
             .secret_lines
@@ -414,7 +414,7 @@ impl System {
         Secrets::none().with(variables.map(|name| (name, String::new())))
     }
 
-    /// Its secrets, as far as they were asked for.
+    /// The secrets that have been fetched or generated so far.
     pub fn secrets(&self) -> &Secrets {
         self.generated
             .get()
@@ -422,10 +422,10 @@ impl System {
             .unwrap_or(&NO_SECRETS)
     }
 
-    /// What runs on one node, by its role. `schism` is the executable as the node sees it.
+    /// Renders the services that a node's role runs. `schism` is the executable's path on the node.
     ///
     /// # Errors
-    /// What is wrong with a template, and where.
+    /// A template cannot be rendered.
     pub fn services(
         &self,
         server: &Server,
@@ -433,7 +433,7 @@ impl System {
         params: &Params,
         schism: &str,
     ) -> Result<Vec<Service>, SpecError> {
-        let place = Place {
+        let context = TemplateContext {
             member: None,
             server: Some(server),
             cluster,
@@ -442,49 +442,59 @@ impl System {
         };
         let mut files = Vec::new();
         for (path, text) in &self.files {
-            files.push((path.clone(), self.fill(text, place, params)?.into_bytes()));
+            files.push((
+                path.clone(),
+                self.render_text(text, context, params)?.into_bytes(),
+            ));
         }
         let services = self.services_on(&server.name).map(|(name, service)| {
             Ok(Service {
                 name: name.to_owned(),
-                script: self.fill(&service.start.clone().into(), place, params)?,
-                // All of them are there before the first is started.
+                script: self.render_text(&service.start.clone().into(), context, params)?,
+                // The first service carries all files, so that they exist before any service
+                // starts.
                 files: std::mem::take(&mut files),
             })
         });
         services.collect()
     }
 
-    /// The shell line of its client program, to be run in a copy of its folder.
+    /// The client's shell command, to be run in a copy of the system's directory.
     ///
     /// # Errors
-    /// What is wrong with the template, and where.
+    /// The template cannot be rendered.
     pub fn client_line(&self, params: &Params, schism: &str) -> Result<String, SpecError> {
-        self.line(&self.client, params, schism)
+        self.render_command(&self.client, params, schism)
     }
 
-    /// The shell line that prints its version, if it has one.
+    /// The shell command that prints the system's version, if there is one.
     ///
     /// # Errors
     /// As [`System::client_line`].
     pub fn version_line(&self, params: &Params, schism: &str) -> Result<Option<String>, SpecError> {
         let line = self.version.as_ref();
-        line.map(|line| self.line(line, params, schism)).transpose()
+        line.map(|line| self.render_command(line, params, schism))
+            .transpose()
     }
 
-    /// A line that is the same for all nodes, and knows none of them.
-    fn line(&self, line: &Text, params: &Params, schism: &str) -> Result<String, SpecError> {
-        let place = Place {
+    /// Renders a command that has no access to node variables.
+    fn render_command(
+        &self,
+        line: &SourceText,
+        params: &Params,
+        schism: &str,
+    ) -> Result<String, SpecError> {
+        let context = TemplateContext {
             member: None,
             server: None,
             cluster: &[],
             ports: &self.layout.ports,
             schism,
         };
-        self.fill(line, place, params)
+        self.render_text(line, context, params)
     }
 
-    /// The services of so many sample nodes, and all other commands that a run starts.
+    /// Renders the services of `nodes` sample nodes, and all other commands that a run starts.
     fn render_all(
         &self,
         nodes: usize,
@@ -509,18 +519,27 @@ impl System {
         Ok((services, lines))
     }
 
-    fn fill(&self, text: &Text, place: Place<'_>, params: &Params) -> Result<String, SpecError> {
-        template::render(&text.text, place, params, self.site_variables(place.server)).map_err(
-            |wrong| {
-                let span = line_of(&self.source, &text.span, wrong.line);
-                SpecError::at(&self.path, &self.source, span, wrong.message)
-            },
+    fn render_text(
+        &self,
+        text: &SourceText,
+        context: TemplateContext<'_>,
+        params: &Params,
+    ) -> Result<String, SpecError> {
+        template::render(
+            &text.text,
+            context,
+            params,
+            self.site_variables(context.server),
         )
+        .map_err(|error| {
+            let span = span_of_line(&self.source, &text.span, error.line);
+            SpecError::at(&self.path, &self.source, span, error.message)
+        })
     }
 }
 
-/// Where a line of a text stands in the file; the whole text, if it has one line only.
-fn line_of(source: &str, span: &Range<usize>, line: Option<usize>) -> Range<usize> {
+/// The byte range of one line of a multi-line TOML string; the whole span for other strings.
+fn span_of_line(source: &str, span: &Range<usize>, line: Option<usize>) -> Range<usize> {
     let literal = source.get(span.clone()).unwrap_or_default();
     let quotes = ["'''", "\"\"\""]
         .iter()
@@ -544,11 +563,11 @@ fn line_of(source: &str, span: &Range<usize>, line: Option<usize>) -> Range<usiz
 mod tests {
     use super::*;
 
-    pub(super) fn described(text: &str) -> Result<System, SpecError> {
+    pub(super) fn parse_definition(text: &str) -> Result<System, SpecError> {
         System::new(
             "db",
             "db/system.toml",
-            Folder::built_in(&[(DESCRIPTION, text)]),
+            Folder::built_in(&[(DEFINITION_FILE, text)]),
             false,
         )
     }
@@ -569,8 +588,8 @@ user = "root"
 "#;
 
     #[test]
-    fn two_keys_are_enough() {
-        let system = described("client = \"c\"\nstart = \"exec db\"").unwrap();
+    fn client_and_start_are_the_only_required_keys() {
+        let system = parse_definition("client = \"c\"\nstart = \"exec db\"").unwrap();
         assert_eq!((system.port(), system.about()), (0, String::new()));
         let node = Server::sample(1);
         let services = system.services(&node, std::slice::from_ref(&node), system.defaults(), "s");
@@ -583,8 +602,8 @@ user = "root"
     }
 
     #[test]
-    fn templates_are_filled_for_each_node() {
-        let system = described(GOOD).unwrap();
+    fn templates_are_rendered_for_each_node() {
+        let system = parse_definition(GOOD).unwrap();
         assert_eq!(system.about(), "A small one. In two lines.");
         let cluster: Vec<Server> = (1..=3).map(Server::sample).collect();
         let params = system.params([("user".to_owned(), "me".into())]).unwrap();
@@ -605,8 +624,8 @@ user = "root"
     }
 
     #[test]
-    fn mistakes_are_told_with_their_place() {
-        for (from, to, line, says) in [
+    fn definition_errors_have_their_line() {
+        for (from, to, line, expected) in [
             ("port = 7", "prot = 7", 5, "unknown field `prot`"),
             ("{{name}}", "{{nmae}}", 8, "unknown name"),
             ("port = 7", "port = 70000", 5, "u16"),
@@ -629,12 +648,12 @@ user = "root"
             ),
             ("{{name}}", "{{ refuse(\"no\") }}", 8, "no"),
         ] {
-            let error = described(&GOOD.replace(from, to)).unwrap_err();
+            let error = parse_definition(&GOOD.replace(from, to)).unwrap_err();
             assert_eq!(error.place().0, line, "{error}");
-            assert!(error.message.contains(says), "{error}");
+            assert!(error.message.contains(expected), "{error}");
         }
         assert!(
-            described("client = \"c\"")
+            parse_definition("client = \"c\"")
                 .unwrap_err()
                 .help
                 .unwrap()

@@ -14,10 +14,10 @@ use params::{Params, parse_duration};
 use crate::Server;
 use crate::system::layout::port_in;
 
-/// A place where something is started: what templates may name besides parameters.
+/// The cluster data that templates can use in addition to parameters.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Place<'a> {
-    /// The node.
+pub(crate) struct TemplateContext<'a> {
+    /// The node that the template is rendered for, if any.
     pub(crate) server: Option<&'a Server>,
     /// All nodes of the system.
     pub(crate) cluster: &'a [Server],
@@ -33,17 +33,19 @@ pub(crate) struct Place<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TemplateError {
     pub(crate) message: String,
-    /// The line in it, from 1.
+    /// The one-based line in the template.
     pub(crate) line: Option<usize>,
 }
 
-/// Fills a template. `names` are further variables, which a parameter of the same name hides.
+/// Renders a template. `names` are additional variables, which a parameter of the same name
+/// shadows.
 ///
 /// # Errors
-/// [`TemplateError`], if it cannot be read, names what does not exist, or refuses its parameters.
+/// [`TemplateError`] if the template has a syntax error, uses an undefined name or rejects its
+/// parameters.
 pub(crate) fn render(
     text: &str,
-    place: Place<'_>,
+    context: TemplateContext<'_>,
     params: &Params,
     mut names: BTreeMap<String, Value>,
 ) -> Result<String, TemplateError> {
@@ -64,13 +66,13 @@ pub(crate) fn render(
             .collect::<Vec<_>>()
             .join(" ")
     });
-    names.extend(context(place, params));
+    names.extend(base_variables(context, params));
     environment.set_formatter(|out, state, value| match value.kind() {
-        // As configuration files and shells write it; Jinja writes `True`.
+        // Lowercase, as in configuration files and shells; Jinja would write `True`.
         ValueKind::Bool => write!(out, "{}", value.is_true()).map_err(minijinja::Error::from),
         _ => escape_formatter(out, state, value),
     });
-    // It takes the line feed at the end away, which is part of a file.
+    // Jinja strips the final line feed, which a file must keep.
     let end = if text.ends_with('\n') { "\n" } else { "" };
     let rendered = environment.render_str(text, Value::from_object(names.clone()));
     rendered
@@ -91,7 +93,7 @@ pub(crate) fn render(
         })
 }
 
-/// Text as one shell word. Only a leading `~/` keeps its meaning.
+/// Quotes text as one shell word. Only a leading `~/` is still expanded.
 pub fn quote(text: &str) -> String {
     let (home, rest) = text
         .strip_prefix("~/")
@@ -103,7 +105,7 @@ pub fn quote(text: &str) -> String {
     }
 }
 
-/// Variables that hide a parameter of the same name.
+/// Variables that shadow a parameter of the same name.
 pub(crate) const BUILT_IN: &[&str] = &[
     "dir", "index", "ip", "name", "nodes", "params", "port", "schism",
 ];
@@ -132,20 +134,20 @@ pub(crate) fn reads_parameter(text: &str, variable: &str) -> bool {
     })
 }
 
-fn context(place: Place<'_>, params: &Params) -> BTreeMap<String, Value> {
+fn base_variables(context: TemplateContext<'_>, params: &Params) -> BTreeMap<String, Value> {
     let all: BTreeMap<String, Value> = params
         .iter()
         .filter(|(name, _)| *name != JOINS)
-        .map(|(name, value)| (name.to_owned(), plain(value)))
+        .map(|(name, value)| (name.to_owned(), to_template_value(value)))
         .collect();
     let mut names: BTreeMap<String, Value> = all
         .iter()
         .map(|(name, value)| (variable(name), value.clone()))
         .collect();
     names.insert("params".to_owned(), Value::from_object(all));
-    names.insert("schism".to_owned(), place.schism.into());
-    names.insert("port".to_owned(), port_in(place.ports, "n1").into());
-    let Some(server) = place.server else {
+    names.insert("schism".to_owned(), context.schism.into());
+    names.insert("port".to_owned(), port_in(context.ports, "n1").into());
+    let Some(server) = context.server else {
         return names;
     };
     let joins = joins(params);
@@ -153,49 +155,52 @@ fn context(place: Place<'_>, params: &Params) -> BTreeMap<String, Value> {
     names
         .entry("joining".to_owned())
         .or_insert((joins > 0).into());
-    if let Some(member) = place.member {
+    if let Some(member) = context.member {
         names.insert(
             "member".to_owned(),
-            Value::from_object(of_node(0, member, place.ports)),
+            Value::from_object(node_variables(0, member, context.ports)),
         );
     }
-    let nodes = place.cluster.iter().enumerate();
-    let nodes = nodes.map(|(at, server)| Value::from_object(of_node(at, server, place.ports)));
+    let nodes = context.cluster.iter().enumerate();
+    let nodes =
+        nodes.map(|(at, server)| Value::from_object(node_variables(at, server, context.ports)));
     names.insert("nodes".to_owned(), nodes.collect());
     let at = |other: &Server| other.name == server.name;
-    let at = place.cluster.iter().position(at).unwrap_or(0);
-    names.extend(of_node(at, server, place.ports));
+    let at = context.cluster.iter().position(at).unwrap_or(0);
+    names.extend(node_variables(at, server, context.ports));
     names
 }
 
-pub(crate) fn of_node(at: usize, server: &Server, ports: &[u16]) -> BTreeMap<String, Value> {
+pub(crate) fn node_variables(at: usize, server: &Server, ports: &[u16]) -> BTreeMap<String, Value> {
     // A node keeps its number when the membership changes.
     let number = server
         .name
         .trim_start_matches(char::is_alphabetic)
         .parse()
         .ok();
-    let facts: [(&str, Value); 5] = [
+    let variables: [(&str, Value); 5] = [
         ("name", server.name.as_str().into()),
         ("ip", server.addr.to_string().into()),
         ("index", number.unwrap_or(at + 1).into()),
         ("dir", server.dir.display().to_string().into()),
         ("port", port_in(ports, &server.name).into()),
     ];
-    facts.map(|(name, value)| (name.to_owned(), value)).into()
+    variables
+        .map(|(name, value)| (name.to_owned(), value))
+        .into()
 }
 
-/// A parameter as templates see it.
-fn plain(value: &serde_json::Value) -> Value {
+/// Converts a parameter to a template value.
+fn to_template_value(value: &serde_json::Value) -> Value {
     match value {
         serde_json::Value::Bool(switch) => Value::from(*switch),
         serde_json::Value::Number(number) => match (number.as_u64(), number.as_i64()) {
-            (Some(whole), _) => Value::from(whole),
-            (_, Some(whole)) => Value::from(whole),
+            (Some(integer), _) => Value::from(integer),
+            (_, Some(integer)) => Value::from(integer),
             _ => Value::from(number.as_f64().unwrap_or(f64::NAN)),
         },
         serde_json::Value::String(text) => match parse_duration(text) {
-            Ok(ns) => Value::from_object(Span {
+            Ok(ns) => Value::from_object(TemplateDuration {
                 text: text.clone(),
                 ns,
             }),
@@ -205,14 +210,15 @@ fn plain(value: &serde_json::Value) -> Value {
     }
 }
 
-/// A duration: its text, or a number by `.ns`, `.us`, `.ms` and `.s`.
+/// A duration in a template. It renders as written, or as a number with `.ns`, `.us`, `.ms` or
+/// `.s`.
 #[derive(Debug)]
-struct Span {
+struct TemplateDuration {
     text: String,
     ns: u64,
 }
 
-impl Object for Span {
+impl Object for TemplateDuration {
     fn repr(self: &Arc<Self>) -> ObjectRepr {
         ObjectRepr::Plain
     }
@@ -242,22 +248,22 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn filled(text: &str) -> Result<String, TemplateError> {
+    fn render_sample(text: &str) -> Result<String, TemplateError> {
         let cluster: Vec<Server> = (1..=3).map(Server::sample).collect();
         let params = json!({"election-timeout": "1500ms", "no-fsync": true, "user": "root"});
         let params: Params = params.as_object().unwrap().clone().into_iter().collect();
-        let place = Place {
+        let context = TemplateContext {
             member: None,
             server: Some(&cluster[1]),
             cluster: &cluster,
             ports: &[7],
             schism: "/bin/schism",
         };
-        render(text, place, &params, BTreeMap::new())
+        render(text, context, &params, BTreeMap::new())
     }
 
     #[test]
-    fn nodes_and_parameters_have_names() {
+    fn templates_can_use_nodes_and_parameters() {
         for (text, expected) in [
             (
                 "{{name}} {{ip}}:{{port}} {{index}} {{dir}}",
@@ -278,19 +284,20 @@ mod tests {
             ),
             ("{{user}} {{schism}}", "root /bin/schism"),
         ] {
-            assert_eq!(filled(text).as_deref(), Ok(expected), "{text}");
+            assert_eq!(render_sample(text).as_deref(), Ok(expected), "{text}");
         }
     }
 
     #[test]
     fn an_unknown_name_is_an_error_with_its_line() {
-        let wrong = filled("a\nb {{ prot }}").unwrap_err();
-        assert_eq!(wrong.line, Some(2));
-        assert!(wrong.message.contains("unknown name"), "{wrong:?}");
-        assert!(wrong.message.contains("port, schism, user"), "{wrong:?}");
-        let wrong =
-            filled("{% if election_timeout.ms > 1000 %}{{ refuse(\"too long\") }}{% endif %}");
-        assert_eq!(wrong.unwrap_err().message, "too long");
-        assert!(filled("{% if %}").is_err());
+        let error = render_sample("a\nb {{ prot }}").unwrap_err();
+        assert_eq!(error.line, Some(2));
+        assert!(error.message.contains("unknown name"), "{error:?}");
+        assert!(error.message.contains("port, schism, user"), "{error:?}");
+        let error = render_sample(
+            "{% if election_timeout.ms > 1000 %}{{ refuse(\"too long\") }}{% endif %}",
+        );
+        assert_eq!(error.unwrap_err().message, "too long");
+        assert!(render_sample("{% if %}").is_err());
     }
 }

@@ -20,16 +20,16 @@ pub enum TransportError {
     /// A line is too long or cannot be parsed.
     #[error(transparent)]
     Malformed(#[from] ProtocolError),
-    /// It did not respond to the hello.
+    /// The client did not respond to the hello in time.
     #[error("the client handshake timed out after {0:?}")]
     HandshakeTimeout(Duration),
-    /// Its first message is not a hello.
+    /// The client's first message is not a hello.
     #[error("expected a hello from the client, found {0}")]
     NoHello(String),
-    /// It repeated the handshake.
+    /// The client repeated the handshake.
     #[error("a second hello")]
     SecondHello,
-    /// It responded twice, or to a request that was never sent.
+    /// The client responded twice, or to a request that was never sent.
     #[error("a response to id {0}, which is not pending")]
     NotPending(u64),
 }

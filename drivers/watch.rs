@@ -61,7 +61,7 @@ impl Subscription {
     }
 }
 
-/// The first revision that a `watch` asks for.
+/// The first revision that a `watch` operation requests.
 pub(crate) fn start_revision(op: &Op) -> Result<u64, Failure> {
     op.int("from")
         .ok_or_else(|| Failure::bad_argument(op, r#"{"from": revision}"#))

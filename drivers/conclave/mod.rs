@@ -47,50 +47,49 @@ pub(crate) static PROGRAM: Program = Program {
             data: Data {
                 nodes: Nodes::new(setup, thread),
             },
-            counts: setup.workload == "counter",
+            is_counter: setup.workload == "counter",
         })
     },
 };
 
-/// All that one worker does.
+/// The conclave client of one worker.
 struct Conclave {
     grants: Grants,
     watch: Option<Subscription>,
     held: Leaseholder,
     data: Data,
-    /// Whether `add` adds to a number, and not to a set.
-    counts: bool,
+    /// Whether `add` increments a counter instead of inserting into a set.
+    is_counter: bool,
 }
 
 #[async_trait(?Send)]
 impl Client for Conclave {
-    async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         if let Some(subscription) = &mut self.watch
             && op.f != "status"
         {
-            return watch::invoke(&mut self.data.nodes, subscription, op, op_timeout).await;
+            return watch::invoke(&mut self.data.nodes, subscription, op, timeout).await;
         }
         match &*op.f {
             "acquire" | "renew" | "release" => {
-                self.held.invoke(&mut self.grants, op, op_timeout).await
+                self.held.invoke(&mut self.grants, op, timeout).await
             }
-            "read" => self.data.read(op, false, op_timeout).await,
-            "read-serializable" => self.data.read(op, true, op_timeout).await,
-            "write" => self.data.write(op, op_timeout).await,
-            "cas" => self.data.cas(op, op_timeout).await,
-            "add" if self.counts => self.data.add_number(op, op_timeout).await,
-            "add" => self.data.add(op, op_timeout).await,
-            "final-read" => self.data.final_read(op, op_timeout).await,
-            "generate" => self.data.generate(op, op_timeout).await,
-            "status" => self.data.status(op, op_timeout).await,
+            "read" => self.data.read(op, false, timeout).await,
+            "read-serializable" => self.data.read(op, true, timeout).await,
+            "write" => self.data.write(op, timeout).await,
+            "cas" => self.data.cas(op, timeout).await,
+            "add" if self.is_counter => self.data.increment(op, timeout).await,
+            "add" => self.data.add(op, timeout).await,
+            "final-read" => self.data.final_read(op, timeout).await,
+            "generate" => self.data.generate(op, timeout).await,
+            "status" => self.data.status(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
 }
 
-/// The connections of one worker. Each is opened when an operation needs it and never while one is
-/// open; see [`Endpoint`]. A node that does not lead refuses, and says who does: that is a definite
-/// failure, and only the next operation goes to the other node.
+/// The connections of one worker; see [`Endpoint`]. A non-leader rejects a request and names the
+/// leader. That is a definite failure, and only the next operation goes to the leader.
 #[derive(Debug)]
 struct Nodes {
     setup: Rc<Setup>,
@@ -108,25 +107,25 @@ impl Nodes {
         }
     }
 
-    async fn ask<T: Serialize, R: DeserializeOwned>(
+    async fn request<T: Serialize, R: DeserializeOwned>(
         &mut self,
         op: &Op,
         path: &'static str,
         body: &T,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
         let node = self.route.choose(op.node);
-        let posted = self.endpoints[node].post(path, body, op_timeout).await;
-        let answer = posted.inspect_err(|_| self.route.avoid(node))?;
-        read_answer(&answer).map_err(|refused| {
-            self.learn(node, &refused);
-            refused.into_failure()
+        let posted = self.endpoints[node].post(path, body, timeout).await;
+        let response = posted.inspect_err(|_| self.route.avoid(node))?;
+        parse_response(&response).map_err(|error| {
+            self.update_route(node, &error);
+            error.into_failure()
         })
     }
 
-    /// Takes a hint for the next operation.
-    fn learn(&mut self, node: usize, refused: &ResponseError) {
-        match refused {
+    /// Chooses the server for the next operation after an error response.
+    fn update_route(&mut self, node: usize, error: &ResponseError) {
+        match error {
             ResponseError::Server(body) if body.error == "not-leader" => {
                 let known = |name: &String| self.setup.nodes.iter().position(|n| n.name == *name);
                 match body.leader.as_ref().and_then(known) {
@@ -139,26 +138,26 @@ impl Nodes {
         }
     }
 
-    /// A session for one lease. Whatever becomes of the request, no lock was asked for yet.
+    /// Opens a session for one lease. Any failure is definite, because no lock was requested yet.
     async fn open_session(
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<u64, Failure> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let open = api::OpenRequest { ttl_ms };
-        let opened = self.ask(op, "/session/open", &open, op_timeout).await;
+        let opened = self.request(op, "/session/open", &open, timeout).await;
         let api::Opened { session, .. } = opened.map_err(Failure::harmless)?;
         Ok(session)
     }
 }
 
-/// Locks and leaderships, which differ in that a leader publishes something.
+/// The lease operations for locks and elections. Only a leader publishes a value.
 #[derive(Debug)]
 struct Grants {
     nodes: Nodes,
-    /// What observers of an election see, the worker's number; `None` for plain locks.
+    /// The value that an election's observers see (the worker's number); `None` for plain locks.
     published: Option<Value>,
 }
 
@@ -168,17 +167,17 @@ impl Leases for Grants {
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        // A fresh session each time, so that the lease lasts for a whole TTL. That of an attempt
-        // that failed ends by itself.
-        let session = self.nodes.open_session(op, ttl, op_timeout).await?;
+        // Use a new session each time, so that the lease lasts a full TTL. The session of a failed
+        // attempt expires by itself.
+        let session = self.nodes.open_session(op, ttl, timeout).await?;
         let key = op.key_or(DEFAULT_KEY);
         let granted = match &self.published {
             None => {
                 let acquire = api::AcquireRequest { key, session };
                 self.nodes
-                    .ask(op, "/lock/acquire", &acquire, op_timeout)
+                    .request(op, "/lock/acquire", &acquire, timeout)
                     .await
             }
             Some(published) => {
@@ -189,7 +188,7 @@ impl Leases for Grants {
                     value,
                 };
                 self.nodes
-                    .ask(op, "/leader/campaign", &campaign, op_timeout)
+                    .request(op, "/leader/campaign", &campaign, timeout)
                     .await
             }
         };
@@ -205,15 +204,16 @@ impl Leases for Grants {
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
         let session = grant.session;
         let renew = api::SessionRequest { session };
         let renewed = self
             .nodes
-            .ask(op, "/session/renew", &renew, op_timeout)
+            .request(op, "/session/renew", &renew, timeout)
             .await;
-        let api::Renewed { .. } = renewed.map_err(|failure| rename(failure, "no-session"))?;
+        let api::Renewed { .. } =
+            renewed.map_err(|failure| translate_not_held(failure, "no-session"))?;
         Ok(())
     }
 
@@ -221,7 +221,7 @@ impl Leases for Grants {
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
         let release = api::ReleaseRequest {
             key: op.key_or(DEFAULT_KEY),
@@ -232,21 +232,21 @@ impl Leases for Grants {
             None => "/lock/release",
             Some(_) => "/leader/resign",
         };
-        let released = self.nodes.ask(op, path, &release, op_timeout).await;
-        let api::Done {} = released.map_err(|failure| rename(failure, "not-holder"))?;
+        let released = self.nodes.request(op, path, &release, timeout).await;
+        let api::Done {} = released.map_err(|failure| translate_not_held(failure, "not-holder"))?;
         Ok(())
     }
 }
 
-/// What the service calls differently than the protocol does.
-fn rename(failure: Failure, code: &str) -> Failure {
+/// Translates conclave's definite error `code` to the protocol's `not-held`.
+fn translate_not_held(failure: Failure, code: &str) -> Failure {
     match failure {
         Failure::Definite(error) if error == code => Failure::definite("not-held"),
         other => other,
     }
 }
 
-/// Registers, sets and ids.
+/// The operations on registers, sets and ids.
 #[derive(Debug)]
 struct Data {
     nodes: Nodes,
@@ -257,26 +257,26 @@ impl Data {
         &mut self,
         op: &Op,
         serializable: bool,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let key = op.key_or(DEFAULT_KEY);
         let get = api::GetRequest { key, serializable };
-        let got = self.nodes.ask(op, "/kv/get", &get, op_timeout).await;
-        // A read changes nothing: without an answer it simply was not done.
-        let api::GetResponse { value, .. } = got.map_err(Failure::harmless)?;
+        let response = self.nodes.request(op, "/kv/get", &get, timeout).await;
+        // A read has no effect, so any failure is definite.
+        let api::GetResponse { value, .. } = response.map_err(Failure::harmless)?;
         Ok(value)
     }
 
-    async fn write(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let put = api::PutRequest {
             key: op.key_or(DEFAULT_KEY),
             value: op.value.clone(),
         };
-        let api::Written { .. } = self.nodes.ask(op, "/kv/put", &put, op_timeout).await?;
+        let api::Written { .. } = self.nodes.request(op, "/kv/put", &put, timeout).await?;
         Ok(op.value.clone())
     }
 
-    async fn cas(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let Some([old, new]) = op.value.as_array().map(Vec::as_slice) else {
             return Err(Failure::bad_argument(op, "[old, new]"));
         };
@@ -285,60 +285,60 @@ impl Data {
             old: old.clone(),
             new: new.clone(),
         };
-        let api::Written { .. } = self.nodes.ask(op, "/kv/cas", &cas, op_timeout).await?;
+        let api::Written { .. } = self.nodes.request(op, "/kv/cas", &cas, timeout).await?;
         Ok(op.value.clone())
     }
 
-    async fn add(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let add = api::AddRequest {
             key: op.key_or(DEFAULT_KEY),
             v: op.value.clone(),
         };
-        let api::Written { .. } = self.nodes.ask(op, "/set/add", &add, op_timeout).await?;
+        let api::Written { .. } = self.nodes.request(op, "/set/add", &add, timeout).await?;
         Ok(op.value.clone())
     }
 
-    async fn final_read(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        // Of one node when it is named, to compare nodes with each other; else what holds.
+    async fn final_read(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        // Read a named node's local state, to compare nodes; otherwise read linearizably.
         let read = api::SetReadRequest {
             key: op.key_or(DEFAULT_KEY),
             local: op.node.is_some(),
         };
-        let read = self.nodes.ask(op, "/set/read", &read, op_timeout).await;
+        let read = self.nodes.request(op, "/set/read", &read, timeout).await;
         let api::SetReadResponse { values, .. } = read.map_err(Failure::harmless)?;
         Ok(Value::Array(values))
     }
 
-    async fn generate(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let api::Id { id } = self
             .nodes
-            .ask(op, "/ids/generate", &json!({}), op_timeout)
+            .request(op, "/ids/generate", &json!({}), timeout)
             .await?;
         Ok(Value::from(id))
     }
 
-    /// Adds to a number by compare-and-set. Who is overtaken fails, and does not try again.
-    async fn add_number(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    /// Increments a counter with a read and a compare-and-set. A conflict fails without a retry.
+    async fn increment(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let Some(by) = op.value.as_i64() else {
             return Err(Failure::bad_argument(op, "an integer"));
         };
-        let sum = self.read(op, false, op_timeout).await?;
+        let sum = self.read(op, false, timeout).await?;
         let cas = Op {
             value: json!([sum, sum.as_i64().unwrap_or(0) + by]),
             ..op.clone()
         };
-        self.cas(&cas, op_timeout).await?;
+        self.cas(&cas, timeout).await?;
         Ok(op.value.clone())
     }
 
-    /// Who leads, as a node sees it; it is ready when it can serve clients.
-    async fn status(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    /// Reports a node's leader and term and, if requested, whether it can serve clients.
+    async fn status(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let node = self.nodes.route.choose(op.node);
         let endpoint = &mut self.nodes.endpoints[node];
-        let status: api::Status = read_answer(&endpoint.get("/status", op_timeout).await?)
+        let status: api::Status = parse_response(&endpoint.get("/status", timeout).await?)
             .map_err(ResponseError::into_failure)?;
-        let is_asked = op.value == Value::Bool(true);
-        let ready = !is_asked || endpoint.get("/health", op_timeout).await?.status == 200;
+        let check_readiness = op.value == Value::Bool(true);
+        let ready = !check_readiness || endpoint.get("/health", timeout).await?.status == 200;
         Ok(json!({
             "ready": ready,
             "leader": status.leader,
@@ -350,14 +350,14 @@ impl Data {
 /// An error or unparsable response from conclave or the vault.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ResponseError {
-    /// It says itself what it means.
+    /// An error body from the server.
     Server(Box<ErrorBody>),
-    /// It cannot be read: whatever answered, nothing is known.
+    /// The HTTP status of an unparsable response, which leaves the outcome unknown.
     Unparsable(u16),
 }
 
 impl ResponseError {
-    /// Definite where the answer says so, and only there.
+    /// Converts to a failure that is definite only if the server marked it so.
     pub(crate) fn into_failure(self) -> Failure {
         match self {
             ResponseError::Server(body) if body.definite => Failure::definite(body.error),
@@ -369,14 +369,14 @@ impl ResponseError {
     }
 }
 
-/// Reads an answer of conclave or the vault.
-pub(crate) fn read_answer<R: DeserializeOwned>(answer: &Answer) -> Result<R, ResponseError> {
-    let unread = ResponseError::Unparsable(answer.status);
-    if answer.status == 200 {
-        return serde_json::from_slice(&answer.body).map_err(|_| unread);
+/// Parses a response from conclave or the vault.
+pub(crate) fn parse_response<R: DeserializeOwned>(response: &Answer) -> Result<R, ResponseError> {
+    let unparsable = ResponseError::Unparsable(response.status);
+    if response.status == 200 {
+        return serde_json::from_slice(&response.body).map_err(|_| unparsable);
     }
-    match serde_json::from_slice(&answer.body) {
+    match serde_json::from_slice(&response.body) {
         Ok(body) => Err(ResponseError::Server(Box::new(body))),
-        Err(_) => Err(unread),
+        Err(_) => Err(unparsable),
     }
 }

@@ -12,7 +12,7 @@ pub(super) async fn invoke(
     nodes: &mut Nodes,
     subscription: &mut Subscription,
     op: &Op,
-    op_timeout: &mut OpTimeout,
+    timeout: &mut OpTimeout,
 ) -> Result<Value, Failure> {
     match &*op.f {
         "write" => {
@@ -20,20 +20,24 @@ pub(super) async fn invoke(
                 key: op.key_or(DEFAULT_KEY),
                 value: op.value.clone(),
             };
-            let Written { revision } = nodes.ask(op, "/kv/put", &put, op_timeout).await?;
+            let Written { revision } = nodes.request(op, "/kv/put", &put, timeout).await?;
             Ok(json!({ "revision": revision }))
         }
         "watch" => {
             let (body, _) = RequestLines::new([json!({ "from_revision": start_revision(op)? })]);
             let endpoint = &nodes.endpoints[nodes.route.choose(op.node)];
-            subscription.replace(endpoint.stream("/watch", body, op_timeout).await)
+            subscription.replace(endpoint.stream("/watch", body, timeout).await)
         }
-        "poll" => subscription.poll(op, |line| message(line).map(Some)).await,
+        "poll" => {
+            subscription
+                .poll(op, |line| parse_watch_line(line).map(Some))
+                .await
+        }
         _ => Err(Failure::unknown_function(op)),
     }
 }
 
-fn message(line: &[u8]) -> Result<Value, Failure> {
+fn parse_watch_line(line: &[u8]) -> Result<Value, Failure> {
     let line: WatchLine = serde_json::from_slice(line)
         .map_err(|error| Failure::definite(format!("bad-answer: {error}")))?;
     Ok(match line {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::gateway::{
     Compare, DeleteRequest, DeleteResponse, Done, GrantRequest, GrantResponse, KeepAlive,
     LeaseRequest, MemberList, Operation, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    Status, TxnRequest, TxnResponse, decode, encode, read,
+    Status, TxnRequest, TxnResponse, from_base64, parse_response, to_base64,
 };
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
 use crate::http::Endpoint;
@@ -50,22 +50,22 @@ impl Members {
         }
     }
 
-    /// The key of an operation's object.
+    /// The etcd key for an operation, under the directory `kind`.
     fn key(&self, kind: &str, op: &Op) -> String {
         format!("{}{kind}/{}", self.key_prefix, op.key_or(DEFAULT_KEY))
     }
 
-    pub(super) async fn ask<T: Serialize, R: DeserializeOwned>(
+    pub(super) async fn request<T: Serialize, R: DeserializeOwned>(
         &mut self,
         op: &Op,
         path: &'static str,
         body: &T,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
         let node = self.route.choose(op.node);
-        let posted = self.endpoints[node].post(path, body, op_timeout).await;
-        let answer = posted.inspect_err(|_| self.route.avoid(node))?;
-        read(&answer).inspect_err(|failure| {
+        let posted = self.endpoints[node].post(path, body, timeout).await;
+        let response = posted.inspect_err(|_| self.route.avoid(node))?;
+        parse_response(&response).inspect_err(|failure| {
             if matches!(failure, Failure::Indefinite(_)) || failure.is_definite("unavailable") {
                 self.route.avoid(node);
             }
@@ -77,18 +77,18 @@ impl Members {
         op: &Op,
         compare: Compare,
         success: Operation,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<TxnResponse, Failure> {
         let txn = TxnRequest {
             compare: [compare],
             success: [success],
         };
-        self.ask(op, "/v3/kv/txn", &txn, op_timeout).await
+        self.request(op, "/v3/kv/txn", &txn, timeout).await
     }
 }
 
-/// Locks and leaderships: a key that whoever creates it holds, and that ends with its lease. The
-/// token is the revision at which the key was created; revisions grow over all keys.
+/// Locks and leaderships as leased keys, held by their creator. The fencing token is the key's
+/// creation revision, which increases across all keys.
 #[derive(Debug)]
 pub(super) struct LeasedKeys {
     members: Members,
@@ -109,22 +109,22 @@ impl LeasedKeys {
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<GrantResponse, Failure> {
         let grant = GrantRequest {
-            ttl: whole_seconds(ttl),
+            ttl: round_up_to_seconds(ttl),
         };
         let granted = self
             .members
-            .ask(op, "/v3/lease/grant", &grant, op_timeout)
+            .request(op, "/v3/lease/grant", &grant, timeout)
             .await;
-        // A lease without a key holds nothing, and ends by itself.
+        // A lease without a key holds no lock and expires by itself.
         granted.map_err(Failure::harmless)
     }
 }
 
-/// The TTL of a lease is in whole seconds: the least that is not shorter.
-fn whole_seconds(ttl: Duration) -> u64 {
+/// Rounds a TTL up to whole seconds, etcd's unit for leases.
+fn round_up_to_seconds(ttl: Duration) -> u64 {
     ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)
 }
 
@@ -134,20 +134,20 @@ impl Leases for LeasedKeys {
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        let lease = self.grant_lease(op, ttl, op_timeout).await?;
-        let key = encode(self.members.key(self.prefix, op));
+        let lease = self.grant_lease(op, ttl, timeout).await?;
+        let key = to_base64(self.members.key(self.prefix, op));
         let free = Compare::Create {
             key: key.clone(),
             create_revision: "0".to_owned(),
         };
         let take = Operation::RequestPut(PutRequest {
             key,
-            value: encode(self.thread.to_string()),
+            value: to_base64(self.thread.to_string()),
             lease: lease.id.to_string(),
         });
-        let taken = self.members.txn(op, free, take, op_timeout).await?;
+        let taken = self.members.txn(op, free, take, timeout).await?;
         if !taken.succeeded {
             return Err(Failure::definite("held"));
         }
@@ -162,12 +162,12 @@ impl Leases for LeasedKeys {
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
         let id = grant.session.to_string();
         let renew = LeaseRequest { id };
         let path = "/v3/lease/keepalive";
-        let alive: KeepAlive = self.members.ask(op, path, &renew, op_timeout).await?;
+        let alive: KeepAlive = self.members.request(op, path, &renew, timeout).await?;
         match alive.result.ttl {
             0 => Err(Failure::definite("not-held")),
             _ => Ok(()),
@@ -178,14 +178,14 @@ impl Leases for LeasedKeys {
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
-        // The key goes with its lease, and nobody else's key can.
+        // Revoking the lease deletes this holder's key, and never a successor's.
         let id = grant.session.to_string();
         let revoke = LeaseRequest { id };
         let revoked = self
             .members
-            .ask(op, "/v3/lease/revoke", &revoke, op_timeout);
+            .request(op, "/v3/lease/revoke", &revoke, timeout);
         match revoked.await {
             Ok(Done {}) => Ok(()),
             Err(Failure::Definite(code)) if code == "no-session" => {
@@ -196,7 +196,8 @@ impl Leases for LeasedKeys {
     }
 }
 
-/// Registers, sets and ids. Values are kept as JSON text; a register with null is an absent key.
+/// The operations on registers, sets and ids. Values are stored as JSON text, and null as an absent
+/// key.
 #[derive(Debug)]
 pub(super) struct Data {
     members: Members,
@@ -211,17 +212,17 @@ impl Data {
         &mut self,
         op: &Op,
         serializable: bool,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let range = RangeRequest {
-            key: self.register(op),
+            key: self.register_key(op),
             range_end: None,
             serializable,
         };
-        let found = self.range(op, &range, op_timeout).await?;
+        let found = self.range(op, &range, timeout).await?;
         match found.kvs.first() {
             None => Ok(Value::Null),
-            Some(kv) => stored(&kv.value),
+            Some(kv) => decode_value(&kv.value),
         }
     }
 
@@ -229,61 +230,64 @@ impl Data {
         &mut self,
         op: &Op,
         range: &RangeRequest,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<RangeResponse, Failure> {
         let found = self
             .members
-            .ask(op, "/v3/kv/range", range, op_timeout)
+            .request(op, "/v3/kv/range", range, timeout)
             .await;
-        // A read changes nothing: without an answer it simply was not done.
+        // A read has no effect, so any failure is definite.
         found.map_err(Failure::harmless)
     }
 
-    async fn write(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = self.register(op);
+    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let key = self.register_key(op);
         if op.value.is_null() {
             let delete = DeleteRequest { key };
             let deleted = self
                 .members
-                .ask(op, "/v3/kv/deleterange", &delete, op_timeout);
+                .request(op, "/v3/kv/deleterange", &delete, timeout);
             let Done {} = deleted.await?;
         } else {
-            let put = put(key, &op.value);
-            let PutResponse { .. } = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+            let put = put_request(key, &op.value);
+            let PutResponse { .. } = self
+                .members
+                .request(op, "/v3/kv/put", &put, timeout)
+                .await?;
         }
         Ok(op.value.clone())
     }
 
-    async fn cas(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let Some([old, new]) = op.value.as_array().map(Vec::as_slice) else {
             return Err(Failure::bad_argument(op, "[old, new]"));
         };
-        self.swap(op, old, new, op_timeout).await
+        self.compare_and_swap(op, old, new, timeout).await
     }
 
     /// Adds to a register by a read and a compare-and-set. It fails if another addition intervenes.
     pub(super) async fn increment(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let amount = op
             .value
             .as_i64()
             .ok_or_else(|| Failure::bad_argument(op, "an integer"))?;
-        let old = self.read(op, false, op_timeout).await?;
+        let old = self.read(op, false, timeout).await?;
         let new = Value::from(old.as_i64().unwrap_or(0) + amount);
-        self.swap(op, &old, &new, op_timeout).await
+        self.compare_and_swap(op, &old, &new, timeout).await
     }
 
-    async fn swap(
+    async fn compare_and_swap(
         &mut self,
         op: &Op,
         old: &Value,
         new: &Value,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
-        let key = self.register(op);
+        let key = self.register_key(op);
         let compare = if old.is_null() {
             let create_revision = "0".to_owned();
             let key = key.clone();
@@ -294,40 +298,43 @@ impl Data {
         } else {
             Compare::Value {
                 key: key.clone(),
-                value: encode(old.to_string()),
+                value: to_base64(old.to_string()),
             }
         };
         let change = if new.is_null() {
             Operation::RequestDeleteRange(DeleteRequest { key })
         } else {
-            Operation::RequestPut(put(key, new))
+            Operation::RequestPut(put_request(key, new))
         };
-        let changed = self.members.txn(op, compare, change, op_timeout).await?;
+        let changed = self.members.txn(op, compare, change, timeout).await?;
         if !changed.succeeded {
             return Err(Failure::definite("mismatch"));
         }
         Ok(op.value.clone())
     }
 
-    /// An element is a key of its own, so that additions do not contend.
-    async fn add(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = encode(format!("{}{}", self.set_prefix(op), op.value));
-        let put = put(key, &Value::Null);
-        let PutResponse { .. } = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+    /// Adds a set element as a separate key, so that additions do not contend.
+    async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let key = to_base64(format!("{}{}", self.set_prefix(op), op.value));
+        let put = put_request(key, &Value::Null);
+        let PutResponse { .. } = self
+            .members
+            .request(op, "/v3/kv/put", &put, timeout)
+            .await?;
         Ok(op.value.clone())
     }
 
-    async fn final_read(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn final_read(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let prefix = self.set_prefix(op);
         let range = RangeRequest {
-            key: encode(&prefix),
+            key: to_base64(&prefix),
             range_end: Some(range_end(&prefix)),
-            // Of one member when it is named, to compare members with each other.
+            // Read a named member's local state, to compare members.
             serializable: op.node.is_some(),
         };
-        let found = self.range(op, &range, op_timeout).await?;
+        let found = self.range(op, &range, timeout).await?;
         let element = |key: &str| {
-            let key = decode(key)?;
+            let key = from_base64(key)?;
             serde_json::from_slice(key.get(prefix.len()..)?).ok()
         };
         let elements = found.kvs.iter().map(|kv| element(&kv.key));
@@ -337,22 +344,21 @@ impl Data {
             .ok_or_else(|| Failure::definite("bad-answer: cannot decode a set element"))
     }
 
-    /// The revision of a write of its own.
-    async fn generate(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let put = put(
-            encode(format!("{}ids", self.members.key_prefix)),
+    /// Generates a unique id: the revision of a new write.
+    async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let put = put_request(
+            to_base64(format!("{}ids", self.members.key_prefix)),
             &Value::Null,
         );
-        let written: PutResponse = self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+        let written: PutResponse = self
+            .members
+            .request(op, "/v3/kv/put", &put, timeout)
+            .await?;
         Ok(Value::from(written.header.revision))
     }
 
-    /// Deletes all keys of this run, and counts them.
-    async fn delete_prefix(
-        &mut self,
-        op: &Op,
-        op_timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    /// Deletes all keys of this run, and returns their number.
+    async fn delete_prefix(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let prefix = &self.members.key_prefix;
         if !prefix.ends_with('/') || op.value != *prefix {
             return Err(Failure::bad_argument(
@@ -360,16 +366,16 @@ impl Data {
                 "the `key_prefix` of the handshake",
             ));
         }
-        let range = json!({ "key": encode(prefix), "range_end": range_end(prefix) });
+        let range = json!({ "key": to_base64(prefix), "range_end": range_end(prefix) });
         let response: DeleteResponse = self
             .members
-            .ask(op, "/v3/kv/deleterange", &range, op_timeout)
+            .request(op, "/v3/kv/deleterange", &range, timeout)
             .await?;
         Ok(response.deleted.into())
     }
 
-    fn register(&self, op: &Op) -> String {
-        encode(self.members.key("register", op))
+    fn register_key(&self, op: &Op) -> String {
+        to_base64(self.members.key("register", op))
     }
 
     fn set_prefix(&self, op: &Op) -> String {
@@ -377,23 +383,23 @@ impl Data {
     }
 }
 
-/// The first key after all those with a prefix, encoded.
+/// The encoded exclusive end of the key range with this prefix.
 fn range_end(prefix: &str) -> String {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("a prefix ends with a slash") += 1;
-    encode(end)
+    to_base64(end)
 }
 
-fn put(key: String, value: &Value) -> PutRequest {
+fn put_request(key: String, value: &Value) -> PutRequest {
     PutRequest {
         key,
-        value: encode(value.to_string()),
+        value: to_base64(value.to_string()),
         lease: "0".to_owned(),
     }
 }
 
-pub(super) fn stored(value: &str) -> Result<Value, Failure> {
-    let value = decode(value).and_then(|text| serde_json::from_slice(&text).ok());
+pub(super) fn decode_value(value: &str) -> Result<Value, Failure> {
+    let value = from_base64(value).and_then(|text| serde_json::from_slice(&text).ok());
     value.ok_or_else(|| Failure::definite("bad-answer: cannot decode the stored value"))
 }
 
@@ -401,52 +407,52 @@ impl Data {
     pub(super) async fn invoke(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         match &*op.f {
-            "read" => self.read(op, false, op_timeout).await,
-            "read-serializable" => self.read(op, true, op_timeout).await,
-            "write" => self.write(op, op_timeout).await,
-            "cas" => self.cas(op, op_timeout).await,
-            "add" => self.add(op, op_timeout).await,
-            "final-read" => self.final_read(op, op_timeout).await,
-            DELETE_PREFIX => self.delete_prefix(op, op_timeout).await,
-            "generate" => self.generate(op, op_timeout).await,
+            "read" => self.read(op, false, timeout).await,
+            "read-serializable" => self.read(op, true, timeout).await,
+            "write" => self.write(op, timeout).await,
+            "cas" => self.cas(op, timeout).await,
+            "add" => self.add(op, timeout).await,
+            "final-read" => self.final_read(op, timeout).await,
+            DELETE_PREFIX => self.delete_prefix(op, timeout).await,
+            "generate" => self.generate(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
 
-    /// What a member says of the cluster.
+    /// Requests a member's status.
     pub(super) async fn status(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Status, Failure> {
         let path = "/v3/maintenance/status";
-        self.members.ask(op, path, &json!({}), op_timeout).await
+        self.members.request(op, path, &json!({}), timeout).await
     }
 
     /// The ids and names of the started members, from one member's local state.
     pub(super) async fn member_names(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Vec<(u64, String)>, Failure> {
         let path = "/v3/cluster/member/list";
-        let list: MemberList = self.members.ask(op, path, &json!({}), op_timeout).await?;
+        let list: MemberList = self.members.request(op, path, &json!({}), timeout).await?;
         let members = list.members.into_iter();
         Ok(members
             .filter_map(|member| Some((member.id, member.name?)))
             .collect())
     }
 
-    /// Asks each node for its member id. They must be exactly the members of one cluster, or
-    /// majorities would be miscounted.
-    pub(super) async fn identify(
+    /// Maps member ids to node names by querying each node. The nodes must be exactly the members
+    /// of one cluster, or majorities would be miscounted.
+    pub(super) async fn query_member_ids(
         &mut self,
         nodes: &[String],
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<BTreeMap<u64, String>, Failure> {
         let mut ids = BTreeMap::new();
         for (index, name) in nodes.iter().enumerate() {
@@ -455,11 +461,11 @@ impl Data {
                 ..op.clone()
             };
             ids.insert(
-                self.status(&op, op_timeout).await?.header.member_id,
+                self.status(&op, timeout).await?.header.member_id,
                 name.clone(),
             );
         }
-        let members = self.member_names(op, op_timeout).await?;
+        let members = self.member_names(op, timeout).await?;
         if members.len() == nodes.len() && members.iter().all(|(id, _)| ids.contains_key(id)) {
             return Ok(ids);
         }
@@ -470,22 +476,20 @@ impl Data {
         )))
     }
 
-    /// Whether a member is well. It reads through the log for that, so that it also says that there
-    /// is a quorum, and that it has caught up.
+    /// Whether a member passes its health check. The check is a linearizable read, so it also shows
+    /// that there is a quorum and that the member has caught up.
     pub(super) async fn is_healthy(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<bool, Failure> {
         let node = self.members.route.choose(op.node);
-        let health = self.members.endpoints[node]
-            .get("/health", op_timeout)
-            .await?;
-        Ok(is_well(health.status, &health.body))
+        let health = self.members.endpoints[node].get("/health", timeout).await?;
+        Ok(reports_healthy(health.status, &health.body))
     }
 }
 
-fn is_well(status: u16, body: &[u8]) -> bool {
+fn reports_healthy(status: u16, body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Health {
         health: String,
@@ -499,15 +503,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_ready_when_it_says_that_it_is_well() {
-        assert!(is_well(200, b"{\"health\":\"true\"}"));
-        assert!(!is_well(503, b"{\"health\":\"false\"}"));
-        assert!(!is_well(200, b"{\"health\":\"false\"}"));
-        assert!(!is_well(200, b"hello"));
+    fn health_needs_status_200_and_health_true() {
+        assert!(reports_healthy(200, b"{\"health\":\"true\"}"));
+        assert!(!reports_healthy(503, b"{\"health\":\"false\"}"));
+        assert!(!reports_healthy(200, b"{\"health\":\"false\"}"));
+        assert!(!reports_healthy(200, b"hello"));
     }
 
     #[test]
-    fn a_lease_is_never_shorter_than_asked_for() {
+    fn a_ttl_is_rounded_up_to_seconds() {
         for (ms, s) in [
             (1, 1),
             (999, 1),
@@ -516,7 +520,7 @@ mod tests {
             (2_500, 3),
             (4_000, 4),
         ] {
-            assert_eq!(whole_seconds(Duration::from_millis(ms)), s, "{ms} ms");
+            assert_eq!(round_up_to_seconds(Duration::from_millis(ms)), s, "{ms} ms");
         }
     }
 }

@@ -11,30 +11,30 @@ use serde_json::Value;
 use crate::client::Failure;
 use crate::http::Answer;
 
-/// Bytes as the gateway writes them.
-pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
+/// Encodes bytes in Base64, as the gateway expects.
+pub(super) fn to_base64(bytes: impl AsRef<[u8]>) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Reads what the gateway wrote.
-pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
+/// Decodes Base64 from the gateway.
+pub(super) fn from_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// Reads a number that was written as a text.
-pub(super) fn int<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+/// Deserializes an integer that is encoded as a string.
+pub(super) fn int_from_string<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = std::borrow::Cow::<str>::deserialize(deserializer)?;
     text.parse().map_err(serde::de::Error::custom)
 }
 
-/// What every answer begins with.
+/// The header of every response.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Header {
     /// The revision of the store when the request was carried out.
-    #[serde(default, deserialize_with = "int")]
+    #[serde(default, deserialize_with = "int_from_string")]
     pub(super) revision: u64,
     /// The member that responded.
-    #[serde(default, deserialize_with = "int")]
+    #[serde(default, deserialize_with = "int_from_string")]
     pub(super) member_id: u64,
 }
 
@@ -44,10 +44,10 @@ pub(super) struct Status {
     #[serde(default)]
     pub(super) header: Header,
     /// The member id of the leader; 0 if there is none.
-    #[serde(default, deserialize_with = "int")]
+    #[serde(default, deserialize_with = "int_from_string")]
     pub(super) leader: u64,
     /// The term of the last applied entry.
-    #[serde(default, rename = "raftTerm", deserialize_with = "int")]
+    #[serde(default, rename = "raftTerm", deserialize_with = "int_from_string")]
     pub(super) raft_term: u64,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct MemberList {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Member {
-    #[serde(rename = "ID", deserialize_with = "int")]
+    #[serde(rename = "ID", deserialize_with = "int_from_string")]
     pub(super) id: u64,
     /// Absent until the member has started.
     pub(super) name: Option<String>,
@@ -93,7 +93,7 @@ pub(super) struct KeyValue {
 pub(super) struct PutRequest {
     pub(super) key: String,
     pub(super) value: String,
-    /// The lease with which the key ends; 0 for none.
+    /// The lease to attach the key to; 0 for none.
     pub(super) lease: String,
 }
 
@@ -112,11 +112,11 @@ pub(super) struct DeleteRequest {
 pub(super) struct DeleteResponse {
     #[serde(default)]
     pub(super) header: Header,
-    #[serde(default, deserialize_with = "int")]
+    #[serde(default, deserialize_with = "int_from_string")]
     pub(super) deleted: u64,
 }
 
-/// The answer where only its being there counts.
+/// A response whose content is ignored.
 #[derive(Debug, Deserialize)]
 pub(super) struct Done {}
 
@@ -127,14 +127,14 @@ pub(super) struct TxnRequest {
     pub(super) success: [Operation; 1],
 }
 
-/// A condition: equality, which is what the gateway takes when none is named.
+/// An equality condition, the gateway's default comparison.
 #[derive(Debug, Serialize)]
 #[serde(tag = "target")]
 pub(super) enum Compare {
     /// The key has this value.
     #[serde(rename = "VALUE")]
     Value { key: String, value: String },
-    /// The key was created at this revision; 0: it is not there.
+    /// The key was created at this revision; 0 means absent.
     #[serde(rename = "CREATE")]
     Create {
         key: String,
@@ -156,7 +156,7 @@ pub(super) struct TxnResponse {
     pub(super) succeeded: bool,
 }
 
-/// `/v3/lease/grant`. The unit of time is the second.
+/// `/v3/lease/grant`, with the TTL in seconds.
 #[derive(Debug, Serialize)]
 pub(super) struct GrantRequest {
     #[serde(rename = "TTL")]
@@ -165,10 +165,10 @@ pub(super) struct GrantRequest {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct GrantResponse {
-    #[serde(rename = "ID", deserialize_with = "int")]
+    #[serde(rename = "ID", deserialize_with = "int_from_string")]
     pub(super) id: u64,
-    /// What was granted; a server has a least TTL.
-    #[serde(rename = "TTL", deserialize_with = "int")]
+    /// The granted TTL, which the server may have raised to its minimum.
+    #[serde(rename = "TTL", deserialize_with = "int_from_string")]
     pub(super) ttl: u64,
 }
 
@@ -179,7 +179,7 @@ pub(super) struct LeaseRequest {
     pub(super) id: String,
 }
 
-/// One message of the stream that a keep-alive is.
+/// One message of a keep-alive response stream.
 #[derive(Debug, Deserialize)]
 pub(super) struct KeepAlive {
     pub(super) result: KeepAliveResult,
@@ -187,21 +187,21 @@ pub(super) struct KeepAlive {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct KeepAliveResult {
-    /// How long the lease lives from now on; 0 when there is no such lease.
-    #[serde(default, rename = "TTL", deserialize_with = "int")]
+    /// The remaining TTL in seconds; 0 if the lease does not exist.
+    #[serde(default, rename = "TTL", deserialize_with = "int_from_string")]
     pub(super) ttl: u64,
 }
 
 /// How an etcd error on a write is classified.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ErrorClass {
-    /// How etcd's message begins.
+    /// The prefix of etcd's error message.
     pub(crate) message: &'static str,
-    /// The code that the client answers with.
+    /// The protocol error code that the client reports.
     pub(crate) code: &'static str,
-    /// Whether the request did nothing and never will.
+    /// Whether the request did not and will not take effect.
     pub(crate) definite: bool,
-    /// Why that is so.
+    /// The reason for the classification.
     pub(crate) why: &'static str,
 }
 
@@ -223,7 +223,7 @@ const fn indefinite(message: &'static str, code: &'static str, why: &'static str
     }
 }
 
-/// The errors that the client knows. Every other one is indefinite.
+/// The classified errors. Any other error is indefinite.
 pub(crate) static ERRORS: &[ErrorClass] = &[
     definite(
         "etcdserver: requested lease not found",
@@ -277,28 +277,30 @@ pub(crate) static ERRORS: &[ErrorClass] = &[
     ),
 ];
 
-/// Reads an answer of the gateway.
-pub(super) fn read<'a, R: Deserialize<'a>>(answer: &'a Answer) -> Result<R, Failure> {
-    let unread = || Failure::indefinite(format!("bad-answer: status {}", answer.status));
-    if answer.status == 200
-        && let Ok(response) = serde_json::from_slice(&answer.body)
+/// Parses a gateway response, classifying errors by [`ERRORS`].
+pub(super) fn parse_response<'a, R: Deserialize<'a>>(
+    http_response: &'a Answer,
+) -> Result<R, Failure> {
+    let unparsable = || Failure::indefinite(format!("bad-answer: status {}", http_response.status));
+    if http_response.status == 200
+        && let Ok(response) = serde_json::from_slice(&http_response.body)
     {
         return Ok(response);
     }
-    let body: Value = serde_json::from_slice(&answer.body).map_err(|_| unread())?;
-    // The error of a stream is nested. A member forwards a keep-alive repeatedly, so that no error
-    // proves that the lease was not renewed.
+    let body: Value = serde_json::from_slice(&http_response.body).map_err(|_| unparsable())?;
+    // Stream errors are nested. A member retries forwarding a keep-alive, so an error never proves
+    // that the lease was not renewed.
     if let Some(message) = body["error"]["message"].as_str() {
         return Err(Failure::indefinite(format!("unknown: {message}")));
     }
     // Current gateways send only `message`; the oldest only `error`.
     let message = body["message"].as_str().or(body["error"].as_str());
-    let message = message.ok_or_else(unread)?;
+    let message = message.ok_or_else(unparsable)?;
     let known = ERRORS
         .iter()
-        .find(|meaning| message.starts_with(meaning.message));
+        .find(|class| message.starts_with(class.message));
     Err(match known {
-        Some(meaning) if meaning.definite => Failure::definite(meaning.code),
+        Some(class) if class.definite => Failure::definite(class.code),
         _ => Failure::indefinite(format!("unknown: {message}")),
     })
 }
@@ -308,7 +310,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn answer(status: u16, body: &str) -> Answer {
+    fn http_response(status: u16, body: &str) -> Answer {
         Answer {
             status,
             body: body.to_owned().into(),
@@ -316,16 +318,13 @@ mod tests {
     }
 
     #[test]
-    fn every_known_error_is_read_as_it_says() {
-        for meaning in ERRORS {
-            let body = json!({"error": format!("{}!", meaning.message), "code": 14}).to_string();
-            match read::<Done>(&answer(503, &body)) {
-                Err(Failure::Definite(code)) => assert!(meaning.definite && code == meaning.code),
+    fn known_errors_are_classified_as_listed() {
+        for class in ERRORS {
+            let body = json!({"error": format!("{}!", class.message), "code": 14}).to_string();
+            match parse_response::<Done>(&http_response(503, &body)) {
+                Err(Failure::Definite(code)) => assert!(class.definite && code == class.code),
                 Err(Failure::Indefinite(text)) => {
-                    assert!(
-                        !meaning.definite && text.starts_with(meaning.code),
-                        "{text}"
-                    );
+                    assert!(!class.definite && text.starts_with(class.code), "{text}");
                 }
                 Ok(_) => panic!("{body}"),
             }
@@ -333,22 +332,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_indefinite() {
+    fn unknown_errors_and_unparsable_responses_are_indefinite() {
         for (status, body) in [
             (503, r#"{"error":"something new","code":14}"#),
             (500, "<html>"),
             (200, "<html>"),
             (307, ""),
         ] {
-            let read = read::<Done>(&answer(status, body));
+            let read = parse_response::<Done>(&http_response(status, body));
             assert!(matches!(read, Err(Failure::Indefinite(_))), "{body}");
         }
     }
 
     #[test]
-    fn errors_are_read_without_the_field_error() {
+    fn message_only_and_stream_errors_are_classified() {
         let failure = |status, body: Value| {
-            read::<KeepAlive>(&answer(status, &body.to_string())).unwrap_err()
+            parse_response::<KeepAlive>(&http_response(status, &body.to_string())).unwrap_err()
         };
         let gone = json!({"code": 5, "message": "etcdserver: requested lease not found"});
         assert_eq!(failure(404, gone), Failure::definite("no-session"));
@@ -363,36 +362,41 @@ mod tests {
     fn a_write_over_the_quota_may_have_been_applied() {
         let message = "etcdserver: mvcc: database space exceeded";
         let body = json!({"error": message, "message": message, "code": 8});
-        let failure = read::<Done>(&answer(429, &body.to_string())).unwrap_err();
+        let failure = parse_response::<Done>(&http_response(429, &body.to_string())).unwrap_err();
         assert_eq!(failure, Failure::indefinite(format!("unknown: {message}")));
     }
 
-    /// Answers of etcd 3.4.23, as it gave them.
+    /// The responses were recorded from etcd 3.4.23.
     #[test]
-    fn the_words_of_etcd_are_understood() {
+    fn recorded_etcd_responses_are_parsed() {
         const HEADER: &str = r#""header":{"cluster_id":"14841639068965178418","member_id":"10276657743932975437","revision":"2","raft_term":"2"}"#;
-        let granted = answer(
+        let granted = http_response(
             200,
             &format!(r#"{{{HEADER},"ID":"7587899269176321286","TTL":"2"}}"#),
         );
-        let granted: GrantResponse = read(&granted).unwrap();
+        let granted: GrantResponse = parse_response(&granted).unwrap();
         assert_eq!((granted.id, granted.ttl), (7_587_899_269_176_321_286, 2));
-        let alive = answer(
+        let alive = http_response(
             200,
             &format!(r#"{{"result":{{{HEADER},"ID":"77","TTL":"2"}}}}"#),
         );
-        assert_eq!(read::<KeepAlive>(&alive).unwrap().result.ttl, 2);
-        let gone = answer(200, &format!(r#"{{"result":{{{HEADER},"ID":"99"}}}}"#));
-        assert_eq!(read::<KeepAlive>(&gone).unwrap().result.ttl, 0);
-        let empty = answer(200, &format!("{{{HEADER}}}"));
-        assert!(read::<RangeResponse>(&empty).unwrap().kvs.is_empty());
-        assert!(!read::<TxnResponse>(&empty).unwrap().succeeded);
+        assert_eq!(parse_response::<KeepAlive>(&alive).unwrap().result.ttl, 2);
+        let gone = http_response(200, &format!(r#"{{"result":{{{HEADER},"ID":"99"}}}}"#));
+        assert_eq!(parse_response::<KeepAlive>(&gone).unwrap().result.ttl, 0);
+        let empty = http_response(200, &format!("{{{HEADER}}}"));
+        assert!(
+            parse_response::<RangeResponse>(&empty)
+                .unwrap()
+                .kvs
+                .is_empty()
+        );
+        assert!(!parse_response::<TxnResponse>(&empty).unwrap().succeeded);
         let kvs = r#""kvs":[{"key":"YQ==","create_revision":"2","mod_revision":"2","version":"1","value":"YQ=="}],"count":"1""#;
-        let found = answer(200, &format!("{{{HEADER},{kvs}}}"));
-        let found: RangeResponse = read(&found).unwrap();
-        assert_eq!(decode(&found.kvs[0].key).unwrap(), b"a");
+        let found = http_response(200, &format!("{{{HEADER},{kvs}}}"));
+        let found: RangeResponse = parse_response(&found).unwrap();
+        assert_eq!(from_base64(&found.kvs[0].key).unwrap(), b"a");
         let lost = r#"{"error":"etcdserver: requested lease not found","message":"etcdserver: requested lease not found","code":5}"#;
-        let lost = read::<PutResponse>(&answer(404, lost));
+        let lost = parse_response::<PutResponse>(&http_response(404, lost));
         assert_eq!(lost.unwrap_err(), Failure::definite("no-session"));
     }
 }

@@ -20,10 +20,10 @@ use client::{Data, LeasedKeys, Members, key_prefix};
 
 pub(crate) use gateway::{ERRORS, ErrorClass};
 
-/// Where a member listens for the other members.
+/// etcd's port for traffic between members.
 const PEER_PORT: u16 = 2380;
 
-/// The name of a cluster that nobody named. Members derive their ids from it: see [`member_id`].
+/// etcd's default cluster token, from which members derive their ids: see [`member_id`].
 const CLUSTER_TOKEN: &str = "etcd-cluster";
 
 /// `schism client etcd`.
@@ -64,15 +64,15 @@ pub(crate) static PROGRAM: Program = Program {
             watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
             held: Leaseholder::default(),
             data: Data::new(members()),
-            counts: setup.workload == "counter",
+            is_counter: setup.workload == "counter",
             unidentified: key_prefix(setup).map(|_| setup.names()),
-            ids: setup.nodes.iter().map(member_of).collect(),
+            ids: setup.nodes.iter().map(member_id_and_name).collect(),
         });
         transactions::Transactions::wrap(setup, thread, etcd)
     },
 };
 
-/// All that one worker does.
+/// The etcd client of one worker.
 struct Etcd {
     leases: LeasedKeys,
     /// Replaces `leases` in the workload `herd`.
@@ -81,58 +81,57 @@ struct Etcd {
     held: Leaseholder,
     data: Data,
     /// Whether `add` increments a counter instead of inserting into a set.
-    counts: bool,
-    /// The members by id, with their names.
+    is_counter: bool,
+    /// Node names by member id.
     ids: BTreeMap<u64, String>,
-    /// The nodes of an attached cluster, until they have been asked for their ids.
+    /// The nodes of an attached cluster, until their member ids have been queried.
     unidentified: Option<Vec<String>>,
 }
 
 #[async_trait(?Send)]
 impl Client for Etcd {
-    async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         if let Some(watch) = &mut self.watch
             && !matches!(&*op.f, "status" | DELETE_PREFIX)
         {
-            return watch.invoke(op, op_timeout).await;
+            return watch.invoke(op, timeout).await;
         }
         match &*op.f {
             "acquire" | "renew" | "release" => match &mut self.elections {
-                Some(elections) => self.held.invoke(elections, op, op_timeout).await,
-                None => self.held.invoke(&mut self.leases, op, op_timeout).await,
+                Some(elections) => self.held.invoke(elections, op, timeout).await,
+                None => self.held.invoke(&mut self.leases, op, timeout).await,
             },
             "wait" => match &mut self.elections {
-                Some(elections) => elections.wait(op, op_timeout).await,
+                Some(elections) => elections.wait(op, timeout).await,
                 None => Err(Failure::definite("no-session")),
             },
             "status" => {
                 if let Some(nodes) = &self.unidentified {
-                    self.ids = self.data.identify(nodes, op, op_timeout).await?;
+                    self.ids = self.data.query_member_ids(nodes, op, timeout).await?;
                     self.unidentified = None;
                 }
-                let status = self.data.status(op, op_timeout).await?;
+                let status = self.data.status(op, timeout).await?;
                 // The id of a member that was added at run time cannot be derived.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
-                    for (id, name) in self.data.member_names(op, op_timeout).await? {
+                    for (id, name) in self.data.member_names(op, timeout).await? {
                         self.ids.entry(id).or_insert(name);
                     }
                 }
-                let is_asked = op.value == Value::Bool(true);
-                let ready = !is_asked || self.data.is_healthy(op, op_timeout).await?;
-                Ok(self.leadership(&status, ready))
+                let check_readiness = op.value == Value::Bool(true);
+                let ready = !check_readiness || self.data.is_healthy(op, timeout).await?;
+                Ok(self.status_result(&status, ready))
             }
-            "add" if self.counts => self.data.increment(op, op_timeout).await,
-            _ => self.data.invoke(op, op_timeout).await,
+            "add" if self.is_counter => self.data.increment(op, timeout).await,
+            _ => self.data.invoke(op, timeout).await,
         }
     }
 }
 
 impl Etcd {
-    /// The status names the leader by its member id, from which the node follows. Its term is that
-    /// of the last entry which the member *applied*; during an outage it stands still while
-    /// elections go on, and after one it lags behind the new leader's. It is therefore told as
-    /// `applied_term`.
-    fn leadership(&self, status: &gateway::Status, ready: bool) -> Value {
+    /// Converts a member's status to the result of `status`. The term is reported as
+    /// `applied_term`, because it is that of the last *applied* entry: it does not advance during
+    /// an outage, and lags behind the new leader's afterwards.
+    fn status_result(&self, status: &gateway::Status, ready: bool) -> Value {
         json!({
             "ready": ready,
             "leader": self.ids.get(&status.leader),
@@ -141,14 +140,13 @@ impl Etcd {
     }
 }
 
-fn member_of(node: &Node) -> (u64, String) {
+fn member_id_and_name(node: &Node) -> (u64, String) {
     let url = format!("http://{}:{PEER_PORT}", node.addr.ip());
     (member_id(&url), node.name.clone())
 }
 
-/// The id that a member with one peer URL has in a cluster that begins with it: the first eight
-/// bytes of the SHA-1 of the URL followed by the name of the cluster (etcd's
-/// `membership.NewMember`). A member's name is not part of it.
+/// The id of an initial member with one peer URL: the first eight bytes of the SHA-1 of the URL and
+/// the cluster token (etcd's `membership.NewMember`). The member's name is not included.
 fn member_id(peer_url: &str) -> u64 {
     let mut sha1 = Sha1::new();
     sha1.update(peer_url);
@@ -163,8 +161,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_has_the_id_that_etcd_gives_it() {
-        // What etcd 3.4.23 answers when it is started without any argument.
+    fn member_id_matches_etcd() {
+        // The id that etcd 3.4.23 reports when started without arguments.
         assert_eq!(
             member_id("http://localhost:2380"),
             10_276_657_743_932_975_437
@@ -172,9 +170,9 @@ mod tests {
     }
 
     #[test]
-    fn a_member_names_the_leader_by_its_id() {
+    fn status_maps_the_leader_id_to_a_node_name() {
         let setup = std::rc::Rc::new(crate::client::Setup::sample("register", 3));
-        let id = member_of(&setup.nodes[1]).0;
+        let id = member_id_and_name(&setup.nodes[1]).0;
         let members = || Members::new(&setup, 0);
         let etcd = Etcd {
             leases: LeasedKeys::new(members(), "lock", 0),
@@ -182,17 +180,17 @@ mod tests {
             watch: None,
             held: Leaseholder::default(),
             data: Data::new(members()),
-            counts: setup.workload == "counter",
+            is_counter: setup.workload == "counter",
             unidentified: None,
-            ids: setup.nodes.iter().map(member_of).collect(),
+            ids: setup.nodes.iter().map(member_id_and_name).collect(),
         };
-        let said = |leader: &str| {
+        let result_for = |leader: &str| {
             let status = json!({"leader": leader, "raftTerm": "7"});
-            etcd.leadership(&serde_json::from_value(status).unwrap(), true)
+            etcd.status_result(&serde_json::from_value(status).unwrap(), true)
         };
         let expected = json!({"ready": true, "leader": "n2", "applied_term": 7});
-        assert_eq!(said(&id.to_string()), expected);
-        // Without a leader the field is left out, as every zero is.
-        assert_eq!(said("0")["leader"], Value::Null);
+        assert_eq!(result_for(&id.to_string()), expected);
+        // Leader id 0 means no leader.
+        assert_eq!(result_for("0")["leader"], Value::Null);
     }
 }

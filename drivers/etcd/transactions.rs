@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::client::{Members, key_prefix, stored};
-use super::gateway::{TxnResponse, encode};
+use super::client::{Members, decode_value, key_prefix};
+use super::gateway::{TxnResponse, to_base64};
 use crate::client::{Client, Failure, Op, OpTimeout, Setup};
 
 const TXN_PATH: &str = "/v3/kv/txn";
@@ -142,7 +142,7 @@ impl Transactions {
     }
 
     fn key(&self, name: &str) -> String {
-        encode(format!("{}{name}", self.prefix))
+        to_base64(format!("{}{name}", self.prefix))
     }
 
     async fn load(
@@ -159,14 +159,14 @@ impl Transactions {
         for names in names.chunks(per_request) {
             let range = |name: &String| json!({"request_range": {"key": self.key(name)}});
             let request = json!({"success": names.iter().map(range).collect::<Value>()});
-            let reply = self.members.ask(op, TXN_PATH, &request, timeout).await;
+            let reply = self.members.request(op, TXN_PATH, &request, timeout).await;
             let ranges: Ranges = reply.map_err(Failure::harmless)?;
             if ranges.responses.len() != names.len() {
                 return Err(Failure::definite("bad-answer: wrong number of ranges"));
             }
             for (name, response) in names.iter().zip(&ranges.responses) {
                 let kv = &response["response_range"]["kvs"][0];
-                let value = kv["value"].as_str().map(stored).transpose()?;
+                let value = kv["value"].as_str().map(decode_value).transpose()?;
                 let entry = Entry {
                     value: value.unwrap_or_else(|| self.initial.clone()),
                     mod_revision: kv["mod_revision"].as_str().unwrap_or("0").to_owned(),
@@ -193,7 +193,7 @@ impl Transactions {
                 compares.push(json!({"target": "MOD", "key": key, "mod_revision": revision}));
             }
             if entry.is_written {
-                let value = encode(entry.value.to_string());
+                let value = to_base64(entry.value.to_string());
                 puts.push(json!({"request_put": {"key": key, "value": value}}));
             }
         }
@@ -201,7 +201,10 @@ impl Transactions {
             return Ok(());
         }
         let request = json!({"compare": compares, "success": puts});
-        let reply: TxnResponse = self.members.ask(op, TXN_PATH, &request, timeout).await?;
+        let reply: TxnResponse = self
+            .members
+            .request(op, TXN_PATH, &request, timeout)
+            .await?;
         match reply.succeeded {
             true => Ok(()),
             false => Err(Failure::definite("mismatch: conflict")),

@@ -1,4 +1,4 @@
-//! A streaming request on a connection of its own, with JSON lines in both directions.
+//! A streaming request on a dedicated connection, with JSON lines in both directions.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{ANSWER_BYTES_MAX, Endpoint, lost, unreachable};
+use super::{Endpoint, RESPONSE_BYTES_MAX, connection_lost, unreachable};
 use crate::client::{Failure, OpTimeout, TimedOut};
 
 /// A request body that ends when its sender is dropped.
@@ -61,15 +61,15 @@ impl ResponseLines {
             if let Some(end) = memchr::memchr(b'\n', &self.buffer) {
                 return Ok(self.buffer.split_to(end + 1).freeze());
             }
-            if self.buffer.len() > ANSWER_BYTES_MAX {
+            if self.buffer.len() > RESPONSE_BYTES_MAX {
                 return Err(Failure::indefinite("bad-answer: a line is too long"));
             }
             let frame = self
                 .body
                 .frame()
                 .await
-                .ok_or_else(|| lost(&"the stream ended"))?;
-            if let Some(data) = frame.map_err(|error| lost(&error))?.data_ref() {
+                .ok_or_else(|| connection_lost(&"the stream ended"))?;
+            if let Some(data) = frame.map_err(|error| connection_lost(&error))?.data_ref() {
                 self.buffer.extend_from_slice(data);
             }
         }
@@ -101,7 +101,7 @@ impl Endpoint {
             .wait(sender.send_request(request))
             .await
             .map_err(|TimedOut| Failure::indefinite("timeout"))?
-            .map_err(|error| lost(&error))?;
+            .map_err(|error| connection_lost(&error))?;
         match response.status().as_u16() {
             200 => Ok(ResponseLines {
                 body: response.into_body(),

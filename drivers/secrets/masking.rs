@@ -11,10 +11,10 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use regex::bytes::{Regex, RegexBuilder};
 
 pub(super) const READ_BYTES: usize = 1 << 20;
-/// No encoding that is recognized makes a secret longer than this many times.
+/// An upper bound on the factor by which a recognized escaping lengthens a secret.
 const GROWTH_MAX: usize = 32;
 
-/// Matches every recognized form of some secrets.
+/// Matches every recognized encoding of a set of secrets.
 #[derive(Clone)]
 pub(super) struct Mask {
     pattern: Regex,
@@ -23,8 +23,8 @@ pub(super) struct Mask {
 }
 
 impl Mask {
-    /// `None` if there is no secret.
-    pub(super) fn of<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
+    /// Compiles the mask; `None` if there are no secrets.
+    pub(super) fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
         let mut forms: Vec<String> = secrets
             .filter(|secret| !secret.is_empty())
             .flat_map(encodings)
@@ -32,7 +32,7 @@ impl Mask {
         // The longest first, because one secret may begin with another.
         forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
         let longest = forms.first()?.len() * GROWTH_MAX;
-        let pattern = |form: &String| form.chars().map(spellings).collect::<String>();
+        let pattern = |form: &String| form.chars().map(escape_pattern).collect::<String>();
         let patterns: Vec<String> = forms.iter().map(pattern).collect();
         let mut builder = RegexBuilder::new(&patterns.join("|"));
         let pattern = builder.unicode(false).size_limit(usize::MAX).build();
@@ -42,14 +42,14 @@ impl Mask {
         })
     }
 
-    /// The same text with as many stars as each secret has bytes.
-    pub(super) fn text(&self, text: &str) -> String {
+    /// Replaces every byte of each match with an asterisk.
+    pub(super) fn mask_text(&self, text: &str) -> String {
         let stars = |found: &regex::bytes::Captures<'_>| vec![b'*'; found[0].len()];
         String::from_utf8_lossy(&self.pattern.replace_all(text.as_bytes(), stars)).into_owned()
     }
 
     /// Masks a file without changing its length.
-    pub(super) fn file(&self, path: &Path) -> io::Result<()> {
+    pub(super) fn mask_file(&self, path: &Path) -> io::Result<()> {
         let file = File::open(path)?;
         let mut writable = None;
         let (mut buffer, mut from) = (vec![0; READ_BYTES.max(2 * self.longest)], 0);
@@ -77,8 +77,8 @@ impl Mask {
     }
 }
 
-/// Opens a file for writing. One with further hard links is first replaced by a copy, because they
-/// may be the user's.
+/// Opens a file for writing. A read-only or hard-linked file is first replaced by a copy, because
+/// the other links may be the user's files.
 fn open_unshared(path: &Path) -> io::Result<File> {
     let metadata = fs::metadata(path)?;
     if metadata.nlink() == 1 && !metadata.permissions().readonly() {
@@ -90,7 +90,7 @@ fn open_unshared(path: &Path) -> io::Result<File> {
     Ok(copy.persist(path)?)
 }
 
-/// A secret as it is, in hexadecimal, and within Base64 at each of its three alignments.
+/// A secret's encodings: verbatim, hexadecimal, and Base64 at each of its three alignments.
 fn encodings(secret: &str) -> Vec<String> {
     let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut forms = vec![secret.to_owned(), hex.to_uppercase(), hex];
@@ -107,9 +107,9 @@ fn encodings(secret: &str) -> Vec<String> {
     forms
 }
 
-/// A pattern for one character as it is, or as a URL, JSON, HTML, SQL, a shell or a programming
-/// language escapes it, also several times over. Escaping leaves ASCII letters and digits alone.
-fn spellings(c: char) -> String {
+/// A pattern that matches a character verbatim or escaped, also repeatedly, for URLs, JSON, HTML,
+/// SQL, shells or programming languages. ASCII letters and digits are never escaped.
+fn escape_pattern(c: char) -> String {
     const BACKSLASHES: &str = r"\\{1,8}";
     if c.is_ascii_alphanumeric() {
         return c.to_string();
@@ -131,7 +131,8 @@ fn spellings(c: char) -> String {
     ];
     let mut pattern = format!("(?:(?i:{})", escapes.join("|"));
     let _ = match c {
-        // An odd one after these escapes the next character, such as the quote that ends a string.
+        // Match only powers of two: an extra backslash escapes the next character, such as a
+        // closing quote.
         '\\' => return pattern + r"|\\{8}|\\{4}|\\{2}|\\)",
         '\n' => write!(pattern, "|{BACKSLASHES}n"),
         '\r' => write!(pattern, "|{BACKSLASHES}r"),
@@ -153,7 +154,7 @@ mod tests {
 
     #[test]
     fn escaped_forms_are_masked_and_parts_are_not() {
-        let mask = Mask::of([r"leader/4 \ä&'x", "plainword"].into_iter()).unwrap();
+        let mask = Mask::new([r"leader/4 \ä&'x", "plainword"].into_iter()).unwrap();
         for form in [
             r"leader/4 \ä&'x",
             "leader/4%20%5C%C3%A4%26%27x",
@@ -165,24 +166,24 @@ mod tests {
             "706c61696e776f7264",
         ] {
             assert_eq!(
-                mask.text(&format!("<{form}>")),
+                mask.mask_text(&format!("<{form}>")),
                 format!("<{}>", "*".repeat(form.len())),
                 "{form}"
             );
         }
         let history = r#"{"f":"leader","key":"leader/4"}"#;
-        assert_eq!(mask.text(history), history);
+        assert_eq!(mask.mask_text(history), history);
     }
 
     #[test]
-    fn a_hard_linked_file_is_left_to_its_owner() {
+    fn masking_leaves_other_hard_links_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let [own, linked] = ["own", "linked"].map(|name| dir.path().join(name));
         fs::write(&own, "key = plainword").unwrap();
         fs::hard_link(&own, &linked).unwrap();
-        Mask::of(["plainword"].into_iter())
+        Mask::new(["plainword"].into_iter())
             .unwrap()
-            .file(&linked)
+            .mask_file(&linked)
             .unwrap();
         assert_eq!(fs::read_to_string(own).unwrap(), "key = plainword");
         assert_eq!(fs::read_to_string(linked).unwrap(), "key = *********");

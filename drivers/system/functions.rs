@@ -10,8 +10,8 @@ use crate::look::missing_functions;
 use crate::protocol::ClientHello;
 
 impl System {
-    /// The functions of its client: the key `functions`, or those of the built-in program that
-    /// `client` runs. `None` if only the handshake can tell.
+    /// The client's functions: the key `functions`, or those of the built-in program that `client`
+    /// runs. `None` if only the handshake can determine them.
     pub fn functions(&self) -> Option<Vec<String>> {
         if let Some(declared) = &self.functions {
             return Some(declared.get_ref().clone());
@@ -35,7 +35,7 @@ impl System {
     /// Compares the key `functions` with the client's handshake.
     ///
     /// # Errors
-    /// If they differ, with the line that would be right.
+    /// If they differ; the help text has the correct line.
     pub fn check_functions(&self, hello: &ClientHello) -> Result<(), SpecError> {
         let Some(declared) = &self.functions else {
             return Ok(());
@@ -60,11 +60,11 @@ impl System {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::described;
+    use super::super::tests::parse_definition;
     use super::*;
 
     fn system(keys: &str) -> System {
-        described(&format!("start = 'db'\n{keys}")).unwrap()
+        parse_definition(&format!("start = 'db'\n{keys}")).unwrap()
     }
 
     #[test]

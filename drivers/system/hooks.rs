@@ -11,27 +11,27 @@ use toml::Spanned;
 use super::roles::Placement;
 use super::services::Shorthand;
 pub use super::time_zone::TimeZone;
-use super::{System, Text};
+use super::{SourceText, System};
 use crate::Server;
-use crate::template::{BUILT_IN, Place, variable};
+use crate::template::{BUILT_IN, TemplateContext, variable};
 
 /// The hook that runs once, when the services of a new cluster have been started.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Setup {
-    /// It is retried until it succeeds.
+    /// The script, which is retried until it succeeds.
     pub run: Hook,
-    /// It runs on the first of these nodes.
+    /// The script runs on the first of these nodes.
     #[serde(default)]
     pub on: Placement,
-    /// The secrets that it generates.
+    /// The names of the secrets that the script generates.
     #[serde(default)]
     pub(super) secrets: Vec<Spanned<String>>,
 }
 
 impl Setup {
-    pub(super) fn of(script: Spanned<String>) -> Setup {
+    pub(super) fn from_script(script: Spanned<String>) -> Setup {
         Setup {
             run: Hook(script),
             on: Placement::default(),
@@ -49,20 +49,20 @@ pub struct EventSource {
     pub follow: Option<String>,
     /// A command that prints the events.
     pub run: Option<Hook>,
-    /// Each of these nodes has a source.
+    /// The nodes to collect events from.
     #[serde(default)]
     pub on: Placement,
-    /// The service that holds the lock, where its nodes run several.
+    /// The service that holds the lock, if the nodes run several.
     pub service: Option<String>,
-    /// The zone of timestamps that name none.
+    /// The time zone of timestamps without an offset.
     #[serde(rename = "time-zone")]
     pub time_zone: Option<TimeZone>,
     /// Matches the lines that are not events.
-    #[serde(default, deserialize_with = "patterns")]
+    #[serde(default, deserialize_with = "deserialize_patterns")]
     pub ignore: RegexSet,
 }
 
-fn patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::Error> {
+fn deserialize_patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::Error> {
     let patterns = match Shorthand::<String, Vec<String>>::deserialize(deserializer)? {
         Shorthand::Scalar(pattern) => vec![pattern],
         Shorthand::Full(patterns) => patterns,
@@ -75,21 +75,21 @@ fn patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::E
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CustomFault {
-    /// Injects it.
+    /// The script that injects the fault.
     pub inject: Hook,
-    /// Succeeds if it took effect.
+    /// The script that succeeds if the fault took effect.
     pub verify: Hook,
-    /// Undoes it; `None` for a single event.
+    /// The script that heals the fault; `None` for an instantaneous fault.
     pub heal: Option<Hook>,
-    /// What it may do to its targets.
+    /// The effect that the fault may have on its targets.
     pub effect: DeclaredEffect,
-    /// Its default target.
+    /// The default target.
     pub target: Option<String>,
-    /// Its parameters with their defaults.
+    /// The fault's parameters with their default values.
     #[serde(default)]
     pub params: Params,
     /// The time limit of each command.
-    #[serde(default = "default_timeout", deserialize_with = "timeout")]
+    #[serde(default = "default_timeout", deserialize_with = "deserialize_timeout")]
     pub timeout: Duration,
 }
 
@@ -97,11 +97,11 @@ pub struct CustomFault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeclaredEffect {
-    /// They must keep serving.
+    /// The servers must keep serving.
     None,
-    /// They may be slow or unavailable.
+    /// The servers may be slow or unavailable.
     Degraded,
-    /// They may also exit.
+    /// The servers may also exit.
     Exit,
     /// The whole cluster may be unavailable.
     Outage,
@@ -119,7 +119,7 @@ pub struct Membership {
     /// Prints the names or addresses of the members.
     pub list: Hook,
     /// How long a change may take, retries included.
-    #[serde(default = "default_timeout", deserialize_with = "timeout")]
+    #[serde(default = "default_timeout", deserialize_with = "deserialize_timeout")]
     pub timeout: Duration,
 }
 
@@ -128,10 +128,10 @@ pub struct Membership {
 #[serde(transparent)]
 pub struct Hook(pub(super) Spanned<String>);
 
-/// Where a hook runs.
+/// The node and cluster for which a hook is rendered.
 #[derive(Debug, Clone, Copy)]
 pub struct HookContext<'a> {
-    /// Its node.
+    /// The node that runs the hook.
     pub server: &'a Server,
     /// The current members.
     pub members: &'a [Server],
@@ -145,7 +145,7 @@ fn default_timeout() -> Duration {
     Duration::from_secs(30)
 }
 
-fn timeout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+fn deserialize_timeout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     match params::parse_duration(&String::deserialize(deserializer)?).map_err(de::Error::custom)? {
         0 => Err(de::Error::custom("`timeout` must be above zero")),
         ns => Ok(Duration::from_nanos(ns)),
@@ -153,14 +153,14 @@ fn timeout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Er
 }
 
 impl System {
-    /// Its data directory, relative to a node's directory.
+    /// The system's data directory, relative to a node's directory.
     pub fn data_dir(&self) -> Option<&str> {
         self.data
             .as_ref()
             .map(|dir| dir.get_ref().trim_start_matches("./").trim_end_matches('/'))
     }
 
-    /// Its user-defined faults, by name.
+    /// The user-defined faults, by name.
     pub fn faults(&self) -> impl Iterator<Item = (&str, &CustomFault)> {
         self.faults
             .iter()
@@ -172,12 +172,12 @@ impl System {
         self.faults.get(name)
     }
 
-    /// Its `setup` hook.
+    /// The `setup` hook, if any.
     pub fn setup(&self) -> Option<&Setup> {
         self.setup.as_ref()
     }
 
-    /// The source of its observed operations.
+    /// The source of observed operations, if any.
     pub fn events(&self) -> Option<&EventSource> {
         self.events.as_ref().map(Spanned::get_ref)
     }
@@ -202,35 +202,35 @@ impl System {
             .map(|(hook, _)| hook)
     }
 
-    /// Its membership hooks.
+    /// The membership hooks, if any.
     pub fn membership(&self) -> Option<&Membership> {
         self.membership.as_ref()
     }
 
-    /// Renders one of its hooks.
+    /// Renders a hook's script.
     ///
     /// # Errors
-    /// What is wrong with the template, and where.
+    /// The template cannot be rendered.
     pub fn render(
         &self,
         hook: &Hook,
         context: HookContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        let place = Place {
+        let context = TemplateContext {
             server: Some(context.server),
             cluster: context.members,
             member: context.member,
             ports: &self.layout.ports,
             schism: context.schism,
         };
-        self.fill(&Text::from(hook.0.clone()), place, params)
+        self.render_text(&SourceText::from(hook.0.clone()), context, params)
     }
 
     /// Renders the commands of a user-defined fault for sample nodes.
     ///
     /// # Errors
-    /// What is wrong with a template, or what it refuses, and where.
+    /// A template is invalid or rejects its parameters.
     pub fn validate_fault(
         &self,
         fault: &CustomFault,
@@ -292,7 +292,7 @@ impl System {
             None if source.get_ref().run.is_none() => {
                 Err((source.span(), "`[events]` needs `follow`, `run` or both"))
             }
-            Some(file) if !is_inside(file) => Err((
+            Some(file) if !is_plain_relative_path(file) => Err((
                 source.span(),
                 "`follow` must be a plain path below the node's directory, such as \"app.log\"",
             )),
@@ -303,7 +303,7 @@ impl System {
     pub(super) fn validate_hooks(&self) -> Result<(), SpecError> {
         let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
         if let Some((written, dir)) = self.data.as_ref().zip(self.data_dir())
-            && !is_inside(dir)
+            && !is_plain_relative_path(dir)
         {
             let message = "`data` must be a subdirectory of the node's directory, such as \"data\"";
             return Err(at(written.span(), message.to_owned()));
@@ -361,7 +361,7 @@ impl System {
     }
 }
 
-fn is_inside(path: &str) -> bool {
+fn is_plain_relative_path(path: &str) -> bool {
     let mut parts = Path::new(path).components();
     !path.is_empty()
         && !path.contains("{{")

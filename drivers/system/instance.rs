@@ -1,5 +1,5 @@
-//! What a system learns from the cluster that it is deployed on: the addresses of its roles, the
-//! place of its directory, and the secrets that its `setup` hook generates.
+//! The state of a system that is deployed on one cluster: the addresses of its roles, the path of
+//! its directory, and the secrets that its `setup` hook generates.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,9 +12,9 @@ use super::System;
 use super::roles::SERVERS;
 use crate::Server;
 use crate::secrets::{self, SecretError};
-use crate::template::of_node;
+use crate::template::node_variables;
 
-/// Where a system is deployed.
+/// The directory path and role nodes of a deployed system.
 #[derive(Debug, Clone)]
 pub(super) struct Site {
     folder: PathBuf,
@@ -31,12 +31,14 @@ impl System {
         })
     }
 
-    /// Tells an instance, once, where nodes see its directory and where the nodes of its roles are.
+    /// Sets the path of the system's directory on nodes, and the nodes of its roles. Only the first
+    /// call has an effect.
     pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {
         self.site.get_or_init(|| Site { folder, nodes });
     }
 
-    /// Used before there is a cluster. Its addresses are reserved for documentation.
+    /// A placeholder for rendering before there is a cluster, with addresses reserved for
+    /// documentation.
     pub(super) fn sample_site(&self) -> Site {
         let node = |(name, last): (&String, u8)| Server {
             name: name.clone(),
@@ -63,7 +65,7 @@ impl System {
                 .iter()
                 .filter(|node| role.nodes.contains(&node.name));
             let nodes: Vec<Value> = nodes
-                .map(|node| Value::from_object(of_node(0, node, &self.layout.ports)))
+                .map(|node| Value::from_object(node_variables(0, node, &self.layout.ports)))
                 .collect();
             names.extend(
                 nodes
@@ -116,10 +118,10 @@ impl System {
         self.secrets().clone().with(values)
     }
 
-    /// Makes these the secrets of an instance, once.
+    /// Sets the secrets of an instance. Only the first call has an effect.
     ///
     /// # Errors
-    /// If `setup` left one empty or too short.
+    /// If `setup` left a secret empty or too short.
     pub fn set_secrets(&self, all: secrets::Secrets) -> Result<(), SecretError> {
         if let Some((name, _)) = all
             .masked()

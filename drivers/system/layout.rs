@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::roles::SERVERS;
 use super::services::Shorthand;
-use super::{Raw, System};
+use super::{RawDefinition, System};
 
 const NODES_MAX: usize = 100;
 
@@ -25,7 +25,7 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    pub(super) fn take(raw: &mut Raw) -> Layout {
+    pub(super) fn take(raw: &mut RawDefinition) -> Layout {
         let ports = match raw.port.take() {
             Some(Shorthand::Scalar(port)) => vec![port],
             Some(Shorthand::Full(ports)) if !ports.is_empty() => ports,
@@ -40,7 +40,7 @@ impl Layout {
     }
 }
 
-fn listed(names: &Names) -> &[String] {
+fn names_in(names: &Names) -> &[String] {
     match names.get_ref() {
         Shorthand::Scalar(name) => std::slice::from_ref(name),
         Shorthand::Full(names) => names,
@@ -53,14 +53,14 @@ fn server_number(node: &str) -> Option<usize> {
     number.filter(|&number| number > 0 && node == format!("n{number}"))
 }
 
-/// The port of a node. One that the list does not cover has the first.
+/// A node's client port; the first port if the list has none for the node.
 pub(crate) fn port_in(ports: &[u16], node: &str) -> u16 {
     let own = server_number(node).and_then(|number| ports.get(number - 1));
     own.or(ports.first()).copied().unwrap_or(0)
 }
 
 impl System {
-    /// The port on which a server listens for clients; 0 if only they know.
+    /// A server's client port; 0 if the definition declares none.
     pub fn port_of(&self, node: &str) -> u16 {
         port_in(&self.layout.ports, node)
     }
@@ -77,16 +77,16 @@ impl System {
         let naming = |name: &str| {
             stages
                 .iter()
-                .position(|stage| listed(stage).iter().any(|other| other == name))
+                .position(|stage| names_in(stage).iter().any(|other| other == name))
         };
         let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
         naming(node).or(naming(role)).unwrap_or(stages.len())
     }
 
-    /// The entries of `[hosts]` that stand for a node.
+    /// The names in `[hosts]` that resolve to a node.
     pub fn host_names_of<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a str> {
         let hosts = self.layout.hosts.iter();
-        let own = hosts.filter(move |(_, nodes)| listed(nodes).iter().any(|other| other == node));
+        let own = hosts.filter(move |(_, nodes)| names_in(nodes).iter().any(|other| other == node));
         own.map(|(name, _)| name.as_str())
     }
 
@@ -109,7 +109,7 @@ impl System {
             |name: &str| name == SERVERS || self.roles.iter().any(|role| role.name == name);
         let others = Vec::from_iter(self.role_nodes().map(|node| format!(", {node}"))).concat();
         for stage in start_order {
-            if let Some(name) = listed(stage)
+            if let Some(name) = names_in(stage)
                 .iter()
                 .find(|name| !is_node(name) && !is_role(name))
             {
@@ -126,7 +126,7 @@ impl System {
             {
                 return Err(at(nodes.span(), format!("`{host}` is not a host name")));
             }
-            if let Some(name) = listed(nodes).iter().find(|name| !is_node(name)) {
+            if let Some(name) = names_in(nodes).iter().find(|name| !is_node(name)) {
                 return Err(at(nodes.span(), format!("unknown node `{name}`"))
                     .help(format!("use one of n1, n2, ...{others}")));
             }
@@ -138,7 +138,7 @@ impl System {
 #[cfg(test)]
 mod tests {
     use crate::Server;
-    use crate::system::tests::described;
+    use crate::system::tests::parse_definition;
 
     const SYSTEM: &str = r#"client = "c"
 port = [11, 12]
@@ -150,7 +150,7 @@ services.db = { start = "db", on = "db" }
 
     #[test]
     fn nodes_have_their_own_ports_stages_and_names() {
-        let system = described(SYSTEM).unwrap();
+        let system = parse_definition(SYSTEM).unwrap();
         assert_eq!(system.default_nodes(), Some(2));
         let servers = [1, 2].map(Server::sample);
         let services = system
@@ -172,7 +172,7 @@ services.db = { start = "db", on = "db" }
             ("app.lab", "app lab", "not a host name"),
             ("port = [11, 12]", "nodes = 0", "1 to 100"),
         ] {
-            let error = described(&SYSTEM.replace(from, to)).unwrap_err();
+            let error = parse_definition(&SYSTEM.replace(from, to)).unwrap_err();
             assert!(error.message.contains(message), "{error}");
         }
     }

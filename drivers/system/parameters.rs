@@ -21,8 +21,8 @@ const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 /// Keeps fault lengths and bounds that are derived from the factor within range.
 const EXPIRY_FACTOR_MAX: f64 = 100.0;
 
-/// Reads the table `params`. An error has its place in the file.
-pub(super) fn defaults(
+/// Parses the table `params`. An error includes its byte range in the file.
+pub(super) fn parse_defaults(
     table: &BTreeMap<Spanned<String>, Spanned<toml::Value>>,
 ) -> Result<Params, (Range<usize>, String)> {
     let mut defaults: Vec<(String, Value)> = Vec::new();
@@ -48,7 +48,7 @@ pub(super) fn defaults(
     Ok(defaults.into_iter().collect())
 }
 
-/// Refuses a value that the harness would have to ignore.
+/// Validates the value of a parameter that the harness itself reads.
 fn check_value(name: &str, value: &Value) -> Result<(), String> {
     let is_factor = |factor| (1.0..=EXPIRY_FACTOR_MAX).contains(&factor);
     let expected = match variable(name).as_str() {
@@ -68,16 +68,18 @@ fn duration_ns(value: &Value) -> Option<u64> {
     params::parse_duration(value.as_str()?).ok()
 }
 
-fn find<'a>(params: &'a Params, wanted: &str) -> Option<&'a Value> {
-    let found = params.iter().find(|(name, _)| variable(name) == wanted);
+fn find_param<'a>(params: &'a Params, variable_name: &str) -> Option<&'a Value> {
+    let found = params
+        .iter()
+        .find(|(name, _)| variable(name) == variable_name);
     found.map(|(_, value)| value)
 }
 
 impl System {
-    /// How long it takes to notice that somebody is gone, as far as its parameters say. A follower
-    /// of Raft waits for up to twice as long as it is told to.
+    /// The election timeouts, from the parameter `election-timeout`. A Raft follower waits up to
+    /// twice the configured time.
     pub fn timing(&self, params: &Params) -> Timing {
-        let least = find(params, ELECTION_TIMEOUT).and_then(duration_ns);
+        let least = find_param(params, ELECTION_TIMEOUT).and_then(duration_ns);
         Timing {
             election_timeout: least.map(|least| least.saturating_mul(2)),
             election_timeout_min: least,
@@ -86,29 +88,31 @@ impl System {
 
     /// The lease of an observed application, from the parameter `lease`, in nanoseconds.
     pub fn lease_ns(&self, params: &Params) -> Option<u64> {
-        find(params, LEASE).and_then(duration_ns)
+        find_param(params, LEASE).and_then(duration_ns)
     }
 
     /// How long an abandoned lock may outlast its TTL, from the parameters `lease-expiry-factor`
     /// and `lock-delay`.
     pub fn lease_slack(&self, params: &Params) -> LeaseSlack {
         let none = LeaseSlack::default();
-        let factor = find(params, EXPIRY_FACTOR).and_then(Value::as_f64);
-        let delay = find(params, LOCK_DELAY).and_then(duration_ns);
+        let factor = find_param(params, EXPIRY_FACTOR).and_then(Value::as_f64);
+        let delay = find_param(params, LOCK_DELAY).and_then(duration_ns);
         LeaseSlack {
             expiry_factor: factor.unwrap_or(none.expiry_factor),
             lock_delay_ns: delay.unwrap_or(none.lock_delay_ns),
         }
     }
 
-    /// Whether everything can be filled in for so many nodes with these parameters.
+    /// Checks that all templates render for this number of nodes and these parameters.
     ///
     /// # Errors
-    /// What is wrong with a template or a parameter, or what a template refuses, and where.
+    /// A template or parameter is invalid, or a template rejects its parameters.
     pub fn validate(&self, nodes: usize, params: &Params) -> Result<(), SpecError> {
         self.render_all(nodes, params)?;
         let error = |message: String| SpecError::at(&self.path, &self.source, 0..0, message);
-        if self.events.is_some() && find(params, LEASE).is_some() && self.lease_ns(params).is_none()
+        if self.events.is_some()
+            && find_param(params, LEASE).is_some()
+            && self.lease_ns(params).is_none()
         {
             return Err(error(
                 "`lease` must be a duration, such as \"15s\"".to_owned(),
@@ -119,8 +123,8 @@ impl System {
             .try_for_each(|(name, value)| check_value(name, value).map_err(error))
     }
 
-    /// Warnings about parameters that may not do what a suite means. One that no template reads is
-    /// not refused, because it still labels the result.
+    /// Warnings about parameters that may not have the intended effect. An unused parameter is not
+    /// an error, because it still labels the result.
     pub fn warnings(&self, nodes: usize, params: &Params) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, value) in params.iter() {
@@ -132,7 +136,9 @@ impl System {
                     self.path
                 ));
             }
-            if find(&self.defaults, &variable) == Some(value) || self.reads(&variable) {
+            if find_param(&self.defaults, &variable) == Some(value)
+                || self.uses_parameter(&variable)
+            {
                 continue;
             }
             // The search for names misses some uses, such as a parameter `name` in `client`.
@@ -182,7 +188,7 @@ impl System {
     }
 
     /// Whether the harness or any branch of a template reads a parameter.
-    fn reads(&self, variable: &str) -> bool {
+    fn uses_parameter(&self, variable: &str) -> bool {
         let texts = self.files.iter().map(|(_, text)| text).chain(&self.version);
         let texts = texts.chain([&self.client]).map(|text| text.text.as_str());
         let scripts = self
@@ -200,17 +206,17 @@ impl System {
 mod tests {
     use serde_json::json;
 
-    use super::super::tests::described;
+    use super::super::tests::parse_definition;
     use super::*;
 
     fn with_params(lines: &str) -> Result<System, SpecError> {
         let start = "db {{port}} {% if index > 5 %}{{rare}}{% endif %}";
-        described(&format!(
+        parse_definition(&format!(
             "client = 'c'\nstart = '{start}'\n[params]\n{lines}"
         ))
     }
 
-    fn set(system: &System, name: &str, value: Value) -> Result<Params, String> {
+    fn set_and_validate(system: &System, name: &str, value: Value) -> Result<Params, String> {
         let params = system.params([(name.to_owned(), value)]).unwrap();
         system.validate(3, &params).map_err(|error| error.message)?;
         system.warnings(3, &params).pop().map_or(Ok(params), Err)
@@ -225,16 +231,16 @@ mod tests {
         let plain = with_params("").unwrap();
         assert_eq!(slack(&plain, plain.defaults()), (1.0, 0));
         let system = with_params("lock_delay = '15s'\nlease-expiry-factor = 2").unwrap();
-        let params = set(&system, "lease-expiry-factor", json!(1.5)).unwrap();
+        let params = set_and_validate(&system, "lease-expiry-factor", json!(1.5)).unwrap();
         assert_eq!(slack(&system, &params), (1.5, 15_000_000_000));
-        assert!(set(&system, "lease-expiry-factor", json!(0.5)).is_err());
+        assert!(set_and_validate(&system, "lease-expiry-factor", json!(0.5)).is_err());
         let consul = crate::find("consul").unwrap();
         assert_eq!(slack(&consul, consul.defaults()), (2.0, 1_000_000));
     }
 
     #[test]
     fn unusable_defaults_are_refused_with_their_line() {
-        for (lines, line, says) in [
+        for (lines, line, expected) in [
             ("lock-delay = 15", 4, "a duration"),
             ("election-timeout = '1000'", 4, "a duration"),
             ("election-timeout = '0s'", 4, "above zero"),
@@ -244,28 +250,33 @@ mod tests {
         ] {
             let error = with_params(lines).unwrap_err();
             assert_eq!(error.place().0, line, "{error}");
-            assert!(error.message.contains(says), "{error}");
+            assert!(error.message.contains(expected), "{error}");
         }
     }
 
     #[test]
     fn changing_a_parameter_that_nothing_reads_gets_a_warning() {
         let system = with_params("unused = 1\nport = 1\nrare = 1").unwrap();
-        assert!(set(&system, "unused", json!(1)).is_ok());
-        assert!(set(&system, "rare", json!(2)).is_ok());
-        for (name, says) in [("unused", "`{{unused}}`"), ("port", "built-in")] {
-            let error = set(&system, name, json!(2)).unwrap_err();
-            assert!(error.contains(says), "{error}");
+        assert!(set_and_validate(&system, "unused", json!(1)).is_ok());
+        assert!(set_and_validate(&system, "rare", json!(2)).is_ok());
+        for (name, expected) in [("unused", "`{{unused}}`"), ("port", "built-in")] {
+            let error = set_and_validate(&system, name, json!(2)).unwrap_err();
+            assert!(error.contains(expected), "{error}");
         }
-        let system = described("client = 'c {{name}}'\nstart = 'db'\nparams.name = 'a'").unwrap();
-        assert!(set(&system, "name", json!("b")).is_ok());
+        let system =
+            parse_definition("client = 'c {{name}}'\nstart = 'db'\nparams.name = 'a'").unwrap();
+        assert!(set_and_validate(&system, "name", json!("b")).is_ok());
     }
 
     #[test]
     fn shipped_systems_use_all_their_parameters() {
         for system in crate::SYSTEMS.iter() {
             for (name, _) in system.defaults().iter() {
-                assert!(system.reads(&variable(name)), "{}: {name}", system.name());
+                assert!(
+                    system.uses_parameter(&variable(name)),
+                    "{}: {name}",
+                    system.name()
+                );
             }
         }
     }
@@ -281,7 +292,7 @@ mod tests {
             ("redis-sentinel", "wait", json!(3)),
             ("zookeeper", "election-timeout", json!("400ms")),
         ] {
-            let error = set(&crate::find(system).unwrap(), name, value).unwrap_err();
+            let error = set_and_validate(&crate::find(system).unwrap(), name, value).unwrap_err();
             assert!(error.contains(name), "{system}: {error}");
         }
     }

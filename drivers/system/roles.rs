@@ -1,4 +1,4 @@
-//! Roles: groups of nodes beside the servers, which run services of their own.
+//! Roles: groups of nodes other than the servers, which run their own services.
 
 use std::collections::BTreeMap;
 
@@ -13,27 +13,27 @@ use crate::template::BUILT_IN;
 /// The role of `n1`, `n2`, ...
 pub const SERVERS: &str = "servers";
 const NODES_MAX: usize = 25;
-/// Names of nodes, targets and template variables.
+/// Names that nodes, targets and template variables already use, so roles cannot.
 const RESERVED: &str = "n c vault server servers client clients spare leader follower one minority majority all \
     holder trigger halves isolate bridge partial flapping role roles folder member joins joining";
 
-/// A group of nodes beside the servers.
+/// A group of nodes other than the servers.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Role {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Its nodes: `db` alone, or `db1`, `db2`, ...
+    /// The role's nodes: `db` alone, or `db1`, `db2`, ...
     pub nodes: Vec<String>,
-    /// How many of them the system needs to be available.
+    /// The number of the role's nodes that the system needs in order to be available.
     pub quorum: usize,
-    /// The TCP ports that they listen on.
+    /// The TCP ports that the nodes listen on.
     pub ports: Vec<u16>,
-    /// Their image on a container backend, if it is not the cell's.
+    /// The nodes' image on a container backend, if it differs from the cell's.
     pub image: Option<String>,
 }
 
-/// Whether a role may have this name, unless a parameter has it.
+/// Whether a name is valid for a role, ignoring conflicts with parameters.
 pub fn is_role_name(name: &str) -> bool {
     let mut taken = RESERVED.split(' ').chain(BUILT_IN.iter().copied());
     (1..=24).contains(&name.len())
@@ -73,8 +73,8 @@ impl Placement {
     }
 }
 
-/// Without `[roles]`, each role that a service names has one node.
-pub(super) fn read(
+/// Validates `[roles]`. Without that table, each role that a service names has one node.
+pub(super) fn resolve_roles(
     declared: Option<RawRoles>,
     services: &[(String, ServiceDefinition)],
     params: &Params,
@@ -131,12 +131,12 @@ pub(super) fn read(
 }
 
 impl System {
-    /// Its roles beside the servers.
+    /// The system's roles other than the servers.
     pub fn roles(&self) -> &[Role] {
         &self.roles
     }
 
-    /// The nodes of those roles.
+    /// The names of all nodes that are not servers.
     pub fn role_nodes(&self) -> impl Iterator<Item = &String> {
         self.roles.iter().flat_map(|role| &role.nodes)
     }
@@ -148,7 +148,7 @@ impl System {
             .find(|role| role.nodes.iter().any(|name| name == node))
     }
 
-    /// Whether one of its nodes is among those that an `on` key selects.
+    /// Whether an `on` key selects a node.
     pub fn is_on(&self, on: &Placement, node: &str) -> bool {
         let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
         on.roles().iter().any(|name| name == role)
@@ -191,7 +191,7 @@ impl System {
 #[cfg(test)]
 mod tests {
     use crate::Server;
-    use crate::system::tests::described;
+    use crate::system::tests::parse_definition;
 
     const APP: &str = r#"[roles]
 db = 1
@@ -206,7 +206,7 @@ follow = "audit.log"
 
     #[test]
     fn services_run_on_their_roles_only() {
-        let system = described(APP).unwrap();
+        let system = parse_definition(APP).unwrap();
         assert!(
             system
                 .role_nodes()
@@ -254,7 +254,7 @@ follow = "audit.log"
             ("audit.log", "../audit.log", 7, "below the node"),
             ("follow =", "service = 'ap'\nfollow =", 7, "an entry of"),
         ] {
-            let error = described(&APP.replace(from, to)).unwrap_err();
+            let error = parse_definition(&APP.replace(from, to)).unwrap_err();
             assert!(
                 error.place().0 == line && error.message.contains(message),
                 "{to}: {error}"

@@ -12,12 +12,12 @@ use toml::Spanned;
 
 use super::hooks::Hook;
 use super::roles::Placement;
-use super::{Raw, System};
+use super::{RawDefinition, System};
 
 /// The harness runs programs under these names on server nodes, and ignores their exits and logs.
 const RESERVED: &[&str] = &["observer", "version", "schism-events"];
 
-/// Makes an error at a place in `system.toml`.
+/// Creates an error for a byte range of `system.toml`.
 pub(super) type ErrorAt<'a> = &'a dyn Fn(Range<usize>, String) -> SpecError;
 
 /// One entry of `[services]`.
@@ -31,13 +31,13 @@ pub struct ServiceDefinition {
     restart: Option<Spanned<Vec<String>>>,
     /// Runs after each start, until it succeeds.
     pub after_start: Option<Hook>,
-    /// Whether its first start waits for the `setup` hook.
+    /// Whether the service's first start waits for the `setup` hook.
     #[serde(default)]
     pub after_setup: bool,
 }
 
 impl ServiceDefinition {
-    fn of(start: Spanned<String>) -> ServiceDefinition {
+    fn from_script(start: Spanned<String>) -> ServiceDefinition {
         ServiceDefinition {
             start,
             on: Placement::default(),
@@ -47,7 +47,7 @@ impl ServiceDefinition {
         }
     }
 
-    /// The exits after which it is restarted, such as `exit status 1` or `signal 15`.
+    /// The exits after which the service is restarted, such as `exit status 1` or `signal 15`.
     pub fn expected_exits(&self) -> &[String] {
         self.restart.as_ref().map_or(&[], |exits| exits.get_ref())
     }
@@ -65,21 +65,26 @@ impl System {
 }
 
 /// Takes `[services]`, or the keys that define a single service named after the system.
-pub(super) fn read(
+pub(super) fn take_services(
     system: &str,
-    raw: &mut Raw,
+    raw: &mut RawDefinition,
     at: ErrorAt<'_>,
 ) -> Result<Vec<(String, ServiceDefinition)>, SpecError> {
     let mut services: Vec<_> = std::mem::take(&mut raw.services)
         .into_iter()
-        .map(|(name, service)| (name, Shorthand::expand(service, ServiceDefinition::of)))
+        .map(|(name, service)| {
+            (
+                name,
+                Shorthand::expand(service, ServiceDefinition::from_script),
+            )
+        })
         .collect();
     match raw.start.take() {
         Some(start) if services.is_empty() => {
             let service = ServiceDefinition {
                 restart: raw.restart.take(),
                 after_start: raw.after_start.take(),
-                ..ServiceDefinition::of(start)
+                ..ServiceDefinition::from_script(start)
             };
             services.push((system.to_owned(), service));
         }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program};
-use crate::conclave::{ResponseError, read_answer};
+use crate::conclave::{ResponseError, parse_response};
 use crate::http::Endpoint;
 
 /// `schism client vault`.
@@ -21,24 +21,24 @@ pub(crate) static PROGRAM: Program = Program {
 struct Vault(Endpoint);
 
 impl Vault {
-    async fn ask<T: Serialize, R: DeserializeOwned>(
+    async fn request<T: Serialize, R: DeserializeOwned>(
         &mut self,
         path: &'static str,
         body: &T,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
-        read_answer(&self.0.post(path, body, op_timeout).await?)
+        parse_response(&self.0.post(path, body, timeout).await?)
             .map_err(ResponseError::into_failure)
     }
 }
 
 #[async_trait(?Send)]
 impl Client for Vault {
-    async fn invoke(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let key = op.key_or(DEFAULT_KEY);
         if op.f == "get" {
-            let got = self.ask("/get", &VaultKey { key }, op_timeout).await;
-            // A read changes nothing: without an answer it simply was not done.
+            let got = self.request("/get", &VaultKey { key }, timeout).await;
+            // A read has no effect, so any failure is definite.
             let VaultValue { v, token, seq } = got.map_err(Failure::harmless)?;
             return Ok(json!({ "v": v, "token": token, "seq": seq }));
         }
@@ -52,7 +52,7 @@ impl Client for Vault {
                 };
                 let put = VaultPut { key, v, token };
                 let path = if op.f == "put" { "/put" } else { "/insert" };
-                let VaultAck { seq } = self.ask(path, &put, op_timeout).await?;
+                let VaultAck { seq } = self.request(path, &put, timeout).await?;
                 return Ok(json!({ "v": put.v, "token": token, "seq": seq }));
             }
             "delete" => "/delete",
@@ -60,7 +60,7 @@ impl Client for Vault {
             _ => return Err(Failure::unknown_function(op)),
         };
         let VaultAck { seq } = self
-            .ask(path, &VaultFence { key, token }, op_timeout)
+            .request(path, &VaultFence { key, token }, timeout)
             .await?;
         Ok(json!({ "token": token, "seq": seq }))
     }

@@ -11,20 +11,20 @@ use tokio::sync::mpsc;
 
 use super::{LeasedKeys, range_end};
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
-use crate::etcd::gateway::{Header, PutRequest, PutResponse, encode, int};
+use crate::etcd::gateway::{Header, PutRequest, PutResponse, int_from_string, to_base64};
 use crate::http::stream::{RequestLines, ResponseLines};
 use crate::leases::{Grant, Leases, NOT_HELD};
 
 /// The candidacies of one worker. After an error, a candidacy is left to expire.
 pub(in crate::etcd) struct Elections {
     keys: LeasedKeys,
-    /// By election.
+    /// The waiting candidacies, by election key.
     waiting: BTreeMap<String, Candidate>,
 }
 
 struct Candidate {
     entry: Grant,
-    /// The token of the entry that it watches.
+    /// The token of the watched queue entry.
     watched: u64,
     responses: ResponseLines,
     /// Keeps the stream open.
@@ -41,7 +41,7 @@ struct Entries {
 #[derive(Deserialize)]
 struct Entry {
     key: String,
-    #[serde(deserialize_with = "int")]
+    #[serde(deserialize_with = "int_from_string")]
     create_revision: u64,
 }
 
@@ -58,28 +58,28 @@ impl Elections {
     }
 
     /// Renews this worker's entry, or creates one.
-    async fn enter(
+    async fn renew_or_enqueue(
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
         if let Some(Candidate { entry, .. }) = self.waiting.remove(&op.key_or(DEFAULT_KEY)) {
-            match self.keys.renew(op, entry, op_timeout).await {
+            match self.keys.renew(op, entry, timeout).await {
                 Err(failure) if failure == NOT_HELD => {}
                 renewed => return renewed.map(|()| entry),
             }
         }
-        let lease = self.keys.grant_lease(op, ttl, op_timeout).await?;
+        let lease = self.keys.grant_lease(op, ttl, timeout).await?;
         let put = PutRequest {
-            key: encode(format!("{}{:x}", self.prefix(op), lease.id)),
-            value: encode(self.keys.thread.to_string()),
+            key: to_base64(format!("{}{:x}", self.prefix(op), lease.id)),
+            value: to_base64(self.keys.thread.to_string()),
             lease: lease.id.to_string(),
         };
         let written: PutResponse = self
             .keys
             .members
-            .ask(op, "/v3/kv/put", &put, op_timeout)
+            .request(op, "/v3/kv/put", &put, timeout)
             .await?;
         Ok(Grant {
             token: written.header.revision,
@@ -88,11 +88,12 @@ impl Elections {
         })
     }
 
-    /// The function `wait`.
+    /// Implements `wait`: waits for the deletion of the watched entry, then renews the candidate's
+    /// lease.
     pub(in crate::etcd) async fn wait(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let wait_ms = op
             .int("wait_ms")
@@ -101,21 +102,21 @@ impl Elections {
             return Err(Failure::definite("no-session"));
         };
         let limit = Duration::from_millis(wait_ms).min(op.timeout / 2);
-        let deleted = tokio::time::timeout(limit, deletion(&mut candidate.responses));
-        let woken = match op_timeout.wait(deleted).await {
+        let deleted = tokio::time::timeout(limit, wait_for_deletion(&mut candidate.responses));
+        let woken = match timeout.wait(deleted).await {
             Ok(Ok(Ok(()))) => json!({ "token": candidate.watched }),
             Ok(Ok(Err(failure))) => return Err(failure.harmless()),
             Ok(Err(_)) | Err(_) => Value::Null,
         };
         // A watch outlives its candidate's lease, and then duplicates the watch of its successor.
         // Renewing last keeps such a wake-up from being reported.
-        self.keys.renew(op, candidate.entry, op_timeout).await?;
+        self.keys.renew(op, candidate.entry, timeout).await?;
         Ok(woken)
     }
 }
 
 /// Waits until the watched key is deleted.
-async fn deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
+async fn wait_for_deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
     loop {
         let line = responses.next_line().await?;
         let message: Value = serde_json::from_slice(&line).unwrap_or_default();
@@ -137,9 +138,9 @@ impl Leases for Elections {
         &mut self,
         op: &Op,
         ttl: Duration,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        let entry = self.enter(op, ttl, op_timeout).await?;
+        let entry = self.renew_or_enqueue(op, ttl, timeout).await?;
         let prefix = self.prefix(op);
         let order = if op.value["watch"] == "leader" {
             "ASCEND"
@@ -147,7 +148,7 @@ impl Leases for Elections {
             "DESCEND"
         };
         let range = json!({
-            "key": encode(&prefix),
+            "key": to_base64(&prefix),
             "range_end": range_end(&prefix),
             "max_create_revision": entry.token.to_string(),
             "sort_target": "CREATE",
@@ -155,7 +156,7 @@ impl Leases for Elections {
             "limit": "2",
         });
         let members = &mut self.keys.members;
-        let found: Entries = members.ask(op, "/v3/kv/range", &range, op_timeout).await?;
+        let found: Entries = members.request(op, "/v3/kv/range", &range, timeout).await?;
         if found.kvs.is_empty() {
             return Err(Failure::definite("no-session"));
         }
@@ -173,7 +174,7 @@ impl Leases for Elections {
         let candidate = Candidate {
             entry,
             watched: ahead.create_revision,
-            responses: endpoint.stream("/v3/watch", body, op_timeout).await?,
+            responses: endpoint.stream("/v3/watch", body, timeout).await?,
             _requests: requests,
         };
         self.waiting.insert(op.key_or(DEFAULT_KEY), candidate);
@@ -184,17 +185,17 @@ impl Leases for Elections {
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
-        self.keys.renew(op, grant, op_timeout).await
+        self.keys.renew(op, grant, timeout).await
     }
 
     async fn release(
         &mut self,
         op: &Op,
         grant: Grant,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
-        self.keys.release(op, grant, op_timeout).await
+        self.keys.release(op, grant, timeout).await
     }
 }

@@ -4,10 +4,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Members, put, range_end, stored};
+use super::{Members, decode_value, put_request, range_end};
 use crate::client::{Failure, Op, OpTimeout};
 use crate::etcd::gateway::{
-    DeleteRequest, DeleteResponse, Done, Header, PutResponse, decode, encode, int,
+    DeleteRequest, DeleteResponse, Done, Header, PutResponse, from_base64, int_from_string,
+    to_base64,
 };
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
@@ -34,33 +35,33 @@ impl WatchClient {
     pub(in crate::etcd) async fn invoke(
         &mut self,
         op: &Op,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let prefix = format!("{}{KIND}/", self.members.key_prefix);
         match &*op.f {
-            "write" => self.write(op, op_timeout).await,
-            "watch" | "multi-watch" => self.watch(op, &prefix, op_timeout).await,
+            "write" => self.write(op, timeout).await,
+            "watch" | "multi-watch" => self.watch(op, &prefix, timeout).await,
             "poll" => {
                 self.subscription
-                    .poll(op, |line| message(line, &prefix))
+                    .poll(op, |line| parse_watch_line(line, &prefix))
                     .await
             }
             "request-progress" => (self.requests.as_ref())
                 .and_then(|requests| requests.send(json!({ "progress_request": {} })).ok())
                 .map(|()| Value::Null)
                 .ok_or_else(|| Failure::definite("no-watch")),
-            "compact" => self.compact(op, op_timeout).await,
+            "compact" => self.compact(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
 
-    async fn write(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = encode(self.members.key(KIND, op));
+    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let key = to_base64(self.members.key(KIND, op));
         let header = if op.value.is_null() {
             let delete = DeleteRequest { key };
             let response: DeleteResponse = self
                 .members
-                .ask(op, "/v3/kv/deleterange", &delete, op_timeout)
+                .request(op, "/v3/kv/deleterange", &delete, timeout)
                 .await?;
             if response.deleted == 0 {
                 // The header has the revision of some earlier write.
@@ -68,9 +69,11 @@ impl WatchClient {
             }
             response.header
         } else {
-            let put = put(key, &op.value);
-            let response: PutResponse =
-                self.members.ask(op, "/v3/kv/put", &put, op_timeout).await?;
+            let put = put_request(key, &op.value);
+            let response: PutResponse = self
+                .members
+                .request(op, "/v3/kv/put", &put, timeout)
+                .await?;
             response.header
         };
         Ok(json!({ "revision": header.revision }))
@@ -80,10 +83,10 @@ impl WatchClient {
         &mut self,
         op: &Op,
         prefix: &str,
-        op_timeout: &mut OpTimeout,
+        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
         let create = json!({ "create_request": {
-            "key": encode(prefix),
+            "key": to_base64(prefix),
             "range_end": range_end(prefix),
             "start_revision": start_revision(op)?.to_string(),
             "prev_kv": true,
@@ -94,10 +97,10 @@ impl WatchClient {
         self.requests = Some(requests);
         let endpoint = &self.members.endpoints[self.members.route.choose(op.node)];
         self.subscription
-            .replace(endpoint.stream("/v3/watch", body, op_timeout).await)
+            .replace(endpoint.stream("/v3/watch", body, timeout).await)
     }
 
-    async fn compact(&mut self, op: &Op, op_timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn compact(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         if !self.members.key_prefix.is_empty() {
             return Err(Failure::definite(
                 "bad-argument: compaction affects all keys of an attached cluster; remove `compact-every`",
@@ -110,7 +113,7 @@ impl WatchClient {
         let request = json!({ "revision": revision.to_string() });
         let Done {} = self
             .members
-            .ask(op, "/v3/kv/compaction", &request, op_timeout)
+            .request(op, "/v3/kv/compaction", &request, timeout)
             .await?;
         Ok(Value::Null)
     }
@@ -133,7 +136,7 @@ struct WatchResponse {
     created: bool,
     canceled: bool,
     cancel_reason: String,
-    #[serde(deserialize_with = "int")]
+    #[serde(deserialize_with = "int_from_string")]
     compact_revision: u64,
     events: Vec<Event>,
 }
@@ -151,14 +154,14 @@ struct KeyVersion {
     key: String,
     #[serde(default)]
     value: String,
-    #[serde(deserialize_with = "int")]
+    #[serde(deserialize_with = "int_from_string")]
     mod_revision: u64,
-    #[serde(default, deserialize_with = "int")]
+    #[serde(default, deserialize_with = "int_from_string")]
     version: u64,
 }
 
 /// Translates a line, if it is a message for the first watch of its stream.
-fn message(line: &[u8], prefix: &str) -> Result<Option<Value>, Failure> {
+fn parse_watch_line(line: &[u8], prefix: &str) -> Result<Option<Value>, Failure> {
     let unavailable = |why: String| Failure::definite(format!("unavailable: {why}"));
     let response = match serde_json::from_slice::<Line>(line) {
         Ok(Line::Result(response)) => response,
@@ -174,25 +177,28 @@ fn message(line: &[u8], prefix: &str) -> Result<Option<Value>, Failure> {
     } else if response.events.is_empty() {
         Ok((!response.created).then(|| json!({ "progress": response.header.revision })))
     } else {
-        let changes = response.events.iter().map(|event| change(event, prefix));
+        let changes = response
+            .events
+            .iter()
+            .map(|event| translate_event(event, prefix));
         let changes = changes.collect::<Result<Vec<Value>, Failure>>()?;
         Ok(Some(json!({ "events": changes })))
     }
 }
 
-fn change(event: &Event, prefix: &str) -> Result<Value, Failure> {
-    let key = decode(&event.kv.key)
+fn translate_event(event: &Event, prefix: &str) -> Result<Value, Failure> {
+    let key = from_base64(&event.kv.key)
         .and_then(|key| String::from_utf8(key).ok())
         .ok_or_else(|| Failure::definite("bad-answer: cannot decode a key"))?;
     let key = key.strip_prefix(prefix).unwrap_or(&key);
     let mut change = json!({ "revision": event.kv.mod_revision, "key": key, "type": "delete" });
     if event.kind != "DELETE" {
         change["type"] = "put".into();
-        change["value"] = stored(&event.kv.value)?;
+        change["value"] = decode_value(&event.kv.value)?;
         change["create"] = (event.kv.version == 1).into();
     }
     if let Some(previous) = &event.prev_kv {
-        change["prev"] = stored(&previous.value)?;
+        change["prev"] = decode_value(&previous.value)?;
     }
     Ok(change)
 }
@@ -203,7 +209,7 @@ mod tests {
 
     fn translate(mut result: Value) -> Result<Option<Value>, Failure> {
         result["header"] = json!({"revision": "9"});
-        message(json!({ "result": result }).to_string().as_bytes(), "watch/")
+        parse_watch_line(json!({ "result": result }).to_string().as_bytes(), "watch/")
     }
 
     #[test]
@@ -221,14 +227,14 @@ mod tests {
             assert_eq!(translate(result), Ok(expected));
         }
         assert!(translate(json!({"canceled": true})).is_err());
-        assert!(message(br#"{"error":{"code":14,"message":"closing"}}"#, "").is_err());
+        assert!(parse_watch_line(br#"{"error":{"code":14,"message":"closing"}}"#, "").is_err());
     }
 
     #[test]
     fn puts_and_deletes_are_translated() {
-        let key = encode("watch/k");
+        let key = to_base64("watch/k");
         let created =
-            json!({"key": key, "value": encode("5"), "mod_revision": "2", "version": "1"});
+            json!({"key": key, "value": to_base64("5"), "mod_revision": "2", "version": "1"});
         let events = json!([
             {"kv": created},
             {"type": "DELETE", "kv": {"key": key, "mod_revision": "3"}, "prev_kv": created},
