@@ -12,7 +12,7 @@ const UNITS: &[(&str, u64)] = &[
 ];
 
 /// The symbol of a unit that may be spelled out.
-fn symbol(unit: &str) -> &str {
+fn unit_symbol(unit: &str) -> &str {
     match unit {
         "msec" | "millisecond" | "milliseconds" => "ms",
         "sec" | "secs" | "second" | "seconds" => "s",
@@ -22,10 +22,10 @@ fn symbol(unit: &str) -> &str {
     }
 }
 
-/// Reads a duration into nanoseconds. Every number needs a unit; parts may follow each other.
+/// Parses a duration into nanoseconds. Every number needs a unit, and parts add up: `1m30s`.
 ///
 /// # Errors
-/// [`Error::Duration`] that names the part that is wrong and the units that exist.
+/// [`Error::Duration`], which names the invalid part.
 pub fn parse_duration(text: &str) -> Result<u64, Error> {
     let fail = |why: String| {
         Err(Error::Duration(format!(
@@ -48,7 +48,7 @@ pub fn parse_duration(text: &str) -> Result<u64, Error> {
         let letters = rest
             .find(|c: char| !c.is_ascii_alphabetic())
             .unwrap_or(rest.len());
-        let unit = symbol(&rest[..letters]);
+        let unit = unit_symbol(&rest[..letters]);
         let Some(&(_, scale)) = UNITS.iter().find(|(name, _)| *name == unit) else {
             return match unit {
                 "" => fail(format!("the unit is missing after {number}")),
@@ -70,8 +70,7 @@ pub fn parse_duration(text: &str) -> Result<u64, Error> {
     Ok(total)
 }
 
-/// Writes a duration for people, in the largest unit that keeps it exact, or in seconds with
-/// three digits.
+/// Formats a duration for display, in the largest exact unit or in seconds with three decimals.
 pub fn format_ns(ns: u64) -> String {
     match ns {
         0 => "0s".to_owned(),
@@ -90,7 +89,7 @@ pub fn format_ns(ns: u64) -> String {
     }
 }
 
-/// Writes a duration for a file, so that it is read back to the same nanosecond.
+/// Formats a duration so that [`parse_duration`] returns exactly the same value.
 pub fn exact_ns(ns: u64) -> String {
     let text = format_ns(ns);
     match parse_duration(&text) {
@@ -106,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_with_their_units() {
+    fn durations_parse_in_every_unit() {
         for (text, ns) in [
             ("0s", 0),
             ("250ms", 250_000_000),
@@ -122,8 +121,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_says_why() {
-        for (text, says) in [
+    fn invalid_durations_are_rejected_with_a_reason() {
+        for (text, expected) in [
             ("", "empty"),
             ("3", "unit is missing"),
             ("3sek", "unknown unit `sek`"),
@@ -131,14 +130,14 @@ mod tests {
             ("-3s", "expected a number"),
         ] {
             match parse_duration(text) {
-                Err(Error::Duration(message)) => assert!(message.contains(says), "{message}"),
+                Err(Error::Duration(message)) => assert!(message.contains(expected), "{message}"),
                 other => panic!("{text}: {other:?}"),
             }
         }
     }
 
     #[test]
-    fn what_is_written_for_a_file_is_read_back_exactly() {
+    fn exact_ns_round_trips() {
         for ns in [
             0,
             1,
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn format_ns_round_trips_exact_values() {
         for ns in [
             0,
             1,

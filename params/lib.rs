@@ -15,17 +15,17 @@ pub use params::{Param, ParamKind, Params};
 pub use spec_error::SpecError;
 pub use suggest::{closest, did_you_mean, hint};
 
-/// Why a value cannot be taken.
+/// An invalid name or value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A name that nobody declared.
+    /// An undeclared name.
     #[error("unknown {what} `{name}`{hint}")]
     Unknown {
         /// What kind of thing was named: `parameter`, `fault`, ...
         what: &'static str,
         /// The name as written.
         name: String,
-        /// What was probably meant, or else all that is known: `; did you mean ...`.
+        /// A suffix for the message: `; did you mean ...`, or else all known names.
         hint: String,
     },
     /// A declared parameter with a value of the wrong form.
@@ -33,18 +33,19 @@ pub enum Error {
     Value {
         /// The parameter.
         name: String,
-        /// What it takes.
+        /// A description of the accepted values.
         expected: String,
-        /// What was written.
+        /// The rejected value.
         found: String,
     },
-    /// A duration that cannot be read.
+    /// An unparsable duration.
     #[error("{0}")]
     Duration(String),
 }
 
 impl Error {
-    /// A name that is none of `names`, with the closest of them; with all, if none is close.
+    /// The error for a name that is not in `names`. It suggests the closest name, or lists all if
+    /// none is close.
     pub fn unknown<'a>(
         what: &'static str,
         name: &str,

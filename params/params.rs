@@ -7,34 +7,34 @@ use serde_json::Value;
 
 use crate::{Error, parse_duration};
 
-/// What a parameter takes.
+/// A parameter's type, default and bounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum ParamKind {
     /// `true` or `false`.
     Bool(bool),
-    /// A whole number; what it counts is said in the description.
+    /// An unsigned integer; the parameter's description gives its unit.
     Int {
-        /// What it is if it is not given.
+        /// The default value.
         default: u64,
-        /// The least that makes sense.
+        /// The inclusive minimum.
         least: u64,
-        /// The greatest that makes sense.
+        /// The inclusive maximum.
         most: u64,
     },
     /// A number between 0 and 1.
     Ratio(f64),
-    /// A duration, all as a user would write them: `3s`.
+    /// A duration. The default and bounds are written with units: `3s`.
     Duration {
-        /// What it is if it is not given.
+        /// The default value.
         default: &'static str,
-        /// The shortest that makes sense.
+        /// The inclusive minimum.
         least: &'static str,
-        /// The longest that makes sense.
+        /// The inclusive maximum.
         most: &'static str,
     },
-    /// One of some words; the first is the default.
+    /// One of the listed words; the first is the default.
     Choice(&'static [&'static str]),
-    /// A text with its default.
+    /// A string, with its default.
     Text(&'static str),
 }
 
@@ -43,9 +43,9 @@ pub enum ParamKind {
 pub struct Param {
     /// The name as users write it, with words joined by `-`.
     pub name: &'static str,
-    /// What it takes, and its default.
+    /// The parameter's type, default and bounds.
     pub kind: ParamKind,
-    /// What it does, in one sentence.
+    /// A one-sentence description.
     pub about: &'static str,
 }
 
@@ -61,7 +61,7 @@ impl Params {
         Params(self.0.clone().into_iter().chain(others.0.clone()).collect())
     }
 
-    /// Checks what was given against what is declared, and fills in the defaults.
+    /// Validates the given values against the declarations, and fills in the defaults.
     ///
     /// # Errors
     /// [`Error::Unknown`] for a name that is not declared, [`Error::Value`] for a value of the
@@ -85,8 +85,8 @@ impl Params {
         Ok(Params(values))
     }
 
-    /// Parameters that are declared by their defaults alone: what is given for one must be of the
-    /// same kind as its default. A text that is a duration stands for durations.
+    /// Resolves parameters that are declared only by their defaults. Each given value must have its
+    /// default's type; a default that parses as a duration requires a duration.
     ///
     /// # Errors
     /// As [`Params::resolve`].
@@ -100,11 +100,11 @@ impl Params {
                 let names = defaults.0.keys().map(String::as_str);
                 return Err(Error::unknown("parameter", &name, names));
             };
-            let expected = kind_of(default);
-            let fits = match (kind_of(&value), expected) {
+            let expected = describe_type(default);
+            let fits = match (describe_type(&value), expected) {
                 (found, expected) if found == expected => true,
-                // A whole number is a number, and a duration is a text.
-                (WHOLE, NUMBER) | (DURATION, TEXT) => true,
+                // An integer is also a number, and a duration is also a string.
+                (INTEGER, NUMBER) | (DURATION, TEXT) => true,
                 _ => false,
             };
             if !fits {
@@ -124,61 +124,61 @@ impl Params {
         self.0.iter().map(|(name, value)| (name.as_str(), value))
     }
 
-    /// A declared switch.
+    /// The value of a boolean parameter.
     ///
     /// # Panics
-    /// If it was not declared as one: that is a mistake of the program, not of the user.
+    /// If no such parameter is declared with this type, which is a programming error.
     pub fn bool(&self, name: &str) -> bool {
         self.get(name)
             .as_bool()
-            .unwrap_or_else(|| wrong(name, "a boolean"))
+            .unwrap_or_else(|| panic_wrong_type(name, "a boolean"))
     }
 
-    /// A declared whole number.
+    /// The value of an integer parameter.
     ///
     /// # Panics
-    /// If it was not declared as one.
+    /// If no such parameter is declared with this type.
     pub fn int(&self, name: &str) -> u64 {
         self.get(name)
             .as_u64()
-            .unwrap_or_else(|| wrong(name, "an integer"))
+            .unwrap_or_else(|| panic_wrong_type(name, "an integer"))
     }
 
-    /// A declared ratio.
+    /// The value of a ratio parameter.
     ///
     /// # Panics
-    /// If it was not declared as one.
+    /// If no such parameter is declared with this type.
     pub fn ratio(&self, name: &str) -> f64 {
         self.get(name)
             .as_f64()
-            .unwrap_or_else(|| wrong(name, "a ratio"))
+            .unwrap_or_else(|| panic_wrong_type(name, "a ratio"))
     }
 
-    /// A declared duration in nanoseconds.
+    /// The value of a duration parameter, in nanoseconds.
     ///
     /// # Panics
-    /// If it was not declared as one.
+    /// If no such parameter is declared with this type.
     pub fn duration_ns(&self, name: &str) -> u64 {
         let text = self.text(name);
-        parse_duration(text).unwrap_or_else(|_| wrong(name, "a duration"))
+        parse_duration(text).unwrap_or_else(|_| panic_wrong_type(name, "a duration"))
     }
 
-    /// A declared duration in whole milliseconds.
+    /// The value of a duration parameter, in whole milliseconds.
     ///
     /// # Panics
-    /// If it was not declared as one.
+    /// If no such parameter is declared with this type.
     pub fn duration_ms(&self, name: &str) -> u64 {
         self.duration_ns(name) / 1_000_000
     }
 
-    /// A declared choice or text.
+    /// The value of a choice or string parameter.
     ///
     /// # Panics
-    /// If it was not declared as one.
+    /// If no such parameter is declared with this type.
     pub fn text(&self, name: &str) -> &str {
         self.get(name)
             .as_str()
-            .unwrap_or_else(|| wrong(name, "a string"))
+            .unwrap_or_else(|| panic_wrong_type(name, "a string"))
     }
 
     fn get(&self, name: &str) -> &Value {
@@ -194,29 +194,29 @@ impl FromIterator<(String, Value)> for Params {
     }
 }
 
-const WHOLE: &str = "an integer";
+const INTEGER: &str = "an integer";
 const NUMBER: &str = "a number";
 const DURATION: &str = "a duration, such as \"1s\" or \"250ms\"";
 const TEXT: &str = "a string";
 
-/// What a value is, in words.
-fn kind_of(value: &Value) -> &'static str {
+/// A description of a value's type, for error messages.
+fn describe_type(value: &Value) -> &'static str {
     match value {
         Value::Bool(_) => "true or false",
         Value::Number(number) if number.is_f64() => NUMBER,
-        Value::Number(_) => WHOLE,
+        Value::Number(_) => INTEGER,
         Value::String(text) if parse_duration(text).is_ok() => DURATION,
         Value::String(_) => TEXT,
         _ => "a single value",
     }
 }
 
-fn wrong<T>(name: &str, what: &str) -> T {
+fn panic_wrong_type<T>(name: &str, what: &str) -> T {
     panic!("parameter `{name}` is not declared as {what}")
 }
 
 impl Param {
-    /// The value that it has when none is given.
+    /// The default value.
     pub fn default(&self) -> Value {
         match self.kind {
             ParamKind::Bool(default) => Value::from(default),
@@ -227,7 +227,7 @@ impl Param {
         }
     }
 
-    /// What it takes, in words.
+    /// A description of the accepted values, for error messages and docs.
     pub fn expects(&self) -> String {
         match self.kind {
             ParamKind::Bool(_) => "true or false".to_owned(),
@@ -241,10 +241,10 @@ impl Param {
         }
     }
 
-    /// Checks a value that was given.
+    /// Validates a value for this parameter.
     ///
     /// # Errors
-    /// [`Error::Value`] for one of the wrong form, or out of bounds.
+    /// [`Error::Value`] if the value has the wrong type or is out of bounds.
     pub fn check(&self, value: &Value) -> Result<Value, Error> {
         let fits = match self.kind {
             ParamKind::Bool(_) => value.is_boolean(),
@@ -257,7 +257,7 @@ impl Param {
             ParamKind::Duration { least, most, .. } => match value.as_str().map(parse_duration) {
                 None => false,
                 Some(given) => {
-                    let given = given.map_err(|error| self.refuse(error.to_string()))?;
+                    let given = given.map_err(|error| self.value_error(error.to_string()))?;
                     (parse_duration(least)?..=parse_duration(most)?).contains(&given)
                 }
             },
@@ -267,10 +267,10 @@ impl Param {
         if fits {
             return Ok(value.clone());
         }
-        Err(self.refuse(value.to_string()))
+        Err(self.value_error(value.to_string()))
     }
 
-    fn refuse(&self, found: String) -> Error {
+    fn value_error(&self, found: String) -> Error {
         Error::Value {
             name: self.name.to_owned(),
             expected: self.expects(),
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_fill_what_is_not_given() {
+    fn omitted_parameters_get_their_defaults() {
         let params = resolve(json!({"holder": "fenced", "keys": 7})).unwrap();
         assert_eq!(params.duration_ms("ttl"), 3000);
         assert_eq!(params.text("holder"), "fenced");
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_default_says_what_a_parameter_takes() {
+    fn a_default_determines_the_accepted_type() {
         let of =
             |value: Value| -> Params { value.as_object().unwrap().clone().into_iter().collect() };
         let defaults =
@@ -342,7 +342,7 @@ mod tests {
             (taken.text("user"), taken.duration_ms("ttl")),
             ("2s", 300_000)
         );
-        for (given, says) in [
+        for (given, expected) in [
             (json!({"tll": "3s"}), "did you mean `ttl`?"),
             (json!({"ttl": "soon"}), "expected a duration"),
             (json!({"port": 0.5}), "expected an integer, found 0.5"),
@@ -350,13 +350,13 @@ mod tests {
             (json!({"user": ["a"]}), "expected a string"),
         ] {
             let error = like(given).unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn what_is_not_declared_or_does_not_fit_is_refused() {
-        for (given, says) in [
+    fn unknown_names_and_invalid_values_are_rejected() {
+        for (given, expected) in [
             (json!({"tll": "3s"}), "did you mean `ttl`?"),
             (json!({"ttl": 3}), "expected a duration"),
             (json!({"ttl": "3"}), "unit is missing"),
@@ -371,7 +371,7 @@ mod tests {
             let error = resolve(given.clone())
                 .expect_err(&given.to_string())
                 .to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -7,25 +7,25 @@ use std::path::Path;
 
 use crate::did_you_mean;
 
-/// A mistake in a suite, or in the description of a system.
+/// An error in a suite or a system definition.
 #[derive(Debug, Clone)]
 pub struct SpecError {
-    /// The file as it was named.
+    /// The file's path, as given.
     pub path: String,
-    /// Its text.
+    /// The file's text.
     pub source: String,
-    /// The bytes that are wrong; empty where the whole file is meant.
+    /// The offending byte range; empty if the error concerns the whole file.
     pub span: Range<usize>,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
-    /// What to do about it.
+    /// Advice on fixing the error.
     pub help: Option<String>,
     /// Whether the spec is well-formed but selects nothing.
     pub selects_nothing: bool,
 }
 
 impl SpecError {
-    /// A mistake at a place of a file.
+    /// Creates an error for a byte range of a file.
     pub fn at(
         path: &str,
         source: &str,
@@ -42,7 +42,7 @@ impl SpecError {
         }
     }
 
-    /// A file that cannot be read.
+    /// Creates the error for an unreadable file.
     pub fn unreadable(path: &Path, error: &io::Error) -> SpecError {
         let why = match error.kind() {
             io::ErrorKind::NotFound => "no such file".to_owned(),
@@ -52,7 +52,7 @@ impl SpecError {
         SpecError::at(&path.display().to_string(), "", 0..0, why)
     }
 
-    /// What a reader of TOML says, with a suggestion where a key is unknown.
+    /// Wraps a TOML parser's error, with a suggestion for an unknown key or an unquoted string.
     pub fn grammar(
         path: &str,
         source: &str,
@@ -78,19 +78,19 @@ impl SpecError {
         error
     }
 
-    /// The same with what to do about it.
+    /// Adds advice on fixing the error.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> SpecError {
         self.help = Some(help.into());
         self
     }
 
-    /// The file and what is wrong with it, where no place is meant.
+    /// Formats the error as `path: message`, without a line or column.
     pub fn in_words(&self) -> String {
         format!("{}: {}", self.path, self.message)
     }
 
-    /// One-based line and column of the place.
+    /// The one-based line and column at which the span starts.
     pub fn place(&self) -> (usize, usize) {
         let before = &self.source[..self.span.start.min(self.source.len())];
         let line = before.matches('\n').count() + 1;

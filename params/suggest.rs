@@ -1,6 +1,6 @@
 //! "Did you mean" suggestions for misspelled names.
 
-/// The closest of some names, if one is close enough to have been meant.
+/// The name in `names` with the smallest edit distance, if it is close enough to be a typo.
 pub fn closest<'a>(name: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     names
         .into_iter()
@@ -10,18 +10,17 @@ pub fn closest<'a>(name: &str, names: impl IntoIterator<Item = &'a str>) -> Opti
         .map(|(_, candidate)| candidate)
 }
 
-/// Asks whether the [`closest`] of some names was meant: for a line of its own.
+/// A standalone "did you mean" line for the [`closest`] name, if there is one.
 pub fn did_you_mean<'a>(name: &str, names: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    closest(name, names).map(ask)
+    closest(name, names).map(format_suggestion)
 }
 
-/// The same question at the end of a message, about a name that was found before; nothing without
-/// one.
+/// A "; did you mean" suffix for a message; empty without a suggestion.
 pub fn hint(suggestion: Option<&str>) -> String {
-    suggestion.map_or_else(String::new, |name| format!("; {}", ask(name)))
+    suggestion.map_or_else(String::new, |name| format!("; {}", format_suggestion(name)))
 }
 
-fn ask(name: &str) -> String {
+fn format_suggestion(name: &str) -> String {
     format!("did you mean `{name}`?")
 }
 
@@ -30,13 +29,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn typing_errors_are_recognised_and_strangers_are_not() {
+    fn typos_get_a_suggestion_and_unrelated_names_do_not() {
         let names = ["freeze", "kill", "cut"];
         assert_eq!(closest("freze", names), Some("freeze"));
         assert_eq!(closest("klil", names), Some("kill"));
         assert_eq!(did_you_mean("explode", names), None);
-        let asked = did_you_mean("freze", names);
-        assert_eq!(asked.as_deref(), Some("did you mean `freeze`?"));
+        let suggestion = did_you_mean("freze", names);
+        assert_eq!(suggestion.as_deref(), Some("did you mean `freeze`?"));
         assert_eq!(hint(Some("cut")), "; did you mean `cut`?");
     }
 }

@@ -3,7 +3,7 @@
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::RngCore;
 
-/// A sequence of random decisions; [`Seed::dice`](crate::Seed::dice) makes it.
+/// A random stream for fault plans, created by [`Seed::dice`](crate::Seed::dice).
 #[derive(Debug)]
 pub struct Dice(ChaCha8Rng);
 
@@ -12,38 +12,38 @@ impl Dice {
         Dice(bits)
     }
 
-    /// A number below `bound`, each equally likely; 0 when `bound` is 0.
+    /// A uniformly random number below `bound`; 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 {
             return 0;
         }
-        // Values from the last, incomplete round would make small numbers likelier.
-        let rounds = u64::MAX / bound * bound;
+        // Reject the values above the last multiple of `bound`, which would bias the result.
+        let limit = u64::MAX / bound * bound;
         loop {
             let drawn = self.0.next_u64();
-            if drawn < rounds {
+            if drawn < limit {
                 return drawn % bound;
             }
         }
     }
 
-    /// A number from `low` to `high`, both included.
+    /// A uniformly random number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// One of some things; `None` if there is none.
-    pub fn pick<'a, T>(&mut self, things: &'a [T]) -> Option<&'a T> {
-        things.get(self.below(things.len() as u64) as usize)
+    /// A random element; `None` if the slice is empty.
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        items.get(self.below(items.len() as u64) as usize)
     }
 
-    /// The same things in a random order.
-    pub fn shuffled<T: Clone>(&mut self, things: &[T]) -> Vec<T> {
-        let mut things = things.to_vec();
-        for last in (1..things.len()).rev() {
-            things.swap(last, self.below(last as u64 + 1) as usize);
+    /// A copy of the slice in random order.
+    pub fn shuffled<T: Clone>(&mut self, items: &[T]) -> Vec<T> {
+        let mut items = items.to_vec();
+        for last in (1..items.len()).rev() {
+            items.swap(last, self.below(last as u64 + 1) as usize);
         }
-        things
+        items
     }
 }
 
@@ -60,14 +60,14 @@ mod tests {
     }
 
     #[test]
-    fn names_are_streams_of_their_own() {
+    fn different_names_give_different_streams() {
         let draw = |name| Seed::new(7).dice(name).below(u64::MAX);
         assert_eq!(draw("a"), draw("a"));
         assert_ne!(draw("a"), draw("b"));
     }
 
     #[test]
-    fn every_value_is_reached_and_none_beyond() {
+    fn draws_cover_exactly_the_range() {
         let mut dice = Seed::new(1).dice("range");
         let mut seen = [0; 5];
         for _ in 0..1000 {

@@ -27,7 +27,7 @@ use sha2::{Digest, Sha256};
 
 pub use dice::Dice;
 
-/// Where a stream begins.
+/// The seed of a random stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed(u64);
 
@@ -36,23 +36,23 @@ pub struct Seed(u64);
 pub struct Random(ChaCha8Rng);
 
 impl Seed {
-    /// The seed of a run or of a part of it.
+    /// Creates a seed from its number.
     pub fn new(seed: u64) -> Seed {
         Seed(seed)
     }
 
-    /// A seed that nobody chose.
+    /// A new random seed.
     pub fn fresh() -> Seed {
-        // 53 bits, so that it survives any JSON reader, and TOML's signed integers.
+        // 53 bits, so that every JSON reader and TOML's signed integers represent it exactly.
         Seed(RandomState::new().build_hasher().finish() >> 11)
     }
 
-    /// The number that it is written as.
+    /// The seed as a number.
     pub fn number(self) -> u64 {
         self.0
     }
 
-    /// The seed of a part of a run that is given away as a number: the plan, the workload, a
+    /// Derives the seed of a component that receives it as a number: the plan, the workload or a
     /// client.
     #[must_use]
     pub fn part(self, name: &str) -> Seed {
@@ -65,32 +65,32 @@ impl Seed {
         Seed(u64::from_le_bytes(number))
     }
 
-    /// The seed of the part with this name.
+    /// Derives an independent seed from a name.
     #[must_use]
     pub fn named(self, name: &str) -> Seed {
         // Mixed so that neighbouring names and seeds are far apart.
-        Seed(scramble(scramble(self.0) ^ fnv1a(name)))
+        Seed(splitmix64(splitmix64(self.0) ^ fnv1a(name)))
     }
 
-    /// The seed of the part at this position.
+    /// Derives an independent seed from an index.
     #[must_use]
     pub fn at(self, position: usize) -> Seed {
-        Seed(scramble(
-            scramble(self.0).wrapping_add((position as u64).wrapping_add(1)),
+        Seed(splitmix64(
+            splitmix64(self.0).wrapping_add((position as u64).wrapping_add(1)),
         ))
     }
 
-    /// The stream that begins here.
+    /// The random stream of this seed.
     pub fn stream(self) -> Random {
         let mut key = [0; 32];
         for (word, bytes) in (1..).zip(key.chunks_exact_mut(8)) {
-            let word = scramble(self.0.wrapping_add(GOLDEN.wrapping_mul(word)));
+            let word = splitmix64(self.0.wrapping_add(GOLDEN.wrapping_mul(word)));
             bytes.copy_from_slice(&word.to_le_bytes());
         }
         Random(ChaCha8Rng::from_seed(key))
     }
 
-    /// The decisions of a plan that belong to this name.
+    /// The named random stream for a fault plan.
     pub fn dice(self, name: &str) -> Dice {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&self.0.to_le_bytes());
@@ -100,7 +100,7 @@ impl Seed {
     }
 }
 
-/// A hash that is the same in every version.
+/// The 64-bit FNV-1a hash, which is stable across versions.
 fn fnv1a(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
@@ -110,7 +110,7 @@ fn fnv1a(text: &str) -> u64 {
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The finalizer of SplitMix64 (Steele, Lea, Flood 2014): a bijection without visible structure.
-fn scramble(word: u64) -> u64 {
+fn splitmix64(word: u64) -> u64 {
     let word = word.wrapping_add(GOLDEN);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -118,8 +118,7 @@ fn scramble(word: u64) -> u64 {
 }
 
 impl Random {
-    /// A number below `bound`, each as likely as the others up to one part in 2^64 / `bound`.
-    /// Below 0 there is only 0.
+    /// A random number below `bound`, uniform up to a bias of `bound` / 2^64; 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.0.next_u64()) * u128::from(bound)) >> 64) as u64
     }
@@ -129,13 +128,13 @@ impl Random {
         self.unit() < probability
     }
 
-    /// A number from 0 to just below 1.
+    /// A uniformly random number in `0.0..1.0`.
     pub fn unit(&mut self) -> f64 {
         // 53 bits fit a float exactly, and so does the division by a power of two.
         (self.0.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// A number with this mean, each from 0 to just below twice the mean as likely.
+    /// A uniformly random number in `0..2 * mean`.
     pub fn uniform(&mut self, mean: u64) -> u64 {
         self.below(mean.saturating_mul(2))
     }
@@ -188,20 +187,20 @@ mod tests {
     const GOLDEN_HEADS: [bool; 8] = [false, false, false, false, false, false, true, false];
 
     #[test]
-    fn the_parts_of_a_run_are_pinned() {
+    fn component_seeds_are_pinned() {
         assert_eq!(Seed::new(7).part("plan").number(), 0x324e_81eb_1e3f_8d02);
         assert_ne!(Seed::new(7).part("plan"), Seed::new(7).part("switch"));
         assert_ne!(Seed::new(7).part("plan"), Seed::new(8).part("plan"));
     }
 
     #[test]
-    fn a_fresh_seed_can_be_written_down() {
+    fn fresh_seeds_differ_and_fit_in_53_bits() {
         assert!(Seed::fresh().number() < 1 << 53);
         assert_ne!(Seed::fresh(), Seed::fresh());
     }
 
     #[test]
-    fn parts_have_streams_of_their_own() {
+    fn derived_seeds_give_different_streams() {
         let seed = Seed::new(1);
         let parts = [
             seed,
@@ -221,14 +220,14 @@ mod tests {
     }
 
     #[test]
-    fn spacings_have_the_mean_and_spread_that_they_promise() {
+    fn distributions_have_the_expected_mean_and_spread() {
         let mut random = Seed::new(5).stream();
         let n = 200_000;
         let mean = 1_000_000;
         let gaps: Vec<u64> = (0..n).map(|_| random.exponential(mean)).collect();
         let average = gaps.iter().sum::<u64>() / n;
         assert!(average.abs_diff(mean) < mean / 100, "{average}");
-        // A share of 1/e is longer than the mean, and of 1/e^3 longer than three times the mean.
+        // A fraction 1/e of the gaps exceeds the mean, and 1/e^3 exceeds three times the mean.
         let longer = |than: u64| gaps.iter().filter(|&&gap| gap > than).count() as f64 / n as f64;
         assert!((longer(mean) - (-1.0_f64).exp()).abs() < 0.01);
         assert!((longer(3 * mean) - (-3.0_f64).exp()).abs() < 0.005);
