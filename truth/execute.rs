@@ -35,7 +35,7 @@ pub struct Runner {
 
 impl Runner {
     /// Why a real system cannot be used here, if it cannot.
-    pub async fn lacks(&self, testbed: &Testbed) -> Option<String> {
+    pub async fn probe_error(&self, testbed: &Testbed) -> Option<String> {
         let (system, schism) = (testbed.system(), self.schism.display().to_string());
         let found = system.look(system.defaults(), &schism, TIMEOUT, &systems::look::here);
         found.await.err().map(|error| error.to_string())
@@ -48,7 +48,7 @@ impl Runner {
             case,
             ..Report::default()
         };
-        if let Err(error) = self.fill(&mut report).await {
+        if let Err(error) = self.run_into_report(&mut report).await {
             report.findings.push(match error.is::<Elapsed>() {
                 true => (Kind::HarnessFailed, format!("timed out after {TIMEOUT:?}")),
                 false => (Kind::Broken, error.to_string()),
@@ -57,7 +57,7 @@ impl Runner {
         report
     }
 
-    async fn fill(&self, report: &mut Report) -> Result<()> {
+    async fn run_into_report(&self, report: &mut Report) -> Result<()> {
         let (case, dir) = (&report.case, &report.dir);
         write_suite(case, dir)?;
         let seed = (FIRST_RUN_SEED + case.seed).to_string();
@@ -65,14 +65,14 @@ impl Runner {
             true => &["plan", SUITE_FILE],
             false => &["run", SUITE_FILE, "--keep-data", "--seed", &seed],
         };
-        let (exit, output) = self.schism(dir, args).await?;
+        let (exit, output) = self.run_schism(dir, args).await?;
         report.exit = Some(exit);
         let result = report::results::read_result(&dir.join(RUN))?;
         report.sentence = match &result {
             Some(result) => result.sentence.clone(),
             None => output.lines().next().unwrap_or_default().to_owned(),
         };
-        if let Some(kind) = oracle::without_verdict(exit) {
+        if let Some(kind) = oracle::non_verdict_finding(exit) {
             report.findings.push((kind, report.sentence.clone()));
         } else if !self.dry_run {
             let result = result.ok_or("the run left no result.json")?;
@@ -81,7 +81,7 @@ impl Runner {
                 toml::from_str(&fs::read_to_string(dir.join(RUN).join("plan.toml"))?)?;
             let claims = Claims {
                 exit,
-                check_exit: self.schism(dir, &["check", RUN]).await?.0,
+                check_exit: self.run_schism(dir, &["check", RUN]).await?.0,
                 plan: plan["cell"][0].clone(),
                 properties: result.properties,
                 faults: result.faults,
@@ -95,7 +95,7 @@ impl Runner {
     }
 
     /// Returns the exit code and the output of a subcommand, which is also saved in `dir`.
-    async fn schism(&self, dir: &Path, args: &[&str]) -> Result<(i32, String)> {
+    async fn run_schism(&self, dir: &Path, args: &[&str]) -> Result<(i32, String)> {
         let path = dir.join(format!("{}.txt", args[0]));
         let output = File::create(&path)?;
         #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]

@@ -81,35 +81,35 @@ pub fn case(seed: u64) -> Case {
     let dice = |part| Seed::new(seed).dice(part);
     let mut case = Case {
         seed,
-        cell: workload(&mut dice("workload")),
+        cell: draw_workload(&mut dice("workload")),
         files: Vec::new(),
     };
-    let only_fault = testbed(&mut dice("testbed"), &mut case);
+    let only_fault = draw_testbed(&mut dice("testbed"), &mut case);
     if !case.testbed().is_real() {
-        conclave_params(&mut dice("system"), &mut case);
+        draw_conclave_params(&mut dice("system"), &mut case);
     }
-    resource(&mut dice("resource"), &mut case);
-    settings(&mut dice("settings"), &mut case);
+    draw_resource(&mut dice("resource"), &mut case);
+    draw_settings(&mut dice("settings"), &mut case);
     plan::add(&mut dice("plan"), &mut case, only_fault);
-    assertions(&mut dice("assertions"), &mut case);
-    coverage(&mut dice("coverage"), &mut case);
+    draw_assertions(&mut dice("assertions"), &mut case);
+    draw_coverage(&mut dice("coverage"), &mut case);
     case.files = layout::files(&mut dice("layout"), &case.cell);
     case
 }
 
 /// The faults that the local backend can inject.
-fn faults() -> impl Iterator<Item = &'static dyn Fault> {
+fn injectable_faults() -> impl Iterator<Item = &'static dyn Fault> {
     let all = nemeses::FAULTS.iter().copied();
     all.filter(|fault| !is_excluded(&format!("faults.{}", fault.name())))
 }
 
-fn defaults(workload: &dyn Workload) -> Params {
+fn default_params(workload: &dyn Workload) -> Params {
     Params::resolve(workload.params(), []).expect("defaults are valid")
 }
 
 /// The parameters of a workload that suites set.
-fn varied(workload: &dyn Workload) -> Vec<Param> {
-    let declaration = workload.declaration(&defaults(workload));
+fn varied_params(workload: &dyn Workload) -> Vec<Param> {
+    let declaration = workload.declaration(&default_params(workload));
     let tunable = declaration.unwrap_or_default().tunable;
     let mut params = workload.params().to_vec();
     params.retain(|param| tunable.contains(&param.name) || VARIED.contains(&param.name));
@@ -117,20 +117,20 @@ fn varied(workload: &dyn Workload) -> Vec<Param> {
 }
 
 fn has_holders(workload: &dyn Workload) -> bool {
-    workload.vault(&defaults(workload)).is_some()
+    workload.vault(&default_params(workload)).is_some()
 }
 
-fn workload(dice: &mut Dice) -> Value {
+fn draw_workload(dice: &mut Dice) -> Value {
     // Only lock workloads have a record of accepted writes, so they get a large share.
     let locks = dice.percent(45);
     let mut candidates = workloads::driven().collect::<Vec<_>>();
     candidates.retain(|workload| has_holders(*workload) == locks);
     let workload = dice.one_of(&candidates);
-    let varied = varied(workload);
-    let has = |name| varied.iter().any(|param| param.name == name);
-    let on_conclave = CONCLAVE.runs(workload, &defaults(workload));
+    let varied_params = varied_params(workload);
+    let has = |name| varied_params.iter().any(|param| param.name == name);
+    let on_conclave = CONCLAVE.supports_workload(workload, &default_params(workload));
     let given = dice.until_valid(|dice| {
-        let mut given = values::some_of(dice, &varied, 15);
+        let mut given = values::draw_params(dice, &varied_params, 15);
         if has("holder") && dice.percent(80) {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
         }
@@ -159,7 +159,7 @@ fn workload(dice: &mut Dice) -> Value {
         let clients = workload.placement(&params).client_nodes as u64;
         let has_rivals = clients > given["keys"].as_u64().unwrap_or(1);
         // Real systems have known bugs in the optional functions that conclave lacks.
-        let needs_more = on_conclave && !CONCLAVE.runs(workload, &params);
+        let needs_more = on_conclave && !CONCLAVE.supports_workload(workload, &params);
         ((has_rivals || !locks) && !needs_more).then_some(given)
     });
     let mut cell = json!({"workload": workload.name()});
@@ -171,19 +171,23 @@ fn workload(dice: &mut Dice) -> Value {
 
 /// Chooses the system: conclave, unless it lacks the workload or a fault that is drawn here. Such
 /// a fault is returned.
-fn testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
+fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
     let (workload, params) = case.workload();
     let has_leases = case.has_resource();
-    let real = || REAL.iter().filter(|real| real.runs(workload, &params));
-    let lacking: Vec<_> = faults()
-        .filter(|&fault| !CONCLAVE.takes(fault, has_leases))
-        .filter(|&fault| real().any(|real| real.takes(fault, has_leases)))
+    let real = || {
+        REAL.iter()
+            .filter(|real| real.supports_workload(workload, &params))
+    };
+    let lacking: Vec<_> = injectable_faults()
+        .filter(|&fault| !CONCLAVE.tolerates_fault(fault, has_leases))
+        .filter(|&fault| real().any(|real| real.tolerates_fault(fault, has_leases)))
         .collect();
     let fault = dice.pick(&lacking).copied().filter(|_| dice.percent(6));
-    let testbed: &Testbed = if fault.is_none() && CONCLAVE.runs(workload, &params) {
+    let testbed: &Testbed = if fault.is_none() && CONCLAVE.supports_workload(workload, &params) {
         CONCLAVE
     } else {
-        let fitting = real().filter(|real| fault.is_none_or(|fault| real.takes(fault, has_leases)));
+        let fitting =
+            real().filter(|real| fault.is_none_or(|fault| real.tolerates_fault(fault, has_leases)));
         let fitting: Vec<_> = fitting.collect();
         dice.pick(&fitting)
             .copied()
@@ -196,14 +200,14 @@ fn testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
     fault
 }
 
-fn conclave_params(dice: &mut Dice, case: &mut Case) {
+fn draw_conclave_params(dice: &mut Dice, case: &mut Case) {
     let conclave = CONCLAVE.system();
     let mut bugs = Vec::new();
     for (name, default) in conclave.defaults().iter() {
         if SWITCHES.iter().any(|switch| switch.flag == name) {
             bugs.push(name);
         } else if dice.percent(12) {
-            case.cell["system-params"][name] = values::near(dice, name, default);
+            case.cell["system-params"][name] = values::draw_near_default(dice, name, default);
         }
     }
     if dice.percent(25) {
@@ -214,20 +218,20 @@ fn conclave_params(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn resource(dice: &mut Dice, case: &mut Case) {
+fn draw_resource(dice: &mut Dice, case: &mut Case) {
     if !case.workload_param("holder").is_null() {
         if dice.percent(15) {
             case.cell["resource"] = "vault".into();
         }
         for (name, default) in systems::VAULT.defaults().iter() {
             if dice.percent(12) {
-                case.cell["resource-params"][name] = values::near(dice, name, default);
+                case.cell["resource-params"][name] = values::draw_near_default(dice, name, default);
             }
         }
     }
 }
 
-fn settings(dice: &mut Dice, case: &mut Case) {
+fn draw_settings(dice: &mut Dice, case: &mut Case) {
     for (key, percent, choices) in [
         ("nodes", 22, json!([1, 2, 3, 4, 5, 5, 5, 7])),
         ("backend", 8, json!(["local"])),
@@ -254,7 +258,7 @@ fn settings(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn assertions(dice: &mut Dice, case: &mut Case) {
+fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let find = |name| checkers::find(name).expect("workloads name registered checkers");
     let mut names = case.asserted();
     // Naming or configuring a checker that a system cannot decide is inconclusive by design.
@@ -291,7 +295,7 @@ fn assertions(dice: &mut Dice, case: &mut Case) {
     }
 }
 
-fn coverage(dice: &mut Dice, case: &mut Case) {
+fn draw_coverage(dice: &mut Dice, case: &mut Case) {
     let (workload, params) = case.workload();
     let rate = case.cell["workload-params"]["rate"].as_u64();
     if rate.is_some_and(|rate| rate <= 10) {

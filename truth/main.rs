@@ -61,17 +61,19 @@ struct Options {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    campaign(&Options::parse()).await.unwrap_or_else(|error| {
-        eprintln!("error: {error}");
-        ExitCode::from(2)
-    })
+    run_campaign(&Options::parse())
+        .await
+        .unwrap_or_else(|error| {
+            eprintln!("error: {error}");
+            ExitCode::from(2)
+        })
 }
 
 /// The cases to run, and those that are left out because their system is not installed.
-async fn select(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
+async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
     let mut missing = Vec::new();
     for testbed in testbed::REAL.iter().filter(|_| !options.dry_run) {
-        if let Some(why) = runner.lacks(testbed).await {
+        if let Some(why) = runner.probe_error(testbed).await {
             println!("leaving out {}: {why}", testbed.name);
             missing.push(testbed);
         }
@@ -90,7 +92,7 @@ async fn select(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
     (cases, left_out)
 }
 
-async fn campaign(options: &Options) -> Result<ExitCode> {
+async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let out = std::path::absolute(&options.out)?;
     fs::create_dir_all(&out).map_err(|error| format!("--out {}: {error}", out.display()))?;
     // A private copy survives a rebuild during the campaign, and has the process name that the
@@ -106,7 +108,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
         out,
         dry_run: options.dry_run,
     };
-    let (cases, left_out) = select(options, &runner).await;
+    let (cases, left_out) = select_cases(options, &runner).await;
     let mut running = stream::iter(cases)
         .map(|case| runner.run(case))
         .buffer_unordered(options.jobs.get());

@@ -79,7 +79,7 @@ impl fmt::Display for Kind {
 pub type Finding = (Kind, String);
 
 /// The finding for an exit code that is not a verdict.
-pub fn without_verdict(exit: i32) -> Option<Kind> {
+pub fn non_verdict_finding(exit: i32) -> Option<Kind> {
     match exit {
         0 | 1 | 3 => None,
         2 | 5 => Some(Kind::Refused),
@@ -104,7 +104,7 @@ pub fn judge(case: &Case, claims: &Claims, truth: &Truth) -> Vec<Finding> {
             case.asserted()
                 .into_iter()
                 .filter(|name| !is_waived(name, case, claims))
-                .filter_map(|name| not_run(name, claims)),
+                .filter_map(|name| checker_not_run(name, claims)),
         );
     }
     if claims.exit == 1 {
@@ -135,7 +135,7 @@ impl Truth {
     }
 }
 
-fn not_run(name: &str, claims: &Claims) -> Option<Finding> {
+fn checker_not_run(name: &str, claims: &Claims) -> Option<Finding> {
     let why = match claims
         .properties
         .iter()
@@ -194,7 +194,7 @@ fn ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding>
             // Aliases may be resolved; `not_run` covers the effect.
             "asserts" => true,
             "random-faults" => list(&plan["faults"]).len() > list(&cell["faults"]).len(),
-            _ => contains(&plan[&key], &written),
+            _ => matches_written(&plan[&key], &written),
         };
         let detail = format!("`{key}` is {written}, but {} in plan.toml", plan[&key]);
         (!honoured).then_some((Kind::SettingIgnored, detail))
@@ -202,14 +202,16 @@ fn ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding>
 }
 
 /// Whether `planned` is `written` with defaults filled in.
-fn contains(planned: &Value, written: &Value) -> bool {
+fn matches_written(planned: &Value, written: &Value) -> bool {
     match written {
         Value::Object(table) => {
-            (table.iter()).all(|(key, value)| key == "hit" || contains(&planned[key], value))
+            (table.iter()).all(|(key, value)| key == "hit" || matches_written(&planned[key], value))
         }
-        Value::Array(items) => {
-            (items.iter()).all(|item| list(planned).iter().any(|other| contains(other, item)))
-        }
+        Value::Array(items) => (items.iter()).all(|item| {
+            list(planned)
+                .iter()
+                .any(|other| matches_written(other, item))
+        }),
         // The documented short form.
         _ if written == "flapping" => planned == "flapping partial",
         _ => planned == written || millis(written).is_some_and(|ms| millis(planned) == Some(ms)),

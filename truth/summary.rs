@@ -83,10 +83,10 @@ impl Summary {
         failures
     }
 
-    fn findings(&self, wanted: impl Fn(&&Finding) -> bool) -> Vec<String> {
+    fn findings(&self, filter: impl Fn(&&Finding) -> bool) -> Vec<String> {
         let mut lines = Vec::new();
         for report in &self.reports {
-            for (kind, detail) in report.findings.iter().filter(&wanted) {
+            for (kind, detail) in report.findings.iter().filter(&filter) {
                 lines.push(format!("{}: {kind}: {detail}", report.dir.display()));
             }
         }
@@ -150,11 +150,14 @@ impl fmt::Display for Summary {
             self.inconclusive_percent()
         )?;
         let reasons = self.inconclusive();
-        write_groups(f, reasons.map(|one| (reason(&one.sentence), one.case.seed)))?;
-        let run = subjects(self.reports.iter().map(|report| &report.case));
+        write_groups(
+            f,
+            reasons.map(|one| (normalize_reason(&one.sentence), one.case.seed)),
+        )?;
+        let run = workload_and_fault_names(self.reports.iter().map(|report| &report.case));
         if !self.left_out.is_empty() {
             let systems = BTreeSet::from_iter(self.left_out.iter().map(|case| case.testbed().name));
-            let untested = &subjects(self.left_out.iter()) - &run;
+            let untested = &workload_and_fault_names(self.left_out.iter()) - &run;
             writeln!(
                 f,
                 "{} suites were left out, because {systems:?} are not installed; not tested: {untested:?}",
@@ -176,7 +179,7 @@ impl fmt::Display for Summary {
 }
 
 /// The workloads and the written faults of some cases.
-fn subjects<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeSet<&'a str> {
+fn workload_and_fault_names<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeSet<&'a str> {
     let names = cases.flat_map(|case| {
         let faults = list(&case.cell["faults"]).iter();
         faults
@@ -204,7 +207,7 @@ fn write_groups(
 }
 
 /// A sentence without the numbers and node names in which runs with the same reason differ.
-fn reason(sentence: &str) -> String {
+fn normalize_reason(sentence: &str) -> String {
     let words = sentence.split_whitespace();
     let words = words.map(|word| {
         if word.contains(char::is_numeric) {
@@ -219,7 +222,7 @@ fn reason(sentence: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::without_verdict;
+    use crate::oracle::non_verdict_finding;
 
     fn summary(exits: &[i32]) -> Summary {
         let reports = (0..).zip(exits).map(|(seed, &exit)| Report {
@@ -230,7 +233,9 @@ mod tests {
             },
             exit: Some(exit),
             sentence: format!("n{seed} did not recover."),
-            findings: Vec::from_iter(without_verdict(exit).map(|kind| (kind, "why".to_owned()))),
+            findings: Vec::from_iter(
+                non_verdict_finding(exit).map(|kind| (kind, "why".to_owned())),
+            ),
             ..Report::default()
         });
         Summary {
@@ -241,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_machine_fails_only_a_strict_campaign() {
+    fn a_slow_host_fails_only_a_strict_campaign() {
         let mut summary = summary(&[0, 3, 4]);
         assert!(summary.failures().is_empty());
         summary.strict = true;
@@ -256,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn false_positives_and_what_was_left_out_are_listed() {
+    fn false_positives_and_skipped_suites_are_listed() {
         let mut summary = summary(&[0, 1]);
         let finding = (Kind::FalsePositive, "crash".to_owned());
         summary.reports[1].findings.push(finding);

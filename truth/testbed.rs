@@ -75,14 +75,14 @@ impl Testbed {
     }
 
     /// Whether its client has the functions of a workload.
-    pub fn runs(&self, workload: &dyn Workload, params: &Params) -> bool {
+    pub fn supports_workload(&self, workload: &dyn Workload, params: &Params) -> bool {
         let needed = workload.functions(params).into_iter().map(|(f, _)| f);
         let has_resource = workload.vault(params).is_some();
         self.system().supports(needed, has_resource)
     }
 
     /// Whether a fault can be injected, and the system then still promises what is checked.
-    pub fn takes(&self, fault: &dyn Fault, has_leases: bool) -> bool {
+    pub fn tolerates_fault(&self, fault: &dyn Fault, has_leases: bool) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {
             Requirement::DataDir => self.syncs && system.data_dir().is_some(),

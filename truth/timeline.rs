@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_become_periods_on_the_clock_of_the_run() {
+    fn journal_entries_become_periods_in_run_time() {
         let killed = |service: &str, active| Change::Service {
             node: "n1".into(),
             service: service.into(),

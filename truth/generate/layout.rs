@@ -14,11 +14,11 @@ pub fn files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
     };
     let mut suite = match dice.below(4) {
         0 => {
-            let [defaults, own] = layers(dice, cell);
+            let [defaults, own] = split_into_layers(dice, cell);
             json!({"defaults": defaults, "cell": [named(own)]})
         }
         1 => {
-            let [defaults, row, column, own] = layers(dice, cell);
+            let [defaults, row, column, own] = split_into_layers(dice, cell);
             let matrix = json!([{"generated": row}, {"cell": column}]);
             let mut suite = json!({"defaults": defaults, "matrix": matrix});
             if own != json!({}) {
@@ -51,7 +51,7 @@ pub fn files(dice: &mut Dice, cell: &Value) -> Vec<(&'static str, Value)> {
 
 /// Splits a cell into layers, each of which overrides those before it. The first also gets values
 /// that a later one must override.
-fn layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
+fn split_into_layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
     let overridden = json!({
         "nodes": 9,
         "time-limit": "3s",
@@ -61,7 +61,7 @@ fn layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
         "ttl": "30s",
     });
     let mut layers = std::array::from_fn(|_| json!({}));
-    let mut place = |path: &[&str], value: Value| {
+    let mut assign = |path: &[&str], value: Value| {
         let mut set = |layer: usize, value| {
             let slot = path
                 .iter()
@@ -77,9 +77,9 @@ fn layers<const N: usize>(dice: &mut Dice, cell: &Value) -> [Value; N] {
     };
     for (key, value) in entries(cell) {
         if key.ends_with("-params") {
-            entries(&value).for_each(|(name, value)| place(&[&key, &name], value));
+            entries(&value).for_each(|(name, value)| assign(&[&key, &name], value));
         } else {
-            place(&[&key], value);
+            assign(&[&key], value);
         }
     }
     layers

@@ -56,9 +56,9 @@ struct Schedule {
 
 /// Adds `faults` or `random-faults`, and usually `time-limit`. With `only`, that is the only fault.
 pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
-    let mut cluster = Cluster::of(case);
+    let mut cluster = Cluster::from_case(case);
     // Raft survives the loss of one follower's data while the other servers are up to date.
-    let damaging: Vec<_> = super::faults()
+    let damaging: Vec<_> = super::injectable_faults()
         .filter(|fault| fault.damages_data())
         .collect();
     let may_damage = cluster.is_conclave && cluster.roster.servers.len() >= 3;
@@ -72,7 +72,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
     let default_limit = dice.percent(12);
     let mut schedule = Schedule::default();
     let limit_ms = if !cluster.is_single && cluster.roster.servers.len() >= 3 && dice.percent(18) {
-        case.cell["random-faults"] = random_faults(dice, &cluster);
+        case.cell["random-faults"] = draw_random_faults(dice, &cluster);
         // The first random fault lasts up to three times the system's longest timeout.
         let drawn = list(&case.cell["random-faults"]["faults"])
             .iter()
@@ -88,7 +88,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
         } else {
             SHORT_RUN_MS
         };
-        schedule = cluster.schedule(dice, room_ms);
+        schedule = cluster.draw_schedule(dice, room_ms);
         case.cell["faults"] = schedule.written.clone().into();
         if let Some(first) = case.cell["faults"][0].as_object_mut() {
             // The first fault begins at 2 s by default.
@@ -119,7 +119,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
     }
 }
 
-fn random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
+fn draw_random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
     let faults = dice.shuffled(&cluster.faults);
     let count = dice.between(1, 4) as usize;
     let names: Vec<&str> = faults
@@ -138,16 +138,18 @@ fn random_faults(dice: &mut Dice, cluster: &Cluster) -> Value {
 }
 
 impl Cluster {
-    fn of(case: &Case) -> Cluster {
+    fn from_case(case: &Case) -> Cluster {
         let (workload, params) = case.workload();
         let names = |prefix, count| (1..=count).map(|n| format!("{prefix}{n}")).collect();
         let (testbed, has_leases) = (case.testbed(), case.has_resource());
         let system = testbed.system();
         let system_params = system.params(entries(&case.cell["system-params"]));
         let timing = system.timing(&system_params.expect("generated parameters are valid"));
-        let mut faults: Vec<_> = super::faults().collect();
-        faults
-            .retain(|&fault| CONCLAVE.takes(fault, has_leases) && testbed.takes(fault, has_leases));
+        let mut faults: Vec<_> = super::injectable_faults().collect();
+        faults.retain(|&fault| {
+            CONCLAVE.tolerates_fault(fault, has_leases)
+                && testbed.tolerates_fault(fault, has_leases)
+        });
         // A correct system assumes that synced data survives.
         faults.retain(|fault| !fault.damages_data() || !case.bugs().is_empty());
         Cluster {
@@ -186,11 +188,11 @@ impl Cluster {
         self.longest_ms() + 2000
     }
 
-    fn schedule(&self, dice: &mut Dice, room_ms: u64) -> Schedule {
+    fn draw_schedule(&self, dice: &mut Dice, room_ms: u64) -> Schedule {
         let mut schedule = Schedule::default();
         let mut previous: Option<(u64, Effect)> = None;
         for _ in 0..dice.one_of(&[1, 1, 2, 2, 3]) {
-            let (mut written, planned) = dice.until_valid(|dice| self.fault(dice, room_ms));
+            let (mut written, planned) = dice.until_valid(|dice| self.draw_fault(dice, room_ms));
             let for_ms = planned.for_ns.map(|ns| ns / NS_PER_MS);
             let at_ms = match previous {
                 // etcd refuses to change its members during its first five seconds.
@@ -257,7 +259,7 @@ impl Cluster {
     }
 
     /// A fault and its target; `None` for its default target.
-    fn aim(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
+    fn draw_fault_and_target(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
         if self.is_single {
             let fault = self.faults[0];
             let target = dice.one_of(fault.random_targets());
@@ -292,8 +294,8 @@ impl Cluster {
     }
 
     /// One fault as it is written and as it resolves; `None` if the draw is not valid here.
-    fn fault(&self, dice: &mut Dice, room_ms: u64) -> Option<(Value, PlannedFault)> {
-        let (fault, target) = self.aim(dice);
+    fn draw_fault(&self, dice: &mut Dice, room_ms: u64) -> Option<(Value, PlannedFault)> {
+        let (fault, target) = self.draw_fault_and_target(dice);
         let mut written = json!({"at": "0s", "fault": fault.name()});
         if let Some(target) = target {
             written["target"] = target.into();
@@ -303,7 +305,7 @@ impl Cluster {
         }
         let mut declared = nemeses::declared(fault);
         declared.retain(|param| self.is_conclave || !matches!(param.kind, ParamKind::Text(_)));
-        let mut params = values::some_of(dice, &declared, 15);
+        let mut params = values::draw_params(dice, &declared, 15);
         if declared.iter().any(|param| param.name == "restart") && dice.percent(20) {
             params["restart"] = false.into();
         }

@@ -9,7 +9,7 @@ use crate::case::{millis, text};
 static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(case).collect());
 
 /// Every key of `docs/suites.md` and every parameter of the registries, as a dotted path.
-fn documented() -> BTreeSet<String> {
+fn documented_keys() -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let (mut section, mut in_keys) = ("", false);
     for line in include_str!("../../docs/suites.md").lines() {
@@ -34,7 +34,10 @@ fn documented() -> BTreeSet<String> {
         paths.insert(owner);
     };
     for workload in workloads::driven() {
-        add(format!("workloads.{}", workload.name()), &varied(workload));
+        add(
+            format!("workloads.{}", workload.name()),
+            &varied_params(workload),
+        );
     }
     for &fault in nemeses::FAULTS {
         add(
@@ -50,7 +53,7 @@ fn documented() -> BTreeSet<String> {
     paths
 }
 
-fn generated() -> BTreeSet<String> {
+fn generated_keys() -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let mut add = |owner: &str, table: &Value| {
         paths.extend(entries(table).map(|(key, _)| format!("{owner}.{key}")));
@@ -81,21 +84,27 @@ fn generated() -> BTreeSet<String> {
 
 #[test]
 fn every_documented_key_is_generated_or_excluded() {
-    let (documented, generated) = (documented(), generated());
-    let missing = documented.difference(&generated);
+    let (documented_keys, generated_keys) = (documented_keys(), generated_keys());
+    let missing = documented_keys.difference(&generated_keys);
     let missing: Vec<_> = missing.filter(|path| !is_excluded(path)).collect();
     for name in VARIED {
         let is_param = |path: &String| path.starts_with("workloads.") && path.ends_with(name);
-        assert!(documented.iter().any(is_param), "no workload has `{name}`");
+        assert!(
+            documented_keys.iter().any(is_param),
+            "no workload has `{name}`"
+        );
     }
     assert!(
         missing.is_empty(),
         "generate these, or add them to EXCLUDED with a reason: {missing:?}"
     );
     for (path, reason) in EXCLUDED {
-        assert!(documented.contains(*path), "{path} is no longer documented");
         assert!(
-            !generated.contains(*path),
+            documented_keys.contains(*path),
+            "{path} is no longer documented"
+        );
+        assert!(
+            !generated_keys.contains(*path),
             "{path} is generated, but {reason}"
         );
     }
@@ -107,7 +116,7 @@ fn a_campaign_contains_the_hard_cases() {
         .iter()
         .map(|case| case.cell.to_string())
         .collect();
-    for wanted in [
+    for fragment in [
         r#""for":"end""#,
         r#""restart":false"#,
         r#""target":"vault""#,
@@ -116,7 +125,7 @@ fn a_campaign_contains_the_hard_cases() {
         r#""asserts":["fencing""#,
         r#""fencing":false"#,
     ] {
-        assert!(cells.contains(wanted), "no suite has {wanted}");
+        assert!(cells.contains(fragment), "no suite has {fragment}");
     }
 }
 
@@ -140,7 +149,10 @@ fn a_campaign_of_correct_systems_has_every_workload_and_fault_and_is_short() {
     let all = CASES.iter().filter(|case| case.is_correct());
     let injected = all.flat_map(|case| list(&case.cell["faults"]));
     let injected: BTreeSet<&str> = injected.map(|fault| text(&fault["fault"])).collect();
-    assert_eq!(injected, faults().map(|fault| fault.name()).collect());
+    assert_eq!(
+        injected,
+        injectable_faults().map(|fault| fault.name()).collect()
+    );
     let limit_ms = |case: &&Case| millis(&case.cell["time-limit"]).unwrap_or(25_000);
     let mean_ms = campaign.iter().map(limit_ms).sum::<u64>() / 300;
     assert!(mean_ms <= 15_000, "{mean_ms}");

@@ -39,12 +39,12 @@ pub fn duration(ms: u64) -> Value {
 }
 
 /// A table that sets each of the parameters with the given probability.
-pub fn some_of(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
+pub fn draw_params(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
     let mut table = json!({});
     for param in declared {
         let value = match param.kind {
             ParamKind::Choice(words) => dice.one_of(words).into(),
-            _ => near(dice, param.name, &param.default()),
+            _ => draw_near_default(dice, param.name, &param.default()),
         };
         if dice.percent(percent) && value != "" && param.check(&value).is_ok() {
             table[param.name] = value;
@@ -54,7 +54,7 @@ pub fn some_of(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
 }
 
 /// A value for a parameter with this default: half or twice as much, unless it is listed here.
-pub fn near(dice: &mut Dice, name: &str, default: &Value) -> Value {
+pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value {
     let choices = match (name, default, millis(default)) {
         ("clients", ..) => json!([1, 2, 4, 5]),
         ("rate", ..) => json!([2, 10, 30, 60, 150]),

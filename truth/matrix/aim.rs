@@ -8,7 +8,7 @@ use crate::pairs::Defect;
 use crate::run::Case;
 
 /// The order for the defect of a case. `target` is what its fault hit, as in the ledger.
-pub fn order(case: &Case, history: &History, target: &str) -> Result<Order> {
+pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Order> {
     let profile = &case.pair.profile;
     let is_target = |node: &str| {
         let mut names = target.split(|c: char| !c.is_alphanumeric());

@@ -75,7 +75,7 @@ async fn main() -> ExitCode {
     let options = Options::parse();
     let result = match &options.command {
         Some(Command::Saboteur { dir }) => saboteur::serve(dir).await,
-        None => campaign(&options).await,
+        None => run_campaign(&options).await,
     };
     result.unwrap_or_else(|error| {
         eprintln!("error: {error}");
@@ -83,7 +83,7 @@ async fn main() -> ExitCode {
     })
 }
 
-async fn campaign(options: &Options) -> Result<ExitCode> {
+async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let mut matrix = Matrix::generate();
     if options.sample {
         matrix = matrix.sample();
@@ -103,7 +103,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
         out,
         seed: options.seed,
     };
-    let cases = cases(&matrix.pairs)?;
+    let cases = shuffled_cases(&matrix.pairs)?;
     let mut running = stream::iter(&cases)
         .map(|case| runner.run(case))
         .buffer_unordered(options.jobs.get());
@@ -111,7 +111,7 @@ async fn campaign(options: &Options) -> Result<ExitCode> {
     while let Some(report) = running.next().await {
         let (number, seconds) = (reports.len() + 1, report.took.as_secs());
         println!("[{number}/{}] {report}, {seconds} s", cases.len());
-        if !options.keep && report.is_right() {
+        if !options.keep && report.is_expected() {
             fs::remove_dir_all(&report.dir)?;
         }
         reports.push(report);
@@ -136,7 +136,7 @@ fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {
 
 /// The runs of the pairs and of the twins that they share. They are shuffled, because the runs of
 /// a busy workload would starve each other of CPU.
-fn cases(pairs: &[Pair]) -> Result<Vec<Case>> {
+fn shuffled_cases(pairs: &[Pair]) -> Result<Vec<Case>> {
     let mut twins = BTreeMap::new();
     let mut cases = Vec::new();
     for pair in pairs {

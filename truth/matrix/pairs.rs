@@ -54,7 +54,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    fn all_of(profile: &Profile) -> impl Iterator<Item = Defect> + use<> {
+    fn all_for(profile: &Profile) -> impl Iterator<Item = Defect> + use<> {
         let refusals = profile.kinds().into_iter().map(Defect::RefuseKind);
         refusals.chain([
             Defect::RefuseKey,
@@ -216,7 +216,7 @@ impl Matrix {
         let usual_fault = nemeses::find(USUAL_FAULT).expect("it is registered");
         for profile in workloads::WORKLOADS.iter().copied().map(Profile::of) {
             let traffic = profile.functions().next().map(|_| profile.traffic());
-            for defect in Defect::all_of(&profile) {
+            for defect in Defect::all_for(&profile) {
                 let reason = match &traffic {
                     Some(traffic) => defect.unobservable_in(&profile, traffic),
                     None => Some("it has no client for the saboteur to wrap"),

@@ -81,7 +81,7 @@ impl Runner {
             ..Report::default()
         };
         let clock = Clock::start();
-        if let Err(error) = self.fill(case, &mut report).await {
+        if let Err(error) = self.run_into_report(case, &mut report).await {
             report.exit = None;
             report.sentence = error.to_string();
         }
@@ -89,7 +89,7 @@ impl Runner {
         report
     }
 
-    async fn fill(&self, case: &Case, report: &mut Report) -> Result<()> {
+    async fn run_into_report(&self, case: &Case, report: &mut Report) -> Result<()> {
         let dir = &report.dir;
         self.write_files(case, dir)?;
         let output = File::create(dir.join("run.txt"))?;
@@ -106,7 +106,7 @@ impl Runner {
             status = tokio::time::timeout(TIMEOUT, schism.wait()) => {
                 status.map_err(|_| format!("timed out after {TIMEOUT:?}"))??
             }
-            Err(error) = sabotage(case, dir), if !case.is_twin => return Err(error),
+            Err(error) = inject_defect(case, dir), if !case.is_twin => return Err(error),
         };
         report.exit = Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
         report.effect = order::first_effect(dir);
@@ -130,7 +130,7 @@ impl Runner {
         let (system, name) = (case.testbed.system(), case.testbed.name);
         system.folder().write_to(&dir.join(name))?;
         let setup = Setup {
-            client: system.client_line(system.defaults(), &quoted(&self.schism))?,
+            client: system.client_line(system.defaults(), &shell_quote(&self.schism))?,
             workload: case.pair.profile.name().to_owned(),
             is_sharded: case.is_sharded(),
         };
@@ -138,7 +138,11 @@ impl Runner {
 
         let path = dir.join(name).join("system.toml");
         let mut definition: toml::Table = fs::read_to_string(&path)?.parse()?;
-        let client = format!("exec {} saboteur {}", quoted(&self.saboteur), quoted(dir));
+        let client = format!(
+            "exec {} saboteur {}",
+            shell_quote(&self.saboteur),
+            shell_quote(dir)
+        );
         definition.insert("client".to_owned(), client.into());
         for &(param, value) in case.testbed.params {
             let params = definition.entry("params");
@@ -164,25 +168,28 @@ impl Runner {
     }
 }
 
-fn quoted(path: &Path) -> String {
+fn shell_quote(path: &Path) -> String {
     systems::quote(&path.to_string_lossy())
 }
 
 /// Activates the defect at its moment, and ends an outage. It never returns if the fault does not
 /// get that far.
-async fn sabotage(case: &Case, dir: &Path) -> Result<()> {
-    let (run, fault) = ledger_entry(dir, Step::Verified).await;
+async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
+    let (run, fault) = wait_for_ledger_entry(dir, Step::Verified).await;
     if case.pair.moment() == Moment::DuringFault {
         tokio::time::sleep(INTO_FAULT).await;
     } else {
-        ledger_entry(dir, Step::VerifiedHealed).await;
+        wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
         tokio::time::sleep(AFTER_HEALING).await;
     }
     let history = history::read_path(&run.join("history.jsonl"))?.history;
     let target = fault.resolved.unwrap_or_default();
-    order::write(&dir.join(ORDER), &aim::order(case, &history, &target)?)?;
+    order::write(
+        &dir.join(ORDER),
+        &aim::defect_order(case, &history, &target)?,
+    )?;
     if case.pair.defect == Defect::Outage {
-        ledger_entry(dir, Step::VerifiedHealed).await;
+        wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
         tokio::time::sleep(outage_after_healing(&history.header)?).await;
         fs::rename(dir.join(ORDER), dir.join("ended-order.json"))?;
     }
@@ -200,7 +207,7 @@ fn outage_after_healing(header: &Header) -> Result<Duration> {
 }
 
 /// Waits for a step of the fault, and returns the run's directory and the ledger entry.
-async fn ledger_entry(dir: &Path, step: Step) -> (PathBuf, Entry) {
+async fn wait_for_ledger_entry(dir: &Path, step: Step) -> (PathBuf, Entry) {
     let find = || {
         let run = run_dir(dir)?;
         let ledger = fs::read_to_string(run.join("faults.jsonl")).ok()?;

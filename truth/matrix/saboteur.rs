@@ -40,9 +40,11 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
         .spawn()?;
     let (stdin, stdout) = standard_pipes()?;
     let mut requests = BufReader::new(stdin).lines();
-    let mut replies = BufReader::new(client.stdout.take().expect("it is piped")).lines();
-    let mut to_client = Some(writer(client.stdin.take().expect("it is piped")));
-    let to_harness = writer(stdout);
+    let mut replies = BufReader::new(client.stdout.take().expect("the stream is piped")).lines();
+    let mut to_client = Some(spawn_writer(
+        client.stdin.take().expect("the stream is piped"),
+    ));
+    let to_harness = spawn_writer(stdout);
     let mut poll = tokio::time::interval(POLL);
     let mut has_fired = false;
     loop {
@@ -63,7 +65,7 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
                     Vec::from_iter(crash::abort(&node, &services).map(Output::Effect))
                 }
                 order => {
-                    proxy.obey(order);
+                    proxy.set_order(order);
                     continue;
                 }
             },
@@ -97,7 +99,9 @@ fn standard_pipes() -> std::io::Result<(pipe::Receiver, pipe::Sender)> {
 }
 
 /// A queue of messages for a stream, which is closed when the last sender is dropped.
-fn writer(mut stream: impl AsyncWrite + Send + Unpin + 'static) -> mpsc::UnboundedSender<Value> {
+fn spawn_writer(
+    mut stream: impl AsyncWrite + Send + Unpin + 'static,
+) -> mpsc::UnboundedSender<Value> {
     let (sender, mut messages) = mpsc::unbounded_channel::<Value>();
     tokio::spawn(async move {
         while let Some(message) = messages.recv().await {

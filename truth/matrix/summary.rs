@@ -74,7 +74,7 @@ impl Report {
         }
     }
 
-    pub fn is_right(&self) -> bool {
+    pub fn is_expected(&self) -> bool {
         matches!(self.grade(), Grade::TwinPassed | Grade::Detected)
     }
 
@@ -116,7 +116,7 @@ impl Summary {
     }
 
     /// The defect runs, without those whose defect never fired.
-    fn counted(&self) -> usize {
+    fn defect_run_count(&self) -> usize {
         let defects = self.reports.iter().filter(|one| one.expected.is_some());
         defects.count() - self.count(Grade::NeverFired)
     }
@@ -125,12 +125,12 @@ impl Summary {
     pub fn failures(&self) -> Vec<String> {
         let failed = self.reports.iter().filter(|one| one.grade().is_failure());
         let mut failures: Vec<String> = failed.map(Report::to_string).collect();
-        let (detected, counted) = (self.count(Grade::Detected), self.counted());
+        let (detected, defect_run_count) = (self.count(Grade::Detected), self.defect_run_count());
         if self.is_sample && detected == 0 {
             failures.push("no defect was detected".to_owned());
-        } else if !self.is_sample && 100 * detected < DETECTED_PERCENT_MIN * counted {
+        } else if !self.is_sample && 100 * detected < DETECTED_PERCENT_MIN * defect_run_count {
             failures.push(format!(
-                "{detected} of {counted} defects were detected, less than {DETECTED_PERCENT_MIN}%"
+                "{detected} of {defect_run_count} defects were detected, less than {DETECTED_PERCENT_MIN}%"
             ));
         }
         failures
@@ -140,7 +140,11 @@ impl Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_exclusions(f, &self.exclusions)?;
-        let mut wrong: Vec<&Report> = self.reports.iter().filter(|one| !one.is_right()).collect();
+        let mut wrong: Vec<&Report> = self
+            .reports
+            .iter()
+            .filter(|one| !one.is_expected())
+            .collect();
         wrong.sort_by_key(|report| report.grade().is_failure());
         if !wrong.is_empty() {
             writeln!(f, "\nwrong results:")?;
@@ -148,9 +152,9 @@ impl fmt::Display for Summary {
         for report in wrong {
             report.write_details(f)?;
         }
-        let (detected, counted) = (self.count(Grade::Detected), self.counted());
-        let percent = 100 * detected / counted.max(1);
-        writeln!(f, "\ndefect runs: {counted}")?;
+        let (detected, defect_run_count) = (self.count(Grade::Detected), self.defect_run_count());
+        let percent = 100 * detected / defect_run_count.max(1);
+        writeln!(f, "\ndefect runs: {defect_run_count}")?;
         writeln!(f, "  exit 1, matching property: {detected} ({percent}%)")?;
         for (label, grade) in [
             ("  exit 1, other property", Grade::OtherProperty),

@@ -72,7 +72,7 @@ expires = 2036-12-31
 impl Testbed {
     /// The first testbed that has what a pair needs.
     pub fn of(pair: &Pair) -> Result<&'static Testbed> {
-        let found = TESTBEDS.iter().find(|testbed| testbed.suits(pair));
+        let found = TESTBEDS.iter().find(|testbed| testbed.supports_pair(pair));
         let hint = "add one to `TESTBEDS` in truth/matrix/testbed.rs";
         Ok(found.ok_or_else(|| format!("no system supports {}; {hint}", pair.id))?)
     }
@@ -81,7 +81,7 @@ impl Testbed {
         systems::find(self.name).expect("testbeds are built in")
     }
 
-    fn suits(&self, pair: &Pair) -> bool {
+    fn supports_pair(&self, pair: &Pair) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {
             Requirement::DataDir => system.data_dir().is_some(),

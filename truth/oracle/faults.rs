@@ -62,7 +62,7 @@ pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> 
             }
             continue;
         }
-        match Expected::of(planned, outcome, &claims.plan) {
+        match Expected::from_plan(planned, outcome, &claims.plan) {
             Ok(mut expected) => {
                 // Only a time limit in the suite may cut a fault short, and the result must say so.
                 let reports_it = |note: &String| {
@@ -108,7 +108,7 @@ fn was_restarted(node: &str, timeline: &Timeline) -> bool {
 }
 
 impl Expected {
-    fn of(
+    fn from_plan(
         planned: &Value,
         outcome: Option<&FaultOutcome>,
         plan: &Value,
@@ -119,7 +119,8 @@ impl Expected {
         if millis(&planned["at"]).is_some_and(|at_ms| begin_ms + TOLERANCE_MS < at_ms) {
             return Err("began early");
         }
-        let condition = condition(planned).ok_or("has an effect that the journal lacks")?;
+        let condition =
+            expected_condition(planned).ok_or("has an effect that the journal lacks")?;
         let (for_ms, params) = (millis(&planned["for"]), &planned["params"]);
         let cycle_ms = if text(&planned["target"]).starts_with("flapping") {
             millis(&params["down"]).zip(millis(&params["up"]))
@@ -163,7 +164,7 @@ impl Expected {
 }
 
 /// The condition into which a fault puts its victims, from the effect that it declares.
-fn condition(planned: &Value) -> Option<Condition> {
+fn expected_condition(planned: &Value) -> Option<Condition> {
     let fault = nemeses::find(text(&planned["fault"]))?;
     let params = Params::resolve(&nemeses::declared(fault), entries(&planned["params"])).ok()?;
     match fault.effect(&params) {

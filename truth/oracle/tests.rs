@@ -52,12 +52,12 @@ impl Run {
             claims,
             truth,
         };
-        run.paused(&[(2005, 6020)]);
-        run.accept("L0", 1)
-            .accept("L0", 3)
-            .accept("L1", 2)
-            .accept("L0", 3);
-        run.finds(&[]);
+        run.set_pause_periods(&[(2005, 6020)]);
+        run.accept_write("L0", 1)
+            .accept_write("L0", 3)
+            .accept_write("L1", 2)
+            .accept_write("L0", 3);
+        run.assert_findings(&[]);
         run
     }
 
@@ -67,25 +67,30 @@ impl Run {
         self
     }
 
-    fn accept(&mut self, key: &str, token: u64) -> &mut Run {
+    fn accept_write(&mut self, key: &str, token: u64) -> &mut Run {
         let seq = self.truth.accepted.len() + 1;
         let entry = json!({"seq": seq, "op": "put", "key": key, "token": token});
         self.truth.accepted.push(from_value(entry).unwrap());
         self
     }
 
-    fn journal(&mut self, victim: &str, condition: Condition, periods: &[(u64, u64)]) -> &mut Run {
+    fn set_periods(
+        &mut self,
+        victim: &str,
+        condition: Condition,
+        periods: &[(u64, u64)],
+    ) -> &mut Run {
         self.truth
             .timeline
             .insert((victim.to_owned(), condition), periods.to_vec());
         self
     }
 
-    fn paused(&mut self, periods: &[(u64, u64)]) -> &mut Run {
-        self.journal("c1", Condition::Service(ServiceState::Paused), periods)
+    fn set_pause_periods(&mut self, periods: &[(u64, u64)]) -> &mut Run {
+        self.set_periods("c1", Condition::Service(ServiceState::Paused), periods)
     }
 
-    fn exit(&mut self, exit: i32) -> &mut Run {
+    fn set_exit(&mut self, exit: i32) -> &mut Run {
         (self.claims.exit, self.claims.check_exit) = (exit, exit);
         self
     }
@@ -100,11 +105,11 @@ impl Run {
 
     fn violate(&mut self, name: &str) -> &mut Run {
         self.property(name).checked.verdict = Verdict::Invalid;
-        self.exit(1)
+        self.set_exit(1)
     }
 
     #[track_caller]
-    fn finds(&self, expected: &[Kind]) {
+    fn assert_findings(&self, expected: &[Kind]) {
         let findings = judge(&self.case, &self.claims, &self.truth);
         let kinds: Vec<Kind> = findings.iter().map(|(kind, _)| *kind).collect();
         assert_eq!(kinds, expected, "{findings:?}");
@@ -114,31 +119,36 @@ impl Run {
 #[test]
 fn an_accepted_stale_write_must_not_pass_where_it_is_asserted() {
     let mut run = Run::passing();
-    run.accept("L0", 1).finds(&[Kind::MissedStaleWrite]);
+    run.accept_write("L0", 1)
+        .assert_findings(&[Kind::MissedStaleWrite]);
     run.set("asserts", json!(["fencing"]))
-        .finds(&[Kind::MissedStaleWrite]);
-    run.exit(3).finds(&[]);
-    run.exit(0).set("asserts", json!(["crash"])).finds(&[]);
+        .assert_findings(&[Kind::MissedStaleWrite]);
+    run.set_exit(3).assert_findings(&[]);
+    run.set_exit(0)
+        .set("asserts", json!(["crash"]))
+        .assert_findings(&[]);
 }
 
 #[test]
 fn correct_conclave_with_fenced_holders_must_not_exit_1() {
     let mut run = Run::passing();
-    run.exit(1).finds(&[Kind::FalsePositive]);
-    run.accept("L0", 1)
+    run.set_exit(1).assert_findings(&[Kind::FalsePositive]);
+    run.accept_write("L0", 1)
         .violate("stale-writes")
-        .finds(&[Kind::FalsePositive]);
+        .assert_findings(&[Kind::FalsePositive]);
     run.set("system-params", json!({"token-from-stale-state": true}))
-        .finds(&[]);
+        .assert_findings(&[]);
 }
 
 #[test]
-fn disabled_fencing_explains_only_a_stale_write_that_happened() {
+fn disabled_fencing_excuses_only_a_real_stale_write() {
     let mut run = Run::passing();
     run.set("resource-params", json!({"fencing": false}));
-    run.violate("stale-writes").finds(&[Kind::FalsePositive]);
-    run.accept("L0", 1).finds(&[]);
-    run.violate("split-brain").finds(&[Kind::FalsePositive]);
+    run.violate("stale-writes")
+        .assert_findings(&[Kind::FalsePositive]);
+    run.accept_write("L0", 1).assert_findings(&[]);
+    run.violate("split-brain")
+        .assert_findings(&[Kind::FalsePositive]);
 }
 
 #[test]
@@ -151,24 +161,26 @@ fn a_fault_must_last_as_planned_whatever_the_result_claims() {
         &[(2005, NEVER)],
     ] {
         let mut run = Run::passing();
-        run.paused(periods).finds(&[Kind::FaultNotAsPlanned]);
-        run.exit(3).finds(&[]);
+        run.set_pause_periods(periods)
+            .assert_findings(&[Kind::FaultNotAsPlanned]);
+        run.set_exit(3).assert_findings(&[]);
     }
     Run::passing()
-        .paused(&[(2005, 10_000)])
-        .finds(&[Kind::FaultTiming]);
+        .set_pause_periods(&[(2005, 10_000)])
+        .assert_findings(&[Kind::FaultTiming]);
 }
 
 #[test]
-fn a_duration_counts_from_the_real_beginning() {
+fn a_fault_duration_counts_from_its_actual_start() {
     let mut run = Run::passing();
     run.claims.faults[0].begin_ms = Some(4000);
-    run.paused(&[(4000, 8000)]).finds(&[]);
-    run.paused(&[(4000, 6000)])
-        .finds(&[Kind::FaultNotAsPlanned]);
+    run.set_pause_periods(&[(4000, 8000)]).assert_findings(&[]);
+    run.set_pause_periods(&[(4000, 6000)])
+        .assert_findings(&[Kind::FaultNotAsPlanned]);
     for begin_ms in [Some(0), None] {
         run.claims.faults[0].begin_ms = begin_ms;
-        run.paused(&[(0, 6000)]).finds(&[Kind::FaultNotAsPlanned]);
+        run.set_pause_periods(&[(0, 6000)])
+            .assert_findings(&[Kind::FaultNotAsPlanned]);
     }
 }
 
@@ -181,10 +193,12 @@ fn a_permanent_fault_must_last_until_the_time_limit() {
     ] {
         let mut run = Run::passing();
         run.set("faults", json!([fault]));
-        run.journal("c1", killed, &[(2005, 2022)])
-            .finds(&[Kind::FaultNotAsPlanned]);
-        run.journal("c1", killed, &[(2005, 10_001)]).finds(&[]);
-        run.journal("c1", killed, &[(2005, NEVER)]).finds(&[]);
+        run.set_periods("c1", killed, &[(2005, 2022)])
+            .assert_findings(&[Kind::FaultNotAsPlanned]);
+        run.set_periods("c1", killed, &[(2005, 10_001)])
+            .assert_findings(&[]);
+        run.set_periods("c1", killed, &[(2005, NEVER)])
+            .assert_findings(&[]);
     }
 }
 
@@ -200,26 +214,26 @@ fn a_flapping_partition_must_keep_flapping_in_both_directions() {
         Condition::Partitioned,
         [(2000, 3000), (4000, 5000), (6000, 7000)],
     );
-    run.journal("n1>n2", cut, &flaps)
-        .finds(&[Kind::FaultNotAsPlanned]);
-    run.journal("n2>n1", cut, &flaps[..1])
-        .finds(&[Kind::FaultTiming]);
-    run.journal("n2>n1", cut, &flaps).finds(&[]);
+    run.set_periods("n1>n2", cut, &flaps)
+        .assert_findings(&[Kind::FaultNotAsPlanned]);
+    run.set_periods("n2>n1", cut, &flaps[..1])
+        .assert_findings(&[Kind::FaultTiming]);
+    run.set_periods("n2>n1", cut, &flaps).assert_findings(&[]);
 }
 
 #[test]
 fn every_asserted_checker_must_have_run() {
     Run::passing()
         .set("asserts", json!(["bank"]))
-        .finds(&[Kind::CheckerNotRun]);
+        .assert_findings(&[Kind::CheckerNotRun]);
     Run::passing()
         .set("checker-params", json!({"max_terms": 3}))
-        .finds(&[Kind::CheckerNotRun]);
+        .assert_findings(&[Kind::CheckerNotRun]);
     let mut run = Run::passing();
     run.property("crash").asserted = false;
     run.property("split-brain").checked.verdict =
         Verdict::Unknown(Reason::NotApplicable("no terms".into()));
-    run.finds(&[Kind::CheckerNotRun; 2]);
+    run.assert_findings(&[Kind::CheckerNotRun; 2]);
 }
 
 #[test]
@@ -227,18 +241,18 @@ fn the_plan_must_agree_with_the_suite() {
     let mut run = Run::passing();
     run.case.cell["time-limit"] = "10000ms".into();
     run.claims.plan["workload-params"]["ttl"] = "3s".into();
-    run.finds(&[]);
+    run.assert_findings(&[]);
     run.case.cell["faults"][0]["for"] = "5s".into();
     run.case.cell["resource-params"]["fencing"] = false.into();
     run.case.cell["random-faults"]["faults"] = json!(["cut"]);
-    run.finds(&[Kind::SettingIgnored; 3]);
+    run.assert_findings(&[Kind::SettingIgnored; 3]);
 }
 
 #[test]
 fn check_must_give_the_exit_code_of_the_run() {
     let mut run = Run::passing();
     run.claims.exit = 3;
-    run.finds(&[Kind::CheckDisagrees]);
+    run.assert_findings(&[Kind::CheckDisagrees]);
 }
 
 #[test]
@@ -247,11 +261,11 @@ fn a_time_limit_may_cut_a_fault_short_only_if_that_is_reported() {
     run.case.cell["time-limit"] = "6s".into();
     run.case.cell["faults"][0]["for"] = "9s".into();
     run.claims.plan = run.case.cell.clone();
-    run.finds(&[Kind::FaultNotAsPlanned]);
+    run.assert_findings(&[Kind::FaultNotAsPlanned]);
     run.claims
         .notes
         .push("fault 1 (freeze holder at 2s) was cut short".to_owned());
-    run.finds(&[]);
+    run.assert_findings(&[]);
     run.case.cell.as_object_mut().unwrap().remove("time-limit");
-    run.finds(&[Kind::FaultNotAsPlanned]);
+    run.assert_findings(&[Kind::FaultNotAsPlanned]);
 }

@@ -11,49 +11,49 @@ use crate::order::Request;
 pub struct Examples {
     /// The functions that have returned their argument.
     echoing: BTreeSet<String>,
-    /// The latest argument and result, by [`similarity`].
+    /// The latest argument and result, by [`example_key`].
     latest: BTreeMap<(String, bool), (Value, Value)>,
 }
 
 /// A null argument often means another operation, such as a delete.
-fn similarity(request: &Request) -> (String, bool) {
+fn example_key(request: &Request) -> (String, bool) {
     (request.f.clone(), request.value.is_null())
 }
 
 impl Examples {
-    pub fn learn(&mut self, request: &Request, result: &Value) {
+    pub fn record(&mut self, request: &Request, result: &Value) {
         if !result.is_null() && *result == request.value {
             self.echoing.insert(request.f.clone());
         }
         let example = (request.value.clone(), result.clone());
-        self.latest.insert(similarity(request), example);
+        self.latest.insert(example_key(request), example);
     }
 
     /// The result of a system that acknowledges a write without changing its state. `None` if there
     /// is no example yet, or if the write also reads.
-    pub fn acknowledge(&self, request: &Request) -> Option<Value> {
+    pub fn forge_acknowledgement(&self, request: &Request) -> Option<Value> {
         if self.echoing.contains(&request.f) {
-            return (!has_gaps(&request.value)).then(|| request.value.clone());
+            return (!has_read_placeholders(&request.value)).then(|| request.value.clone());
         }
-        let (argument, result) = self.latest.get(&similarity(request))?;
+        let (argument, result) = self.latest.get(&example_key(request))?;
         let replacements: Vec<_> = scalars(argument).zip(scalars(&request.value)).collect();
-        Some(replaced(result, &replacements))
+        Some(replace_scalars(result, &replacements))
     }
 }
 
 /// The result of a read that finds nothing, in the form of a real `result`.
-pub fn nothing_found(argument: &Value, result: &Value) -> Value {
+pub fn empty_read_result(argument: &Value, result: &Value) -> Value {
     match result {
-        _ if has_gaps(argument) => argument.clone(),
-        Value::Array(items) => items.iter().map(emptied).collect(),
+        _ if has_read_placeholders(argument) => argument.clone(),
+        Value::Array(items) => items.iter().map(clear_nested_lists).collect(),
         _ => Value::Null,
     }
 }
 
 /// Empties every list that is an entry of a map.
-fn emptied(value: &Value) -> Value {
+fn clear_nested_lists(value: &Value) -> Value {
     match value {
-        Value::Array(items) => items.iter().map(emptied).collect(),
+        Value::Array(items) => items.iter().map(clear_nested_lists).collect(),
         Value::Object(entries) => {
             let entries = entries.iter().map(|(name, entry)| match entry {
                 Value::Array(_) => (name.clone(), Value::Array(Vec::new())),
@@ -66,7 +66,7 @@ fn emptied(value: &Value) -> Value {
 }
 
 /// Whether an argument contains nulls, in whose place the result has the values that were read.
-fn has_gaps(argument: &Value) -> bool {
+fn has_read_placeholders(argument: &Value) -> bool {
     argument.is_array() && scalars(argument).any(Value::is_null)
 }
 
@@ -79,13 +79,13 @@ fn scalars(value: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
 }
 
 /// Replaces the scalars in lists. Named fields, such as a revision, are the system's own.
-fn replaced(value: &Value, replacements: &[(&Value, &Value)]) -> Value {
+fn replace_scalars(value: &Value, replacements: &[(&Value, &Value)]) -> Value {
     let Value::Array(items) = value else {
         return value.clone();
     };
     let replace = |item: &Value| match replacements.iter().find(|(old, _)| *old == item) {
         Some((_, new)) => (*new).clone(),
-        None => replaced(item, replacements),
+        None => replace_scalars(item, replacements),
     };
     items.iter().map(replace).collect()
 }

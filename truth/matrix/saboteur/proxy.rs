@@ -87,7 +87,7 @@ impl Proxy {
     }
 
     /// Starts, continues or ends a defect.
-    pub fn obey(&mut self, order: Option<Order>) {
+    pub fn set_order(&mut self, order: Option<Order>) {
         if order == Some(Order::Silence) && self.order.is_none() {
             self.silenced = self.watching.clone();
         }
@@ -99,10 +99,10 @@ impl Proxy {
         let mut outputs = Vec::new();
         if is_operation(&message) {
             let request = request_of(&message);
-            self.track(&message, &request);
+            self.track_thread(&message, &request);
             if let Some((mut reply, delay, effect)) = self.intercept(&message, &request) {
                 reply["id"] = message["id"].clone();
-                self.name_group(&request, &mut reply);
+                self.add_group_to_reply(&request, &mut reply);
                 return vec![Output::Effect(effect), Output::ToHarness(reply, delay)];
             }
             outputs = self.take_snapshot(&message);
@@ -123,8 +123,8 @@ impl Proxy {
         let request = request_of(&invoke);
         match purpose {
             Purpose::Relay if is_operation(&invoke) => {
-                self.name_group(&request, &mut reply);
-                self.complete(&invoke, &request, reply)
+                self.add_group_to_reply(&request, &mut reply);
+                self.forward_reply(&invoke, &request, reply)
             }
             Purpose::Relay => {
                 if self.is_sharded && reply["x"] == "ok" {
@@ -142,7 +142,7 @@ impl Proxy {
         }
     }
 
-    fn track(&mut self, invoke: &Value, request: &Request) {
+    fn track_thread(&mut self, invoke: &Value, request: &Request) {
         let thread = thread_of(invoke);
         if let Some(node) = invoke["node"].as_str() {
             self.servers.insert(thread, node.to_owned());
@@ -169,7 +169,8 @@ impl Proxy {
                 Some((reply, LATENCY, format!("refused `{f}`")))
             }
             Order::Drop if self.profile.is_write(request) => {
-                let reply = json!({"x": "ok", "value": self.examples.acknowledge(request)?});
+                let reply =
+                    json!({"x": "ok", "value": self.examples.forge_acknowledgement(request)?});
                 Some((reply, LATENCY, format!("dropped `{f}`")))
             }
             Order::Stall => {
@@ -203,12 +204,12 @@ impl Proxy {
             invoke["f"] = read.f.into();
             invoke["key"] = read.key;
             invoke["value"] = read.value;
-            self.send_own(Purpose::Snapshot, invoke, NOW)
+            self.send_own_request(Purpose::Snapshot, invoke, NOW)
         };
         reads.into_iter().map(send).collect()
     }
 
-    fn send_own(&mut self, purpose: Purpose, mut invoke: Value, delay: Duration) -> Output {
+    fn send_own_request(&mut self, purpose: Purpose, mut invoke: Value, delay: Duration) -> Output {
         invoke["id"] = self.next_own_id.into();
         self.pending
             .insert(self.next_own_id, (purpose, invoke.clone()));
@@ -217,7 +218,12 @@ impl Proxy {
     }
 
     /// Passes on the reply to an operation, changed by the defect.
-    fn complete(&mut self, invoke: &Value, request: &Request, mut reply: Value) -> Vec<Output> {
+    fn forward_reply(
+        &mut self,
+        invoke: &Value,
+        request: &Request,
+        mut reply: Value,
+    ) -> Vec<Output> {
         let frozen = match &self.order {
             Some(Order::Freeze { server, reads }) if self.is_addressed_to(invoke, server) => {
                 Some(reads.contains(request))
@@ -237,17 +243,21 @@ impl Proxy {
             return outputs;
         }
         if is_ok && self.profile.is_write(request) {
-            self.examples.learn(request, &reply["value"]);
+            self.examples.record(request, &reply["value"]);
             if self.order == Some(Order::Duplicate) {
-                outputs.push(self.send_own(Purpose::Repetition, invoke.clone(), REPEAT_AFTER));
+                outputs.push(self.send_own_request(
+                    Purpose::Repetition,
+                    invoke.clone(),
+                    REPEAT_AFTER,
+                ));
             }
         } else if let Some(is_in_snapshot) = frozen
             && is_ok
             && self.profile.reads_state(request)
         {
             let stale = match is_in_snapshot {
-                true => self.recall(request, &reply["value"]),
-                false => forge::nothing_found(&request.value, &reply["value"]),
+                true => self.snapshot_result(request, &reply["value"]),
+                false => forge::empty_read_result(&request.value, &reply["value"]),
             };
             if stale != reply["value"] {
                 let effect = format!("served `{}` from a frozen state", request.f);
@@ -260,7 +270,7 @@ impl Proxy {
     }
 
     /// The result of a read in the snapshot. If the snapshot lacks it, it is the `current` one.
-    fn recall(&mut self, read: &Request, current: &Value) -> Value {
+    fn snapshot_result(&mut self, read: &Request, current: &Value) -> Value {
         let snapshot = self.snapshot.get_or_insert_default();
         if let Some((_, result)) = snapshot.iter().find(|(other, _)| other == read) {
             return result.clone();
@@ -269,7 +279,7 @@ impl Proxy {
         current.clone()
     }
 
-    fn name_group(&self, request: &Request, reply: &mut Value) {
+    fn add_group_to_reply(&self, request: &Request, reply: &mut Value) {
         if let Some(group) = self.profile.group(request).filter(|_| self.is_sharded) {
             reply["group"] = group.into();
         }

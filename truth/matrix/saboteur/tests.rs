@@ -55,7 +55,7 @@ fn a_refusal_hits_only_its_victim_and_never_status() {
     ] {
         let mut proxy = Proxy::new(profile("register"), false);
         assert!(!exchange(&mut proxy, write.clone(), &json!(1)).fired);
-        proxy.obey(Some(Order::Refuse(victim)));
+        proxy.set_order(Some(Order::Refuse(victim)));
         let refused = exchange(&mut proxy, write.clone(), &json!(1));
         assert!(refused.fired && refused.sent.is_empty() && refused.reply["x"] == "fail");
         for other in [&status, &read] {
@@ -90,7 +90,7 @@ fn a_dropped_write_is_acknowledged_like_a_real_one() {
         ),
     ] {
         let mut proxy = Proxy::new(profile(workload), false);
-        proxy.obey(Some(Order::Drop));
+        proxy.set_order(Some(Order::Drop));
         let first = exchange(&mut proxy, json!({"f": f, "value": real}), &real_result);
         assert!(!first.fired && first.sent.len() == 1, "{workload}");
         let second = exchange(&mut proxy, json!({"f": f, "value": dropped}), &json!(0));
@@ -102,7 +102,7 @@ fn a_dropped_write_is_acknowledged_like_a_real_one() {
 #[test]
 fn only_writes_are_applied_twice() {
     let mut proxy = Proxy::new(profile("append"), false);
-    proxy.obey(Some(Order::Duplicate));
+    proxy.set_order(Some(Order::Duplicate));
     for (step, times) in [(json!(["append", 1, 2]), 2), (json!(["r", 1, null]), 1)] {
         let txn = exchange(&mut proxy, json!({"f": "txn", "value": [step]}), &json!([]));
         assert_eq!((txn.sent.len(), txn.fired), (times, times == 2));
@@ -110,9 +110,9 @@ fn only_writes_are_applied_twice() {
 }
 
 #[test]
-fn a_frozen_server_returns_what_it_had_and_the_others_what_they_have() {
+fn only_the_frozen_server_returns_its_old_state() {
     let mut proxy = Proxy::new(profile("set"), false);
-    proxy.obey(Some(Order::Freeze {
+    proxy.set_order(Some(Order::Freeze {
         server: "n2".to_owned(),
         reads: profile("set").final_reads(),
     }));
@@ -133,23 +133,23 @@ fn a_watch_is_silent_until_it_is_replaced() {
     let mut proxy = Proxy::new(profile("watch"), false);
     let poll = |proxy: &mut Proxy| exchange(proxy, json!({"f": "poll"}), &json!([{"progress": 3}]));
     poll(&mut proxy);
-    proxy.obey(Some(Order::Silence));
+    proxy.set_order(Some(Order::Silence));
     let silent = poll(&mut proxy);
     assert!(silent.fired && silent.reply["error"] == "empty");
     exchange(&mut proxy, json!({"f": "watch"}), &Value::Null);
-    proxy.obey(Some(Order::Silence));
+    proxy.set_order(Some(Order::Silence));
     assert_eq!(poll(&mut proxy).reply["x"], "ok");
 }
 
 #[test]
 fn an_outage_times_operations_out_until_its_order_is_withdrawn() {
     let mut proxy = Proxy::new(profile("ids"), false);
-    proxy.obey(Some(Order::Stall));
+    proxy.set_order(Some(Order::Stall));
     let invoke = json!({"x": "invoke", "id": 1, "process": 0, "f": "generate", "timeout_ms": 900});
     let timeout = json!({"x": "info", "id": 1, "error": "timeout"});
     let expected = Output::ToHarness(timeout, Duration::from_millis(900));
     assert_eq!(proxy.request(invoke).last(), Some(&expected));
-    proxy.obey(None);
+    proxy.set_order(None);
     assert!(!exchange(&mut proxy, json!({"f": "generate"}), &json!(1)).fired);
 }
 
