@@ -12,7 +12,7 @@
 //! because truncation would lose acknowledged data. Corruption of only the last frame is
 //! indistinguishable from a torn tail.
 
-use crate::Error;
+use crate::error::Error;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The interface to the node's thread: sends inputs, and receives responses and status updates.
 //! [`crate::node`] processes the inputs.
 
-use crate::Error;
+use crate::error::Error;
 use crate::frames::FrameFile;
 use crate::machine::{Command, Machine, Outcome};
 use crate::pending::{ReadReply, Refusal, WriteReply};

@@ -7,8 +7,8 @@
 //! own log, and never forwards them, so a deposed leader cannot propose them in a later term. And a
 //! request is acknowledged only after it is applied, which requires a quorum.
 
-use crate::Error;
 use crate::clock::Clock;
+use crate::error::Error;
 use crate::faults::Switches;
 use crate::handle::{Handle, Input, NodeStatus};
 use crate::leases::Leases;

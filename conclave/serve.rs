@@ -1,6 +1,6 @@
 //! `conclave serve`: a node's command line and startup.
 
-use crate::Error;
+use crate::error::Error;
 use crate::faults::Switches;
 use crate::handle::Input;
 use crate::node::{Config, Node};

@@ -11,7 +11,7 @@
 //! a crash in between only leaves a longer log than needed. All entries in the file are also in
 //! memory ([`Log`]); compaction bounds both.
 
-use crate::Error;
+use crate::error::Error;
 use crate::faults::Switches;
 use crate::frames::{FrameFile, Sync, lock_directory, read_single, replace};
 use crate::raft::{Entry, HardState, Log, Position, Snapshot};

@@ -5,8 +5,8 @@
 //! appended to a file and synced before it is acknowledged. The file backs `GET /log` and is never
 //! compacted.
 
-use crate::Error;
 use crate::api::{VaultAck, VaultEntry, VaultFence, VaultKey, VaultOp, VaultPut, VaultValue};
+use crate::error::Error;
 use crate::faults::VaultSwitches;
 use crate::frames::{FrameFile, Sync, lock_directory, replace};
 use crate::web::{self, Answer, Call, Failure, Service, line, ok, stream};

@@ -1,7 +1,7 @@
 //! The HTTP/1.1 and JSON server shared by the node and the vault. It defines no routes.
 
-use crate::Error;
 use crate::api::ErrorBody;
+use crate::error::Error;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::{Body, Frame, Incoming};

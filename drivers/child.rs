@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::Error;
 use crate::client::{Failure, OpTimeout};
+use crate::error::Error;
 use crate::lines::Lines;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, ServedBy};
 use crate::transport::{Message, Transport, TransportError};

@@ -20,7 +20,7 @@ use async_trait::async_trait;
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
-use crate::Error;
+use crate::error::Error;
 use crate::protocol::{Hello, Invoke, ServedBy};
 
 /// A built-in client program, run as `schism client NAME`.

@@ -22,8 +22,8 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
-use crate::Error;
 use crate::client::{Client, Op, OpTimeout, Program, Setup};
+use crate::error::Error;
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
 use crate::protocol::{ClientHello, Hello, Reply, Request, ServedBy};
 

@@ -34,10 +34,10 @@ use async_trait::async_trait;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::Error;
 use crate::child::{Child, Errors, Events};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::driver::{Greet, Handshake};
+use crate::error::Error;
 use crate::leases::{NOT_HELD, find_lease};
 use crate::outbox::Outbox;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedBy};

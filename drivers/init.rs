@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use crate::System;
 use crate::folder::{DEFINITION_FILE, PYTHON_MODULE};
+use crate::system::System;
 
 /// A language for which `schism init` can generate a client.
 #[derive(Debug, Clone, Copy)]

@@ -6,8 +6,8 @@ use serde_json::Value;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 
-use crate::Error;
 use crate::client::Failure;
+use crate::error::Error;
 use crate::protocol::{ClientEvent, Reply, ServedBy};
 
 /// The maximum number of pending operations in a client process; at the limit it stops reading.

@@ -4,10 +4,13 @@
 mod functions;
 pub mod hooks;
 mod instance;
-pub(crate) mod layout;
-mod parameters;
+mod layout;
+mod load;
+pub(crate) mod parameters;
 pub mod roles;
+mod schema;
 pub mod services;
+mod shorthand;
 mod time_zone;
 
 use std::collections::BTreeMap;
@@ -17,18 +20,14 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use params::{Params, SpecError};
-use serde::Deserialize;
 use tokio::sync::OnceCell;
 use toml::Spanned;
 
-use crate::folder::{DEFINITION_FILE, Folder, FolderError};
+use crate::folder::Folder;
 use crate::secrets::{SecretError, Secrets};
+use crate::server::{Server, Service};
 use crate::template::{self, TemplateContext};
-use crate::{Server, Service};
-use services::{ServiceDefinition, Shorthand};
-
-/// The client command of a system without a client. It supports no function.
-const NO_CLIENT: &str = "{{schism}} client none";
+use schema::{CustomFault, EventSource, Membership, Role, ServiceDefinition, Setup};
 
 /// Patterns for the panic and crash messages of common language runtimes.
 const CRASH_PATTERNS: &[&str] = &[
@@ -49,66 +48,6 @@ const CRASH_PATTERNS: &[&str] = &[
 /// The secrets of a system that has none.
 static NO_SECRETS: Secrets = Secrets::none();
 
-/// The schema of `system.toml`.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct RawDefinition {
-    client: Option<Spanned<String>>,
-    functions: Option<Spanned<Vec<String>>>,
-    start: Option<Spanned<String>>,
-    restart: Option<Spanned<Vec<String>>>,
-    after_start: Option<hooks::Hook>,
-    setup: Option<Spanned<Shorthand<String, hooks::Setup>>>,
-    events: Option<Spanned<hooks::EventSource>>,
-    roles: Option<roles::RawRoles>,
-    #[serde(default)]
-    services: BTreeMap<String, Spanned<Shorthand<String, ServiceDefinition>>>,
-    port: Option<Shorthand<u16, Vec<u16>>>,
-    nodes: Option<Spanned<usize>>,
-    #[serde(default)]
-    start_order: Vec<layout::Names>,
-    #[serde(default)]
-    hosts: BTreeMap<String, layout::Names>,
-    confined: Option<bool>,
-    #[serde(default)]
-    extra_ports: Vec<NonZeroU16>,
-    #[serde(default)]
-    files: BTreeMap<String, Spanned<String>>,
-    #[serde(default)]
-    params: BTreeMap<Spanned<String>, Spanned<toml::Value>>,
-    #[serde(default)]
-    packages: Vec<String>,
-    from: Option<String>,
-    version: Option<Spanned<String>>,
-    #[serde(default)]
-    bad_log: Vec<Spanned<String>>,
-    #[serde(default)]
-    secrets: BTreeMap<String, Spanned<String>>,
-    #[serde(default)]
-    environment: BTreeMap<String, Spanned<String>>,
-    data: Option<Spanned<String>>,
-    #[serde(default)]
-    faults: BTreeMap<Spanned<String>, hooks::CustomFault>,
-    membership: Option<hooks::Membership>,
-}
-
-/// A string from `system.toml`, with its byte range in the file.
-#[derive(Debug, Clone)]
-struct SourceText {
-    text: String,
-    span: Range<usize>,
-}
-
-impl From<Spanned<String>> for SourceText {
-    fn from(text: Spanned<String>) -> SourceText {
-        let span = text.span();
-        SourceText {
-            text: text.into_inner(),
-            span,
-        }
-    }
-}
-
 /// A loaded and validated system definition.
 #[derive(Debug, Clone)]
 pub struct System {
@@ -118,150 +57,33 @@ pub struct System {
     /// The path of `system.toml` as given, and its text.
     path: String,
     source: String,
-    client: SourceText,
+    client: Spanned<String>,
     functions: Option<Spanned<Vec<String>>>,
     services: Vec<(String, ServiceDefinition)>,
-    roles: Vec<roles::Role>,
-    setup: Option<hooks::Setup>,
-    events: Option<Spanned<hooks::EventSource>>,
+    roles: Vec<Role>,
+    setup: Option<Setup>,
+    events: Option<Spanned<EventSource>>,
     site: OnceLock<instance::Site>,
     /// All secrets, once `setup` has generated its own.
     generated: OnceLock<Secrets>,
-    files: Vec<(String, SourceText)>,
+    files: BTreeMap<String, Spanned<String>>,
     layout: layout::Layout,
     is_confined: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
     packages: Vec<String>,
     from: Option<String>,
-    version: Option<SourceText>,
+    version: Option<Spanned<String>>,
     bad_log: Vec<String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
     secrets: Arc<OnceCell<Secrets>>,
     data: Option<Spanned<String>>,
-    faults: BTreeMap<Spanned<String>, hooks::CustomFault>,
-    membership: Option<hooks::Membership>,
+    faults: BTreeMap<Spanned<String>, CustomFault>,
+    membership: Option<Membership>,
 }
 
 impl System {
-    /// Loads the system in a directory.
-    ///
-    /// # Errors
-    /// The directory is unreadable, or its `system.toml` is missing or invalid.
-    pub fn load(dir: &Path) -> Result<Arc<System>, SpecError> {
-        let path = dir.join(DEFINITION_FILE).display().to_string();
-        let unreadable = |error: FolderError| SpecError::at(&path, "", 0..0, error.to_string());
-        let absolute = dir.canonicalize();
-        let name = absolute.as_deref().unwrap_or(dir).file_name();
-        let name = name.map_or_else(|| "system".into(), |name| name.to_string_lossy());
-        let folder = Folder::read(dir).map_err(unreadable)?;
-        System::new(&name, &path, folder, false).map(Arc::new)
-    }
-
-    /// Loads a built-in system from its embedded files; panics if they are invalid.
-    pub(crate) fn built_in(name: &str, files: &[(&str, &str)]) -> System {
-        let path = format!("systems/{name}/{DEFINITION_FILE}");
-        let system = System::new(name, &path, Folder::built_in(files), true);
-        system.unwrap_or_else(|error| panic!("{error}"))
-    }
-
-    fn new(name: &str, path: &str, folder: Folder, is_built_in: bool) -> Result<System, SpecError> {
-        let Some(source) = folder.text(DEFINITION_FILE) else {
-            let message = "no such file: it is required to define how the system starts";
-            let error = SpecError::at(path, "", 0..0, message);
-            return Err(error.help("`schism init NAME` creates a working system definition"));
-        };
-        let mut raw: RawDefinition = toml::from_str(&source)
-            .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
-        let at = |span, message: String| SpecError::at(path, &source, span, message);
-        let services = services::take_services(name, &mut raw, &at)?;
-        let layout = layout::Layout::take(&mut raw);
-        let client = match raw.client {
-            Some(client) => client,
-            None if raw.events.is_some() => Spanned::new(0..0, NO_CLIENT.to_owned()),
-            None => {
-                let error = at(0..0, "missing field `client`".to_owned());
-                return Err(
-                    error.help("add a client program, or `[events]` to observe an application")
-                );
-            }
-        };
-        let defaults =
-            parameters::parse_defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
-        let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
-        let mut bad_log: Vec<String> = CRASH_PATTERNS.iter().map(|&one| one.to_owned()).collect();
-        for pattern in raw.bad_log {
-            regex::Regex::new(pattern.get_ref())
-                .map_err(|error| at(pattern.span(), error.to_string()))?;
-            bad_log.push(pattern.into_inner());
-        }
-        for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
-            if crate::secrets::is_reserved(secret) {
-                let message =
-                    format!("`{secret}` is a reserved environment variable: use another name");
-                return Err(at(line.span(), message));
-            }
-        }
-        if let Some((name, line)) = raw
-            .environment
-            .iter()
-            .find(|(name, _)| raw.secrets.contains_key(*name))
-        {
-            return Err(at(
-                line.span(),
-                format!("`{name}` is also in `[secrets]`: remove one"),
-            ));
-        }
-        let commands = |table: BTreeMap<String, Spanned<String>>| {
-            table
-                .into_iter()
-                .map(|(name, line)| (name, line.into_inner()))
-                .collect()
-        };
-        let system = System {
-            name: name.to_owned(),
-            is_built_in,
-            folder,
-            path: path.to_owned(),
-            client: client.into(),
-            functions: raw.functions,
-            services,
-            roles,
-            setup: raw
-                .setup
-                .map(|setup| Shorthand::expand(setup, hooks::Setup::from_script)),
-            events: raw.events,
-            site: OnceLock::new(),
-            generated: OnceLock::new(),
-            files: raw
-                .files
-                .into_iter()
-                .map(|(file, text)| (file, text.into()))
-                .collect(),
-            layout,
-            is_confined: raw.confined.unwrap_or(true),
-            extra_ports: raw.extra_ports,
-            defaults,
-            packages: raw.packages,
-            from: raw.from,
-            version: raw.version.map(SourceText::from),
-            bad_log,
-            secret_lines: commands(raw.secrets),
-            environment_lines: commands(raw.environment),
-            secrets: Arc::default(),
-            data: raw.data,
-            faults: raw.faults,
-            membership: raw.membership,
-            source,
-        };
-        system.validate_placement()?;
-        system.validate_layout()?;
-        system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;
-        system.validate_hooks()?;
-        Ok(system)
-    }
-
     /// The system's name, which is that of its directory.
     pub fn name(&self) -> &str {
         &self.name
@@ -442,17 +264,14 @@ impl System {
         };
         let mut files = Vec::new();
         for (path, text) in &self.files {
-            files.push((
-                path.clone(),
-                self.render_text(text, context, params)?.into_bytes(),
-            ));
+            let content = self.render_text(text, context, params)?;
+            files.push((path.clone(), content.into_bytes()));
         }
         let services = self.services_on(&server.name).map(|(name, service)| {
             Ok(Service {
                 name: name.to_owned(),
-                script: self.render_text(&service.start.clone().into(), context, params)?,
-                // The first service carries all files, so that they exist before any service
-                // starts.
+                script: self.render_text(&service.start, context, params)?,
+                // All files must exist before the first service starts.
                 files: std::mem::take(&mut files),
             })
         });
@@ -480,7 +299,7 @@ impl System {
     /// Renders a command that has no access to node variables.
     fn render_command(
         &self,
-        line: &SourceText,
+        line: &Spanned<String>,
         params: &Params,
         schism: &str,
     ) -> Result<String, SpecError> {
@@ -494,47 +313,22 @@ impl System {
         self.render_text(line, context, params)
     }
 
-    /// Renders the services of `nodes` sample nodes, and all other commands that a run starts.
-    fn render_all(
-        &self,
-        nodes: usize,
-        params: &Params,
-    ) -> Result<(Vec<Service>, Vec<String>), SpecError> {
-        let cluster: Vec<Server> = (1..=nodes).map(Server::sample).collect();
-        let mut services = Vec::new();
-        let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
-        for server in cluster.iter().chain(&self.sample_site().nodes) {
-            services.extend(self.services(server, &cluster, params, "schism")?);
-            let context = hooks::HookContext {
-                server,
-                members: &cluster,
-                member: None,
-                schism: "schism",
-            };
-            for hook in self.hooks_on(&server.name) {
-                lines.push(self.render(hook, context, params)?);
-            }
-        }
-        lines.push(self.client_line(params, "schism")?);
-        Ok((services, lines))
-    }
-
     fn render_text(
         &self,
-        text: &SourceText,
+        text: &Spanned<String>,
         context: TemplateContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        template::render(
-            &text.text,
-            context,
-            params,
-            self.site_variables(context.server),
-        )
-        .map_err(|error| {
-            let span = span_of_line(&self.source, &text.span, error.line);
-            SpecError::at(&self.path, &self.source, span, error.message)
+        let names = self.site_variables(context.server);
+        template::render(text.get_ref(), context, params, names).map_err(|error| {
+            let span = span_of_line(&self.source, &text.span(), error.line);
+            self.error_at(span, error.message)
         })
+    }
+
+    /// Creates an error for a byte range of `system.toml`.
+    fn error_at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
+        SpecError::at(&self.path, &self.source, span, message)
     }
 }
 
@@ -562,6 +356,7 @@ fn span_of_line(source: &str, span: &Range<usize>, line: Option<usize>) -> Range
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::folder::DEFINITION_FILE;
 
     pub(super) fn parse_definition(text: &str) -> Result<System, SpecError> {
         System::new(

@@ -11,8 +11,7 @@ use minijinja::value::{Object, ObjectRepr};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatter};
 use params::{Params, parse_duration};
 
-use crate::Server;
-use crate::system::layout::port_in;
+use crate::server::{Server, port_in};
 
 /// The cluster data that templates can use in addition to parameters.
 #[derive(Debug, Clone, Copy)]

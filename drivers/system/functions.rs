@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use params::SpecError;
 
 use super::System;
-use crate::PROGRAMS;
+use crate::built_in::PROGRAMS;
 use crate::look::missing_functions;
 use crate::protocol::ClientHello;
 
@@ -16,7 +16,7 @@ impl System {
         if let Some(declared) = &self.functions {
             return Some(declared.get_ref().clone());
         }
-        let name = self.client.text.strip_prefix("{{schism}} client ")?;
+        let name = self.client.get_ref().strip_prefix("{{schism}} client ")?;
         let program = PROGRAMS.iter().find(|program| program.name == name)?;
         Some(program.can.iter().map(|&f| f.to_owned()).collect())
     }
@@ -50,7 +50,7 @@ impl System {
             "`functions` and the client's handshake disagree about {}",
             differing.join(", ")
         );
-        let error = SpecError::at(&self.path, &self.source, declared.span(), message);
+        let error = self.error_at(declared.span(), message);
         Err(error.help(format!(
             "remove the key, or write `functions = {:?}`",
             hello.can

@@ -1,132 +1,16 @@
 //! The hooks of `system.toml`: `setup`, `[events]`, `[faults.NAME]` and `[membership]`.
 
 use std::path::{Component, Path};
-use std::time::Duration;
 
 use params::{Params, SpecError};
-use regex::bytes::RegexSet;
-use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
 
-use super::roles::Placement;
-use super::services::Shorthand;
+use super::System;
+use super::schema::Placement;
+pub use super::schema::{CustomFault, DeclaredEffect, EventSource, Hook, Membership, Setup};
 pub use super::time_zone::TimeZone;
-use super::{SourceText, System};
-use crate::Server;
+use crate::server::Server;
 use crate::template::{BUILT_IN, TemplateContext, variable};
-
-/// The hook that runs once, when the services of a new cluster have been started.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Setup {
-    /// The script, which is retried until it succeeds.
-    pub run: Hook,
-    /// The script runs on the first of these nodes.
-    #[serde(default)]
-    pub on: Placement,
-    /// The names of the secrets that the script generates.
-    #[serde(default)]
-    pub(super) secrets: Vec<Spanned<String>>,
-}
-
-impl Setup {
-    pub(super) fn from_script(script: Spanned<String>) -> Setup {
-        Setup {
-            run: Hook(script),
-            on: Placement::default(),
-            secrets: Vec::new(),
-        }
-    }
-}
-
-/// Where the operations of an unmodified application are observed, as JSON lines.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct EventSource {
-    /// A log file in the node's directory: the input of `run`, or else the events themselves.
-    pub follow: Option<String>,
-    /// A command that prints the events.
-    pub run: Option<Hook>,
-    /// The nodes to collect events from.
-    #[serde(default)]
-    pub on: Placement,
-    /// The service that holds the lock, if the nodes run several.
-    pub service: Option<String>,
-    /// The time zone of timestamps without an offset.
-    #[serde(rename = "time-zone")]
-    pub time_zone: Option<TimeZone>,
-    /// Matches the lines that are not events.
-    #[serde(default, deserialize_with = "deserialize_patterns")]
-    pub ignore: RegexSet,
-}
-
-fn deserialize_patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::Error> {
-    let patterns = match Shorthand::<String, Vec<String>>::deserialize(deserializer)? {
-        Shorthand::Scalar(pattern) => vec![pattern],
-        Shorthand::Full(patterns) => patterns,
-    };
-    RegexSet::new(patterns).map_err(de::Error::custom)
-}
-
-/// A user-defined fault.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct CustomFault {
-    /// The script that injects the fault.
-    pub inject: Hook,
-    /// The script that succeeds if the fault took effect.
-    pub verify: Hook,
-    /// The script that heals the fault; `None` for an instantaneous fault.
-    pub heal: Option<Hook>,
-    /// The effect that the fault may have on its targets.
-    pub effect: DeclaredEffect,
-    /// The default target.
-    pub target: Option<String>,
-    /// The fault's parameters with their default values.
-    #[serde(default)]
-    pub params: Params,
-    /// The time limit of each command.
-    #[serde(default = "default_timeout", deserialize_with = "deserialize_timeout")]
-    pub timeout: Duration,
-}
-
-/// What a user-defined fault may do to the servers that it targets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DeclaredEffect {
-    /// The servers must keep serving.
-    None,
-    /// The servers may be slow or unavailable.
-    Degraded,
-    /// The servers may also exit.
-    Exit,
-    /// The whole cluster may be unavailable.
-    Outage,
-}
-
-/// The commands that change and list the members of a cluster.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Membership {
-    /// Announces `member` before it starts; `None` if nodes join by themselves.
-    pub add: Option<Hook>,
-    /// Removes `member`.
-    pub remove: Hook,
-    /// Prints the names or addresses of the members.
-    pub list: Hook,
-    /// How long a change may take, retries included.
-    #[serde(default = "default_timeout", deserialize_with = "deserialize_timeout")]
-    pub timeout: Duration,
-}
-
-/// The template of a shell script.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(transparent)]
-pub struct Hook(pub(super) Spanned<String>);
 
 /// The node and cluster for which a hook is rendered.
 #[derive(Debug, Clone, Copy)]
@@ -139,17 +23,6 @@ pub struct HookContext<'a> {
     pub member: Option<&'a Server>,
     /// The schism executable, as the node sees it.
     pub schism: &'a str,
-}
-
-fn default_timeout() -> Duration {
-    Duration::from_secs(30)
-}
-
-fn deserialize_timeout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    match params::parse_duration(&String::deserialize(deserializer)?).map_err(de::Error::custom)? {
-        0 => Err(de::Error::custom("`timeout` must be above zero")),
-        ns => Ok(Duration::from_nanos(ns)),
-    }
 }
 
 impl System {
@@ -224,7 +97,7 @@ impl System {
             ports: &self.layout.ports,
             schism: context.schism,
         };
-        self.render_text(&SourceText::from(hook.0.clone()), context, params)
+        self.render_text(&hook.0, context, params)
     }
 
     /// Renders the commands of a user-defined fault for sample nodes.
@@ -301,7 +174,7 @@ impl System {
     }
 
     pub(super) fn validate_hooks(&self) -> Result<(), SpecError> {
-        let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
+        let at = |span, message: String| self.error_at(span, message);
         if let Some((written, dir)) = self.data.as_ref().zip(self.data_dir())
             && !is_plain_relative_path(dir)
         {
@@ -370,9 +243,3 @@ fn is_plain_relative_path(path: &str) -> bool {
 
 /// The nemesis reads these parameters of any fault.
 const RESERVED_PARAMS: [&str; 5] = ["wait", "process", "command", "down", "up"];
-
-impl CustomFault {
-    fn hooks(&self) -> impl Iterator<Item = &Hook> {
-        [&self.inject, &self.verify].into_iter().chain(&self.heal)
-    }
-}

@@ -9,9 +9,8 @@ use std::sync::{Arc, OnceLock};
 use minijinja::Value;
 
 use super::System;
-use super::roles::SERVERS;
-use crate::Server;
 use crate::secrets::{self, SecretError};
+use crate::server::Server;
 use crate::template::node_variables;
 
 /// The directory path and role nodes of a deployed system.
@@ -80,12 +79,7 @@ impl System {
             site.folder.display().to_string().into(),
         );
         if let Some(node) = node {
-            names.insert(
-                "role".to_owned(),
-                self.role_of(&node.name)
-                    .map_or(SERVERS, |role| &role.name)
-                    .into(),
-            );
+            names.insert("role".to_owned(), self.role_name(&node.name).into());
         }
         names
     }

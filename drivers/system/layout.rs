@@ -6,14 +6,12 @@ use std::collections::BTreeMap;
 use params::SpecError;
 use toml::Spanned;
 
-use super::roles::SERVERS;
-use super::services::Shorthand;
-use super::{RawDefinition, System};
+use super::System;
+use super::schema::{Names, RawDefinition, SERVERS};
+use super::shorthand::Shorthand;
+use crate::server::{port_in, server_number};
 
 const NODES_MAX: usize = 100;
-
-/// Names of nodes or roles: one, or a list.
-pub(super) type Names = Spanned<Shorthand<String, Vec<String>>>;
 
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
@@ -41,22 +39,7 @@ impl Layout {
 }
 
 fn names_in(names: &Names) -> &[String] {
-    match names.get_ref() {
-        Shorthand::Scalar(name) => std::slice::from_ref(name),
-        Shorthand::Full(names) => names,
-    }
-}
-
-/// The number of a server, from 1; `None` for any other node.
-fn server_number(node: &str) -> Option<usize> {
-    let number = node.strip_prefix('n')?.parse().ok();
-    number.filter(|&number| number > 0 && node == format!("n{number}"))
-}
-
-/// A node's client port; the first port if the list has none for the node.
-pub(crate) fn port_in(ports: &[u16], node: &str) -> u16 {
-    let own = server_number(node).and_then(|number| ports.get(number - 1));
-    own.or(ports.first()).copied().unwrap_or(0)
+    names.get_ref().as_slice()
 }
 
 impl System {
@@ -79,7 +62,7 @@ impl System {
                 .iter()
                 .position(|stage| names_in(stage).iter().any(|other| other == name))
         };
-        let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
+        let role = self.role_name(node);
         naming(node).or(naming(role)).unwrap_or(stages.len())
     }
 
@@ -91,7 +74,7 @@ impl System {
     }
 
     pub(super) fn validate_layout(&self) -> Result<(), SpecError> {
-        let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
+        let at = |span, message: String| self.error_at(span, message);
         let Layout {
             nodes,
             start_order,

@@ -9,8 +9,9 @@ use serde_json::Value;
 use toml::Spanned;
 
 use super::System;
+use super::hooks::HookContext;
+use crate::server::{Server, Service};
 use crate::template::{self, variable};
-use crate::{LeaseSlack, Timing};
 
 // Spelled as in templates; `system.toml` may use hyphens or underscores.
 const ELECTION_TIMEOUT: &str = "election_timeout";
@@ -20,6 +21,33 @@ const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
 /// Keeps fault lengths and bounds that are derived from the factor within range.
 const EXPIRY_FACTOR_MAX: f64 = 100.0;
+
+/// A system's failure detection times, if it declares them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Timing {
+    /// The maximum time without a leader before a follower starts an election, in ns.
+    pub election_timeout: Option<u64>,
+    /// The minimum time without a leader before a follower starts an election, in ns.
+    pub election_timeout_min: Option<u64>,
+}
+
+/// How long an abandoned lock may stay unavailable: `ttl * expiry_factor + lock_delay_ns`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct LeaseSlack {
+    /// A lease that is not renewed expires after at most this many TTLs; at least 1.
+    pub expiry_factor: f64,
+    /// How long the lock is withheld after its lease expired, in ns.
+    pub lock_delay_ns: u64,
+}
+
+impl Default for LeaseSlack {
+    fn default() -> LeaseSlack {
+        LeaseSlack {
+            expiry_factor: 1.0,
+            lock_delay_ns: 0,
+        }
+    }
+}
 
 /// Parses the table `params`. An error includes its byte range in the file.
 pub(super) fn parse_defaults(
@@ -103,13 +131,38 @@ impl System {
         }
     }
 
+    /// Renders the services of `nodes` sample nodes, and all other commands that a run starts.
+    fn render_all(
+        &self,
+        nodes: usize,
+        params: &Params,
+    ) -> Result<(Vec<Service>, Vec<String>), SpecError> {
+        let cluster: Vec<Server> = (1..=nodes).map(Server::sample).collect();
+        let mut services = Vec::new();
+        let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
+        for server in cluster.iter().chain(&self.sample_site().nodes) {
+            services.extend(self.services(server, &cluster, params, "schism")?);
+            let context = HookContext {
+                server,
+                members: &cluster,
+                member: None,
+                schism: "schism",
+            };
+            for hook in self.hooks_on(&server.name) {
+                lines.push(self.render(hook, context, params)?);
+            }
+        }
+        lines.push(self.client_line(params, "schism")?);
+        Ok((services, lines))
+    }
+
     /// Checks that all templates render for this number of nodes and these parameters.
     ///
     /// # Errors
     /// A template or parameter is invalid, or a template rejects its parameters.
     pub fn validate(&self, nodes: usize, params: &Params) -> Result<(), SpecError> {
         self.render_all(nodes, params)?;
-        let error = |message: String| SpecError::at(&self.path, &self.source, 0..0, message);
+        let error = |message: String| self.error_at(0..0, message);
         if self.events.is_some()
             && find_param(params, LEASE).is_some()
             && self.lease_ns(params).is_none()
@@ -189,8 +242,10 @@ impl System {
 
     /// Whether the harness or any branch of a template reads a parameter.
     fn uses_parameter(&self, variable: &str) -> bool {
-        let texts = self.files.iter().map(|(_, text)| text).chain(&self.version);
-        let texts = texts.chain([&self.client]).map(|text| text.text.as_str());
+        let texts = self.files.values().chain(&self.version);
+        let texts = texts
+            .chain([&self.client])
+            .map(|text| text.get_ref().as_str());
         let scripts = self
             .services
             .iter()

@@ -1,37 +1,19 @@
 //! Roles: groups of nodes other than the servers, which run their own services.
 
-use std::collections::BTreeMap;
-
 use params::{Params, SpecError};
-use serde::Deserialize;
 use toml::Spanned;
 
 use super::System;
-use super::services::{ErrorAt, ServiceDefinition, Shorthand};
+pub use super::schema::{Placement, Role, SERVERS};
+use super::schema::{RawRole, RawRoles, ServiceDefinition};
+use super::services::ErrorAt;
+use super::shorthand::Shorthand;
 use crate::template::BUILT_IN;
 
-/// The role of `n1`, `n2`, ...
-pub const SERVERS: &str = "servers";
 const NODES_MAX: usize = 25;
 /// Names that nodes, targets and template variables already use, so roles cannot.
 const RESERVED: &str = "n c vault server servers client clients spare leader follower one minority majority all \
     holder trigger halves isolate bridge partial flapping role roles folder member joins joining";
-
-/// A group of nodes other than the servers.
-#[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Role {
-    /// The role's name.
-    pub name: String,
-    /// The role's nodes: `db` alone, or `db1`, `db2`, ...
-    pub nodes: Vec<String>,
-    /// The number of the role's nodes that the system needs in order to be available.
-    pub quorum: usize,
-    /// The TCP ports that the nodes listen on.
-    pub ports: Vec<u16>,
-    /// The nodes' image on a container backend, if it differs from the cell's.
-    pub image: Option<String>,
-}
 
 /// Whether a name is valid for a role, ignoring conflicts with parameters.
 pub fn is_role_name(name: &str) -> bool {
@@ -39,38 +21,6 @@ pub fn is_role_name(name: &str) -> bool {
     (1..=24).contains(&name.len())
         && name.bytes().all(|byte| byte.is_ascii_lowercase())
         && !taken.any(|other| other == name)
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct RawRole {
-    nodes: Option<usize>,
-    quorum: Option<usize>,
-    #[serde(default)]
-    ports: Vec<u16>,
-    image: Option<String>,
-}
-
-pub(super) type RawRoles = BTreeMap<Spanned<String>, Shorthand<usize, RawRole>>;
-
-/// The value of an `on` key: one role or several; by default the servers.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(transparent)]
-pub struct Placement(Spanned<Shorthand<String, Vec<String>>>);
-
-impl Default for Placement {
-    fn default() -> Placement {
-        Placement(Spanned::new(0..0, Shorthand::Scalar(SERVERS.to_owned())))
-    }
-}
-
-impl Placement {
-    fn roles(&self) -> &[String] {
-        match self.0.get_ref() {
-            Shorthand::Scalar(role) => std::slice::from_ref(role),
-            Shorthand::Full(roles) => roles,
-        }
-    }
 }
 
 /// Validates `[roles]`. Without that table, each role that a service names has one node.
@@ -148,14 +98,18 @@ impl System {
             .find(|role| role.nodes.iter().any(|name| name == node))
     }
 
+    pub(super) fn role_name(&self, node: &str) -> &str {
+        self.role_of(node).map_or(SERVERS, |role| &role.name)
+    }
+
     /// Whether an `on` key selects a node.
     pub fn is_on(&self, on: &Placement, node: &str) -> bool {
-        let role = self.role_of(node).map_or(SERVERS, |role| &role.name);
+        let role = self.role_name(node);
         on.roles().iter().any(|name| name == role)
     }
 
     pub(super) fn validate_placement(&self) -> Result<(), SpecError> {
-        let at = |span, message: String| SpecError::at(&self.path, &self.source, span, message);
+        let at = |span, message: String| self.error_at(span, message);
         let known: Vec<&str> = self
             .roles
             .iter()

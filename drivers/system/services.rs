@@ -1,57 +1,20 @@
 //! The services of `system.toml`: where and when each starts, and which of its exits are expected.
 
-use std::fmt;
-use std::marker::PhantomData;
 use std::ops::Range;
 
 use params::SpecError;
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{self, IntoDeserializer};
-use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-use super::hooks::Hook;
-use super::roles::Placement;
-use super::{RawDefinition, System};
+use super::System;
+use super::schema::RawDefinition;
+pub use super::schema::ServiceDefinition;
+use super::shorthand::Shorthand;
 
 /// The harness runs programs under these names on server nodes, and ignores their exits and logs.
 const RESERVED: &[&str] = &["observer", "version", "schism-events"];
 
 /// Creates an error for a byte range of `system.toml`.
 pub(super) type ErrorAt<'a> = &'a dyn Fn(Range<usize>, String) -> SpecError;
-
-/// One entry of `[services]`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-#[non_exhaustive]
-pub struct ServiceDefinition {
-    pub(super) start: Spanned<String>,
-    #[serde(default)]
-    pub(super) on: Placement,
-    restart: Option<Spanned<Vec<String>>>,
-    /// Runs after each start, until it succeeds.
-    pub after_start: Option<Hook>,
-    /// Whether the service's first start waits for the `setup` hook.
-    #[serde(default)]
-    pub after_setup: bool,
-}
-
-impl ServiceDefinition {
-    fn from_script(start: Spanned<String>) -> ServiceDefinition {
-        ServiceDefinition {
-            start,
-            on: Placement::default(),
-            restart: None,
-            after_start: None,
-            after_setup: false,
-        }
-    }
-
-    /// The exits after which the service is restarted, such as `exit status 1` or `signal 15`.
-    pub fn expected_exits(&self) -> &[String] {
-        self.restart.as_ref().map_or(&[], |exits| exits.get_ref())
-    }
-}
 
 impl System {
     /// The services that run on a node, by name.
@@ -138,54 +101,4 @@ fn is_exit(text: &str) -> bool {
             .parse::<u8>()
             .is_ok_and(|parsed| parsed.to_string() == number)
     })
-}
-
-/// A table or list, or a scalar that abbreviates it. Unlike an untagged enum, it keeps the spans
-/// and error messages of the full form.
-#[derive(Debug, Clone)]
-pub(super) enum Shorthand<S, T> {
-    Scalar(S),
-    Full(T),
-}
-
-impl<S, T> Shorthand<S, T> {
-    pub(super) fn expand(written: Spanned<Self>, full: impl FnOnce(Spanned<S>) -> T) -> T {
-        let span = written.span();
-        match written.into_inner() {
-            Shorthand::Scalar(scalar) => full(Spanned::new(span, scalar)),
-            Shorthand::Full(value) => value,
-        }
-    }
-}
-
-impl<'de, S: Deserialize<'de>, T: Deserialize<'de>> Deserialize<'de> for Shorthand<S, T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ShorthandVisitor(PhantomData))
-    }
-}
-
-struct ShorthandVisitor<S, T>(PhantomData<(S, T)>);
-
-impl<'de, S: Deserialize<'de>, T: Deserialize<'de>> de::Visitor<'de> for ShorthandVisitor<S, T> {
-    type Value = Shorthand<S, T>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value as described in `schism docs systems`")
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
-        S::deserialize(text.into_deserializer()).map(Shorthand::Scalar)
-    }
-
-    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Self::Value, E> {
-        S::deserialize(number.into_deserializer()).map(Shorthand::Scalar)
-    }
-
-    fn visit_map<A: de::MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        T::deserialize(MapAccessDeserializer::new(map)).map(Shorthand::Full)
-    }
-
-    fn visit_seq<A: de::SeqAccess<'de>>(self, list: A) -> Result<Self::Value, A::Error> {
-        T::deserialize(SeqAccessDeserializer::new(list)).map(Shorthand::Full)
-    }
 }

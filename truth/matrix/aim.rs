@@ -2,7 +2,7 @@
 
 use history::{History, Op};
 
-use crate::Result;
+use crate::error::Result;
 use crate::order::{Order, Request, Victim};
 use crate::pairs::Defect;
 use crate::run::Case;

@@ -6,6 +6,7 @@
 //! chooses its victim, and `order` defines the files through which the two communicate.
 
 mod aim;
+mod error;
 #[cfg(test)]
 mod guard;
 mod order;
@@ -25,11 +26,10 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use futures_util::{StreamExt, stream};
 
+use error::Result;
 use pairs::{Matrix, Pair};
 use run::{Case, Runner};
 use summary::Summary;
-
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// Inject defects into correct systems, and require schism to report each one
 #[derive(Parser)]

@@ -10,7 +10,7 @@ use history::{Access, Meaning};
 use nemeses::{Effect, FAULTS, Fault, Requirement};
 use params::Params;
 
-use crate::Result;
+use crate::error::Result;
 use crate::profile::{Profile, Traffic};
 
 /// The fault in the rows of workloads. Every testbed survives it, whereas a paused etcd leader

@@ -12,11 +12,12 @@ use history::clock::Clock;
 use nemeses::{Entry, Step};
 use serde_json::json;
 
+use crate::aim;
+use crate::error::Result;
 use crate::order::{self, ORDER, SETUP, Setup};
 use crate::pairs::{Defect, Moment, Pair};
 use crate::summary::Report;
 use crate::testbed::Testbed;
-use crate::{Result, aim};
 
 /// Several times what the longest run takes.
 const TIMEOUT: Duration = Duration::from_secs(300);

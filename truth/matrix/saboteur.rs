@@ -17,7 +17,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader}
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 
-use crate::Result;
+use crate::error::Result;
 use crate::order::{self, ORDER, Order, SETUP, Setup};
 use crate::profile::Profile;
 use proxy::{Output, Proxy};

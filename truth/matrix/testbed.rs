@@ -5,7 +5,7 @@ use std::sync::Arc;
 use nemeses::Requirement;
 use systems::System;
 
-use crate::Result;
+use crate::error::Result;
 use crate::pairs::Pair;
 
 /// A built-in system that survives the faults of the matrix.

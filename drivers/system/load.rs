@@ -1,0 +1,136 @@
+//! Parses and validates `system.toml` into a [`System`].
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use params::SpecError;
+use toml::Spanned;
+
+use super::schema::{RawDefinition, Setup};
+use super::shorthand::Shorthand;
+use super::{CRASH_PATTERNS, System, layout, parameters, roles, services};
+use crate::folder::{DEFINITION_FILE, Folder, FolderError};
+
+/// The client command of a system without a client. It supports no function.
+const NO_CLIENT: &str = "{{schism}} client none";
+
+impl System {
+    /// Loads the system in a directory.
+    ///
+    /// # Errors
+    /// The directory is unreadable, or its `system.toml` is missing or invalid.
+    pub fn load(dir: &Path) -> Result<Arc<System>, SpecError> {
+        let path = dir.join(DEFINITION_FILE).display().to_string();
+        let unreadable = |error: FolderError| SpecError::at(&path, "", 0..0, error.to_string());
+        let absolute = dir.canonicalize();
+        let name = absolute.as_deref().unwrap_or(dir).file_name();
+        let name = name.map_or_else(|| "system".into(), |name| name.to_string_lossy());
+        let folder = Folder::read(dir).map_err(unreadable)?;
+        System::new(&name, &path, folder, false).map(Arc::new)
+    }
+
+    /// Loads a built-in system from its embedded files; panics if they are invalid.
+    pub(crate) fn built_in(name: &str, files: &[(&str, &str)]) -> System {
+        let path = format!("systems/{name}/{DEFINITION_FILE}");
+        let system = System::new(name, &path, Folder::built_in(files), true);
+        system.unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    pub(super) fn new(
+        name: &str,
+        path: &str,
+        folder: Folder,
+        is_built_in: bool,
+    ) -> Result<System, SpecError> {
+        let Some(source) = folder.text(DEFINITION_FILE) else {
+            let message = "no such file: it is required to define how the system starts";
+            let error = SpecError::at(path, "", 0..0, message);
+            return Err(error.help("`schism init NAME` creates a working system definition"));
+        };
+        let mut raw: RawDefinition = toml::from_str(&source)
+            .map_err(|error| SpecError::grammar(path, &source, error.span(), error.message()))?;
+        let at = |span, message: String| SpecError::at(path, &source, span, message);
+        let services = services::take_services(name, &mut raw, &at)?;
+        let layout = layout::Layout::take(&mut raw);
+        let client = match raw.client {
+            Some(client) => client,
+            None if raw.events.is_some() => Spanned::new(0..0, NO_CLIENT.to_owned()),
+            None => {
+                let error = at(0..0, "missing field `client`".to_owned());
+                return Err(
+                    error.help("add a client program, or `[events]` to observe an application")
+                );
+            }
+        };
+        let defaults =
+            parameters::parse_defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
+        let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
+        let mut bad_log: Vec<String> = CRASH_PATTERNS.iter().map(|&one| one.to_owned()).collect();
+        for pattern in raw.bad_log {
+            regex::Regex::new(pattern.get_ref())
+                .map_err(|error| at(pattern.span(), error.to_string()))?;
+            bad_log.push(pattern.into_inner());
+        }
+        for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
+            if crate::secrets::is_reserved(secret) {
+                let message =
+                    format!("`{secret}` is a reserved environment variable: use another name");
+                return Err(at(line.span(), message));
+            }
+        }
+        if let Some((name, line)) = raw
+            .environment
+            .iter()
+            .find(|(name, _)| raw.secrets.contains_key(*name))
+        {
+            return Err(at(
+                line.span(),
+                format!("`{name}` is also in `[secrets]`: remove one"),
+            ));
+        }
+        let commands = |table: BTreeMap<String, Spanned<String>>| {
+            table
+                .into_iter()
+                .map(|(name, line)| (name, line.into_inner()))
+                .collect()
+        };
+        let system = System {
+            name: name.to_owned(),
+            is_built_in,
+            folder,
+            path: path.to_owned(),
+            client,
+            functions: raw.functions,
+            services,
+            roles,
+            setup: raw
+                .setup
+                .map(|setup| Shorthand::expand(setup, Setup::from_script)),
+            events: raw.events,
+            site: OnceLock::new(),
+            generated: OnceLock::new(),
+            files: raw.files,
+            layout,
+            is_confined: raw.confined.unwrap_or(true),
+            extra_ports: raw.extra_ports,
+            defaults,
+            packages: raw.packages,
+            from: raw.from,
+            version: raw.version,
+            bad_log,
+            secret_lines: commands(raw.secrets),
+            environment_lines: commands(raw.environment),
+            secrets: Arc::default(),
+            data: raw.data,
+            faults: raw.faults,
+            membership: raw.membership,
+            source,
+        };
+        system.validate_placement()?;
+        system.validate_layout()?;
+        system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;
+        system.validate_hooks()?;
+        Ok(system)
+    }
+}
