@@ -5,10 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::Error;
 use crate::evidence::ProcessState;
-use crate::node::Node;
-use crate::protocol::{Exit, Request, ShellCommand};
+use crate::protocol::{Exit, ShellCommand};
 
 /// A host takes part in attached runs only if this file exists.
 pub const MARKER: &str = "/etc/schism/allow-attach";
@@ -54,40 +52,4 @@ pub struct Attachment {
     /// Removes the run's data and prints a client's response, whose value counts what it removed.
     /// It is repeated until it finds nothing, for at most its timeout.
     pub cleanup: ShellCommand,
-}
-
-impl Node {
-    /// Finds a running service without changing it.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if it is not running or is paused.
-    pub async fn inspect(&self, service: ServiceControl) -> Result<Inspection, Error> {
-        self.ask(Request::Inspect(service)).await
-    }
-
-    /// Makes running services the targets of requests with their names. From now on, [`Node::start`]
-    /// runs their `start` script instead of the given program, and the host restores them when the
-    /// node ends.
-    ///
-    /// # Errors
-    /// As [`Node::inspect`].
-    pub async fn attach(&self, attachment: Attachment) -> Result<(), Error> {
-        self.ask(Request::Attach(attachment)).await
-    }
-
-    /// Checks that only faults have stopped or started the attached services.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] with what happened instead.
-    pub async fn check_attached(&self) -> Result<(), Error> {
-        self.ask(Request::CheckAttached).await
-    }
-
-    /// Restores the attached services and runs the cleanup.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] with what is not restored.
-    pub async fn detach(&self) -> Result<(), Error> {
-        self.ask(Request::Detach).await
-    }
 }

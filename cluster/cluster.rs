@@ -13,8 +13,7 @@ use crate::clock::RemoteClock;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::network::Network;
-use crate::node::MadeNode;
-use crate::node::{Node, NodeEvent};
+use crate::node::{MadeNode, Node, NodeEvent};
 use crate::protocol::{AgentEvent, NodeEventKind};
 
 type Subscribers = Arc<Mutex<Vec<mpsc::UnboundedSender<NodeEvent>>>>;

@@ -14,6 +14,7 @@
 //! This crate is independent of workloads, fault plans and checkers. Start reading in `cluster.rs`.
 //! Code that runs on nodes is in `agent/`, and the local backend is in `backends/local/`.
 
+pub mod actions;
 mod agent;
 pub mod attachment;
 mod backend;
@@ -41,17 +42,16 @@ mod vitals;
 
 use std::process::ExitCode;
 
-pub use agent::{actions, rotated_from};
+pub use agent::rotated_from;
 pub use backends::containers::{ContainerLauncher, Image, Privileges, images, sweep};
+pub use backends::files::own_program;
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;
 pub use backends::vm::suspension::Guest;
-pub use backends::{
-    create, create_attached, create_for, create_isolating, create_with, own_program,
-};
+pub use backends::{create, create_attached, create_for, create_isolating, create_with};
 pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
 pub use error::{Error, Refusal, RefusalKind};

@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 
-use crate::agent::actions::{ActionCall, ActionReport};
-use crate::agent::stdio::BEAT;
+use crate::actions::{ActionCall, ActionReport};
+use crate::attachment::{Attachment, Inspection, ServiceControl};
 use crate::channel::{Peer, PeerEvent, PipeReader, PipeWriter};
 use crate::clock::{RemoteClock, Timed, monotonic_ns, wall_ahead_ns};
 use crate::error::Error;
@@ -22,8 +22,8 @@ use crate::evidence::{
     ThawEvidence,
 };
 use crate::protocol::{
-    ClockSkew, CommandOutput, Measurement, MeasurementResult, NodeEventKind, ProbeArrival,
-    ProbeBurst, Request, ServiceSpec, ShellCommand,
+    ClockSkew, CommandOutput, HEARTBEAT_PERIOD, Measurement, MeasurementResult, NodeEventKind,
+    ProbeArrival, ProbeBurst, Request, ServiceSpec, ShellCommand,
 };
 use crate::vitals::Vitals;
 
@@ -179,7 +179,7 @@ impl Node {
     /// Tells the agent again and again that the controller is there, until the channel is closed.
     pub(crate) async fn keep(self) {
         while self.beat().await.is_ok() {
-            tokio::time::sleep(BEAT).await;
+            tokio::time::sleep(HEARTBEAT_PERIOD).await;
         }
     }
 
@@ -542,5 +542,39 @@ impl Node {
         measurement: Measurement,
     ) -> Result<MeasurementResult, Error> {
         self.ask(Request::Measure(measurement)).await
+    }
+
+    /// Finds a running service without changing it.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is not running or is paused.
+    pub async fn inspect(&self, service: ServiceControl) -> Result<Inspection, Error> {
+        self.ask(Request::Inspect(service)).await
+    }
+
+    /// Makes running services the targets of requests with their names. From now on, [`Node::start`]
+    /// runs their `start` script instead of the given program, and the host restores them when the
+    /// node ends.
+    ///
+    /// # Errors
+    /// As [`Node::inspect`].
+    pub async fn attach(&self, attachment: Attachment) -> Result<(), Error> {
+        self.ask(Request::Attach(attachment)).await
+    }
+
+    /// Checks that only faults have stopped or started the attached services.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with what happened instead.
+    pub async fn check_attached(&self) -> Result<(), Error> {
+        self.ask(Request::CheckAttached).await
+    }
+
+    /// Restores the attached services and runs the cleanup.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] with what is not restored.
+    pub async fn detach(&self) -> Result<(), Error> {
+        self.ask(Request::Detach).await
     }
 }

@@ -2,17 +2,22 @@
 //! unsolicited events. See `channel.rs` for the transport and `agent/` for the handlers.
 //! Backend-specific protocols are in each backend's directory.
 
+pub(crate) mod links;
+
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::agent::actions::ActionCall;
-use crate::agent::links::NodeLinks;
+use self::links::NodeLinks;
+use crate::actions::ActionCall;
 use crate::attachment::{Attachment, ServiceControl};
 use crate::clock::Timed;
 use crate::error::Refusal;
+
+/// How often the controller says that it is there.
+pub(crate) const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 
 /// What to run on a node, as a service or as a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -209,7 +214,7 @@ pub(crate) enum Request {
         after_ns: u64,
     },
     /// Changes the links of a node that has no switch of ours.
-    /// [`LinkUpdate`](crate::agent::links::LinkUpdate).
+    /// [`LinkUpdate`](links::LinkUpdate).
     Links(NodeLinks),
     /// How many packets from other nodes were dropped there, a list of pairs: the other's place in
     /// the cluster, and the count.

@@ -1,127 +1,24 @@
-//! Actions: fault primitives that the controller sends to an agent as data.
+//! Runs the actions that `../actions.rs` defines, with one module for each.
 //!
 //! The agent stores an action before it installs it, and heals what is still stored when the
-//! controller goes away. To add a primitive, write a module that implements `Primitive` and list it
-//! in [`Action`].
+//! controller goes away.
 
-pub mod clock_drift;
-pub mod damage;
+mod clock_drift;
+pub(super) mod context;
+mod damage;
 mod data_dir;
-pub mod disk;
-pub mod reset;
-pub mod script;
+mod disk;
+mod reset;
+mod script;
 mod suspend;
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-
-use super::Agent;
+use self::context::Context;
+use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 use crate::lock::lock;
-
-/// A fault primitive with its arguments.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Action {
-    /// Shell commands from a system definition.
-    Script(script::Script),
-    /// A wrong rate of the wall clock of services.
-    ClockDrift(clock_drift::ClockDrift),
-    /// A pause of a whole virtual machine. [`Guest`](crate::Guest) carries it out.
-    Suspend,
-    /// Resets of TCP connections.
-    Reset(reset::Reset),
-    /// A fault of the disk under the data directory.
-    Disk(disk::Disk),
-    /// Damage to the files in the data directory.
-    Damage(damage::Damage),
-}
-
-impl Action {
-    /// The action to prepare on a node when its server first becomes ready, if this one needs any.
-    pub fn at_readiness(&self) -> Option<Action> {
-        // A real server is installed long before it loses power.
-        matches!(self, Action::Disk(disk::Disk::PowerLoss { .. }))
-            .then_some(Action::Disk(disk::Disk::Sync))
-    }
-
-    fn primitive(&self) -> &dyn Primitive {
-        match self {
-            Action::Script(script) => script,
-            Action::ClockDrift(drift) => drift,
-            Action::Suspend => &suspend::Suspend,
-            Action::Reset(reset) => reset,
-            Action::Disk(disk) => disk,
-            Action::Damage(damage) => damage,
-        }
-    }
-}
-
-/// A stage in the lifecycle of an action.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Stage {
-    /// Before services start: sets up what the action needs, or refuses with a remedy. Idempotent.
-    Prepare,
-    /// Some time before the installation, for actions that need an earlier state.
-    Arm,
-    /// Puts the fault in place.
-    Install,
-    /// Looks for evidence of the fault, after the installation.
-    Verify,
-    /// Looks for evidence that the fault held, before it is healed.
-    Recheck,
-    /// Undoes the fault. It is safe where nothing, or only a part, was installed.
-    Heal,
-    /// Looks for evidence that the fault is gone.
-    VerifyHealed,
-}
-
-/// One stage of one action on one node.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ActionCall {
-    /// The fault's number in the plan.
-    pub fault: u64,
-    /// What to do now.
-    pub stage: Stage,
-    /// The action.
-    pub action: Action,
-    /// The services that the fault targets.
-    pub services: Vec<String>,
-    /// The system's data directory, relative to the node's directory, if it declares one.
-    pub data_dir: Option<String>,
-}
-
-/// The evidence of a stage that succeeded. A stage that fails returns a [`Refusal`].
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct ActionReport {
-    /// What was done or observed, in words.
-    pub summary: String,
-    /// The supporting data; `null` if there is none.
-    pub facts: Value,
-}
-
-impl From<String> for ActionReport {
-    fn from(summary: String) -> ActionReport {
-        ActionReport {
-            summary,
-            facts: Value::Null,
-        }
-    }
-}
-
-/// The agent's side of an action.
-#[async_trait]
-trait Primitive: Sync {
-    /// Runs `call.stage`.
-    async fn run(&self, agent: &Agent, call: &ActionCall) -> Result<ActionReport, Refusal>;
-}
 
 /// The actions of one agent.
 #[derive(Default)]
@@ -133,30 +30,42 @@ pub(super) struct Actions {
     backups: damage::Backups,
 }
 
-impl Agent {
-    pub(super) async fn run_action(&self, call: &ActionCall) -> Result<ActionReport, Refusal> {
+impl Actions {
+    /// Runs `call.stage`.
+    pub(super) async fn run(
+        &self,
+        node: &Context<'_>,
+        call: &ActionCall,
+    ) -> Result<ActionReport, Refusal> {
         if matches!(call.stage, Stage::Arm | Stage::Install) {
             let undo = ActionCall {
                 stage: Stage::Heal,
                 ..call.clone()
             };
-            lock(&self.actions.undo).insert(call.fault, undo);
+            lock(&self.undo).insert(call.fault, undo);
         }
-        let report = call.action.primitive().run(self, call).await?;
+        let report = match &call.action {
+            Action::Script(script) => script.run(node, call).await,
+            Action::ClockDrift(drift) => drift.run(node, call).await,
+            Action::Suspend => suspend::run(call),
+            Action::Reset(reset) => reset.run(node, call, &self.resets).await,
+            Action::Disk(disk) => disk.run(node, call, &self.disk).await,
+            Action::Damage(damage) => damage.run(node, call, &self.backups).await,
+        }?;
         if call.stage == Stage::Heal {
-            lock(&self.actions.undo).remove(&call.fault);
+            lock(&self.undo).remove(&call.fault);
         }
         Ok(report)
     }
 
-    /// Heals every action that the controller has not, newest first.
-    pub(super) async fn undo_actions(&self) {
-        let undo = std::mem::take(&mut *lock(&self.actions.undo));
+    /// Heals every action that the controller has not healed, newest first.
+    pub(super) async fn heal_all(&self, node: &Context<'_>) {
+        let undo = std::mem::take(&mut *lock(&self.undo));
         for call in undo.values().rev() {
-            if let Err(refusal) = self.run_action(call).await {
+            if let Err(refusal) = self.run(node, call).await {
                 eprintln!(
                     "agent {}: cannot heal fault {}: {refusal}",
-                    self.name, call.fault
+                    node.name, call.fault
                 );
             }
         }

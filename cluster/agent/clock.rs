@@ -31,7 +31,7 @@ use nix::time::ClockId;
 use self::error::ClockError;
 use self::rate::Reading;
 use self::usage::Sample;
-use super::freeze::pause;
+use super::freeze::{ListProcesses, pause};
 use super::tree;
 use crate::clock::{monotonic_ns, read_ns};
 use crate::error::{Refusal, RefusalKind};
@@ -51,9 +51,6 @@ pub(super) enum Deviation {
     /// It runs at this percentage of the true rate.
     Rate(u32),
 }
-
-/// Lists the live processes of a tree.
-type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
 
 /// Moves the wall clocks of a tree to this many nanoseconds ahead of the true time; negative ones
 /// are behind it. What could not be moved as a whole is moved back.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
 
 use bytes::Bytes;
@@ -134,6 +134,16 @@ pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
     let text = String::from_utf8_lossy(&bytes);
     let all: Vec<&str> = text.lines().collect();
     Ok(all[all.len().saturating_sub(lines)..].join("\n"))
+}
+
+/// How much of the end of each output stream is returned.
+const OUTPUT_BYTES: u64 = 16 << 10;
+
+pub(super) fn output_tail(file: &File) -> std::io::Result<String> {
+    let len = file.metadata()?.len();
+    let mut bytes = vec![0; len.min(OUTPUT_BYTES) as usize];
+    file.read_exact_at(&mut bytes, len.saturating_sub(OUTPUT_BYTES))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 #[cfg(test)]

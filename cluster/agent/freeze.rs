@@ -24,7 +24,7 @@ const LIMIT_NS: u64 = 5_000_000_000;
 const VFORK_WAIT_NS: u64 = 2_000_000;
 
 /// Lists the live processes of a tree.
-type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
+pub(super) type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
 
 /// Stops every process of a tree.
 pub(super) fn freeze(name: &str, look: ListProcesses<'_>) -> Result<FreezeEvidence, Refusal> {

@@ -2,64 +2,25 @@
 //! packets and netem delays outbound ones. schism owns one table and one queueing discipline per
 //! device, in the network namespace of the node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::process::{Command, Output, Stdio};
 use std::sync::Mutex;
 
 use nix::ifaddrs::getifaddrs;
-use serde::{Deserialize, Serialize};
 
-use crate::clock::{Timed, monotonic_ns};
+use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
 use crate::links::LinkPolicy;
 use crate::lock::lock;
 use crate::ports::Ports;
+use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 
 /// The handle of our queueing discipline.
 const HANDLE: &str = "5c15:";
 /// How many packets a slow link holds; netem's own 1000 are few.
 const HELD_MAX: u32 = 100_000;
-
-/// All links of a node.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct NodeLinks {
-    /// The ports of sshd on all machines. They are never harmed: nodes are commanded there, and one
-    /// may be reached by way of another.
-    pub spared: BTreeSet<u16>,
-    /// The UDP port of tunnels that end on this host. Their packets belong to other links.
-    pub tunnel_port: Option<u16>,
-    /// Those to the other nodes.
-    pub links: Vec<NodeLink>,
-}
-
-/// What is to happen between a node and another one.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct NodeLink {
-    /// The other one's place in the cluster.
-    pub index: usize,
-    /// Its address.
-    pub addr: IpAddr,
-    /// The device that leads there; by default the one with this node's address.
-    pub device: Option<String>,
-    /// To what comes from it: what is lost is lost here.
-    pub from: Vec<LinkPolicy>,
-    /// To what goes there: it is delayed here.
-    pub to: LinkPolicy,
-}
-
-/// The time at which a node's links were updated.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct LinkUpdate {
-    pub at_ns: u64,
-}
-
-impl Timed for LinkUpdate {
-    fn each_time(&mut self, change: &mut dyn FnMut(&mut u64)) {
-        change(&mut self.at_ns);
-    }
-}
 
 /// Changes the links of the node with this address. Whoever calls it waits for no other child.
 #[derive(Debug, Default)]
@@ -351,6 +312,7 @@ fn run(program: &str, args: &[&str], input: &str) -> io::Result<Output> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::time::Duration;
 
     use super::*;

@@ -5,7 +5,7 @@
 //! When the channel closes for any reason, the agent resumes paused processes, kills everything
 //! that it started and exits, so a dead controller leaves no faulty node behind.
 
-pub mod actions;
+mod actions;
 pub(crate) mod attached;
 mod blocking;
 pub(crate) mod clock;
@@ -20,9 +20,10 @@ mod pulse;
 mod service;
 pub(crate) mod shim;
 mod skews;
-pub(crate) mod stdio;
-mod tree;
+mod stdio;
+pub(crate) mod tree;
 
+use std::ffi::CString;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
@@ -38,16 +39,17 @@ use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::prctl;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use serde_json::value::RawValue;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::actions::context::Context;
 use self::blocking::blocking;
 pub(crate) use self::files::find as find_files;
 pub use self::files::rotated_from;
 pub(crate) use self::machine::{Machine, boot, recover, try_clock};
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;
+use crate::emulation::step::{Step, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change};
 use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, raw};
@@ -70,9 +72,13 @@ pub(crate) fn args(
     [SUBCOMMAND, name, &addr, &channel, dir, &machine].map(str::to_owned)
 }
 
-/// When a process was started, in ticks of its machine: with its id that names it for good.
-pub(crate) fn started(pid: i32) -> Option<u64> {
-    tree::started(pid)
+/// The complete argument vector for `execv`, from the result of [`args`].
+pub(crate) fn argv(args: [String; 6]) -> Step<Vec<CString>> {
+    let argv = ["schism".to_owned()].into_iter().chain(args);
+    step(
+        "build the agent's arguments",
+        argv.map(CString::new).collect(),
+    )
 }
 
 /// Runs the agent: `schism agent NODE ADDRESS CHANNEL_FD DIR MACHINE`. Returns when the channel has
@@ -152,7 +158,7 @@ fn run(
         };
         // `eprintln!` would panic if standard error was closed with the channel.
         let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);
-        agent.undo_actions().await;
+        agent.actions.heal_all(&agent.context()).await;
         agent.services.end_all();
         agent.release_attached().await;
         if let Err(refusal) = agent.own_clock.heal() {
@@ -165,11 +171,8 @@ fn run(
     served
 }
 
-type Read = Box<dyn AsyncRead + Send + Unpin>;
-type Write = Box<dyn AsyncWrite + Send + Unpin>;
-
 /// The channel that a parent passed on.
-fn inherited(channel: RawFd) -> std::io::Result<(Read, Write)> {
+fn inherited(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
     // SAFETY: the descriptor was passed to this process to be its channel; nothing else uses it.
     let channel = unsafe { OwnedFd::from_raw_fd(channel) };
     fcntl(&channel, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -244,6 +247,15 @@ struct Agent {
 type Answer = Result<(Box<RawValue>, Bytes), Refusal>;
 
 impl Agent {
+    fn context(&self) -> Context<'_> {
+        Context {
+            name: &self.name,
+            dir: &self.dir,
+            services: &self.services,
+            skews: &self.skews,
+        }
+    }
+
     async fn answer(self: Arc<Self>, message: ToPeer<Request>, blob: Bytes) {
         let (result, blob) = match self.act(message.call, blob).await {
             Ok((reply, blob)) => (Ok(reply), blob),
@@ -287,7 +299,7 @@ impl Agent {
             Request::Kill { service, signal } => raw(&services.kill(&service, signal).await?),
             Request::Stop { service, grace } => raw(&services.stop(&service, grace).await?),
             Request::Processes { service } => raw(&services.processes(&service).await?),
-            Request::Act(call) => raw(&self.run_action(&call).await?),
+            Request::Act(call) => raw(&self.actions.run(&self.context(), &call).await?),
             Request::Run(command) => raw(&services.run(&self.dir, &command).await?),
             Request::Sizes { ending } => {
                 let dir = self.dir.clone();

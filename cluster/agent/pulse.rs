@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use super::blocking::blocking;
 use super::service::Services;
-use super::tree;
+use super::tree::{self, count_oom_kills};
 use crate::error::Refusal;
 use crate::lock::lock;
 use crate::rhythm::{BEAT, Rhythm};
@@ -132,12 +132,6 @@ fn oom_kills() -> Option<u64> {
     events
         .and_then(|events| count_oom_kills(&fs::read_to_string(events).ok()?))
         .or_else(|| count_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?))
-}
-
-/// Both files have lines of a name and a number.
-pub(super) fn count_oom_kills(text: &str) -> Option<u64> {
-    let line = |line: &str| line.strip_prefix("oom_kill ")?.trim().parse().ok();
-    text.lines().find_map(line)
 }
 
 #[cfg(test)]

@@ -18,11 +18,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 
-pub(super) use self::command::tail;
 use super::attached::AttachedService;
 use super::blocking::blocking;
 use super::shim::{self, Program, ServiceProcess, Stdio};
 use super::{files, freeze, tree};
+use crate::backends::containers::init::container::Container;
 use crate::channel::{PipeReader, PipeWriter, Wire};
 use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
@@ -54,7 +54,7 @@ enum Entry {
 }
 
 /// All services of a node, by name.
-pub(super) struct Services {
+pub(crate) struct Services {
     table: Mutex<HashMap<String, Entry>>,
     /// Shell commands that may still have processes.
     commands: Mutex<Vec<Service>>,
@@ -408,7 +408,7 @@ type Ends = Option<(OwnedFd, OwnedFd)>;
 fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess, Ends), Refusal> {
     let mut program = Program::new(&spec.argv, &spec.env)?;
     program.is_harness = piped;
-    if let Some(container) = crate::backends::containers::init::Container::current()
+    if let Some(container) = Container::current()
         && spec.name == ServiceSpec::EVENT_SOURCE
     {
         container

@@ -24,7 +24,8 @@ use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::unistd::{AccessFlags, access, pipe2};
 
-use crate::backends::containers::init::{Container, Identity};
+use crate::backends::containers::init::Identity;
+use crate::backends::containers::init::container::Container;
 use crate::error::{Refusal, RefusalKind};
 
 /// Variables that are the same for every program, whoever starts the test.

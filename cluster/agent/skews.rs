@@ -19,7 +19,7 @@ use crate::lock::lock;
 const KEEP_CLOCKS: Duration = Duration::from_millis(20);
 
 /// The services whose clocks are moved.
-pub(super) struct Skews {
+pub(crate) struct Skews {
     services: Arc<Services>,
     by_service: Arc<Mutex<BTreeMap<String, Skew>>>,
     changed: Notify,

@@ -9,7 +9,6 @@ use std::os::unix::net::UnixStream as StdUnixStream;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::{SFlag, fstat};
@@ -20,7 +19,10 @@ use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
 use tokio::time::MissedTickBehavior;
 
-use super::{Read, Write};
+use crate::protocol::HEARTBEAT_PERIOD;
+
+pub(super) type Read = Box<dyn AsyncRead + Send + Unpin>;
+pub(super) type Write = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Takes over standard input and output, so that nothing else gets in between: two pipes from a
 /// container engine, a socket from others.
@@ -101,8 +103,6 @@ impl AsyncWrite for Port {
     }
 }
 
-/// How often the controller says that it is there.
-pub(crate) const BEAT: Duration = Duration::from_secs(1);
 /// After so many seconds without a word it is taken for gone.
 const SILENT_BEATS: u32 = 10;
 
@@ -118,7 +118,7 @@ impl Silence {
     /// Waits until the controller is gone. Time in which this process did not run does not count: a
     /// machine that slept has lost nobody.
     pub(super) async fn too_long(&self) {
-        let mut ticks = tokio::time::interval(BEAT);
+        let mut ticks = tokio::time::interval(HEARTBEAT_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
@@ -138,7 +138,7 @@ mod tests {
         let silence = Silence::default();
         let heard = async {
             for _ in 0..30 {
-                tokio::time::sleep(BEAT).await;
+                tokio::time::sleep(HEARTBEAT_PERIOD).await;
                 silence.heard();
             }
             std::future::pending::<()>().await;

@@ -61,7 +61,7 @@ pub(super) fn living(pid: i32) -> Option<ProcessState> {
 }
 
 /// When a process was started, if it exists.
-pub(super) fn started(pid: i32) -> Option<u64> {
+pub(crate) fn started(pid: i32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.process.start_time)
 }
 
@@ -118,6 +118,12 @@ fn parse_stat(line: &str) -> Option<Stat> {
             command: command.to_owned(),
         },
     })
+}
+
+/// Both files have lines of a name and a number.
+pub(super) fn count_oom_kills(text: &str) -> Option<u64> {
+    let line = |line: &str| line.strip_prefix("oom_kill ")?.trim().parse().ok();
+    text.lines().find_map(line)
 }
 
 #[cfg(test)]

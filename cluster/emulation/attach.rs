@@ -8,9 +8,8 @@ use std::process::ExitCode;
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-use super::addresses::{node_mac, port_mac};
 use super::control::{Control, serve};
-use super::netlink::{Batch, End};
+use super::netlink::Batch;
 use super::protocol::Attach;
 use super::step::{Step, step};
 use super::switch::Switch;
@@ -71,19 +70,7 @@ fn attach(wanted: &Attach) -> Step<Switch> {
     let devices: Vec<String> = (1..=spaces.len()).map(|port| format!("v{port}")).collect();
     let mut batch = Batch::default();
     for (index, (node, device)) in wanted.nodes.iter().zip(&devices).enumerate() {
-        let near = End {
-            name: device,
-            mac: port_mac(index),
-            namespace_of: None,
-            up: true,
-        };
-        let far = End {
-            name: "eth0",
-            mac: node_mac(index),
-            namespace_of: Some(node.pid),
-            up: false,
-        };
-        batch.veth(&near, &far);
+        batch.node_veth(index, device, node.pid);
     }
     quiet_ipv6("default")?;
     step("create the nodes' devices", batch.run())?;

@@ -10,7 +10,7 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv, sendto, socket,
 };
 
-use super::addresses::Mac;
+use super::addresses::{Mac, node_mac, port_mac};
 
 const NLMSG_HEAD_BYTES: usize = 16;
 /// The acknowledgements of this many requests fit into a socket's default receive buffer.
@@ -102,6 +102,23 @@ impl Batch {
             });
         });
         self.end();
+    }
+
+    /// Creates the veth pair from the switch's `device` to `eth0` in the network namespace of `pid`.
+    pub(crate) fn node_veth(&mut self, index: usize, device: &str, pid: i32) {
+        let near = End {
+            name: device,
+            mac: port_mac(index),
+            namespace_of: None,
+            up: true,
+        };
+        let far = End {
+            name: "eth0",
+            mac: node_mac(index),
+            namespace_of: Some(pid),
+            up: false,
+        };
+        self.veth(&near, &far);
     }
 
     /// Brings a device up.

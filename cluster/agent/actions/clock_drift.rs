@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::future::{join_all, try_join_all};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{ActionCall, ActionReport, Agent, Primitive, Stage};
+use super::context::Context;
+use crate::actions::clock_drift::ClockDrift;
+use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::clock::DRIFT_LEAD_NS;
 use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change, ServiceState};
@@ -17,29 +17,25 @@ use crate::journal::{self, Change, ServiceState};
 /// The waits between readings. A measurement continues until it excludes the true rate.
 const WAITS_MS: [u64; 5] = [50, 200, 1000, 3000, 10_000];
 
-/// A wrong rate of the wall clock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClockDrift {
-    /// The rate, as a percentage of the true one.
-    pub percent: u32,
-}
-
-#[async_trait]
-impl Primitive for ClockDrift {
-    async fn run(&self, agent: &Agent, call: &ActionCall) -> Result<ActionReport, Refusal> {
+impl ClockDrift {
+    pub(super) async fn run(
+        &self,
+        node: &Context<'_>,
+        call: &ActionCall,
+    ) -> Result<ActionReport, Refusal> {
         let (services, percent) = (call.services.iter(), self.percent);
         let summary = match call.stage {
             Stage::Prepare | Stage::Arm => "nothing to prepare".to_owned(),
             Stage::Install => {
                 for service in services {
-                    agent.skews.drift(service, percent).await?;
-                    record(agent, service, call.stage);
+                    node.skews.drift(service, percent).await?;
+                    record(node, service, call.stage);
                 }
                 sleep(Duration::from_nanos(DRIFT_LEAD_NS.unsigned_abs())).await;
                 format!("wall clocks were set to {percent}% of the true rate")
             }
             Stage::Verify | Stage::Recheck => {
-                let rates = services.map(|service| self.measure(agent, service));
+                let rates = services.map(|service| self.measure(node, service));
                 let rates = try_join_all(rates).await?.concat();
                 return Ok(ActionReport {
                     summary: format!(
@@ -50,16 +46,16 @@ impl Primitive for ClockDrift {
                 });
             }
             Stage::Heal => {
-                let healed = join_all(services.clone().map(|service| agent.skews.unskew(service)));
+                let healed = join_all(services.clone().map(|service| node.skews.unskew(service)));
                 for (service, healed) in services.zip(healed.await) {
                     healed?;
-                    record(agent, service, call.stage);
+                    record(node, service, call.stage);
                 }
                 "wall clocks were restored".to_owned()
             }
             Stage::VerifyHealed => {
                 for service in services {
-                    let clocks = agent.skews.read(service).await?.processes;
+                    let clocks = node.skews.read(service).await?.processes;
                     if clocks.iter().any(|clock| !clock.own) {
                         return Err(unverified(service, "a clock is still patched"));
                     }
@@ -69,12 +65,10 @@ impl Primitive for ClockDrift {
         };
         Ok(summary.into())
     }
-}
 
-impl ClockDrift {
     /// Measures the rate in every process of a service that lives through the measurement.
-    async fn measure(&self, agent: &Agent, service: &str) -> Result<Vec<Value>, Refusal> {
-        let mut earlier = agent.skews.sample(service).await?;
+    async fn measure(&self, node: &Context<'_>, service: &str) -> Result<Vec<Value>, Refusal> {
+        let mut earlier = node.skews.sample(service).await?;
         let mut problem = "no process is running".to_owned();
         let mut mismatches = 0;
         for wait_ms in WAITS_MS {
@@ -83,7 +77,7 @@ impl ClockDrift {
                 break;
             }
             sleep(Duration::from_millis(wait_ms)).await;
-            let later = agent.skews.sample(service).await?;
+            let later = node.skews.sample(service).await?;
             let rates = later.iter().filter_map(|(process, second)| {
                 let id = (process.pid, process.start_time);
                 let (_, first) = earlier
@@ -119,9 +113,9 @@ fn unverified(service: &str, why: &str) -> Refusal {
     Refusal::new(RefusalKind::NotVerified, format!("`{service}`: {why}"))
 }
 
-fn record(agent: &Agent, service: &str, stage: Stage) {
+fn record(node: &Context<'_>, service: &str, stage: Stage) {
     journal::record(|| Change::Service {
-        node: agent.name.clone(),
+        node: node.name.to_owned(),
         service: service.to_owned(),
         state: ServiceState::Skewed,
         active: stage == Stage::Install,

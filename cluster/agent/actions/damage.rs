@@ -10,15 +10,14 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use async_trait::async_trait;
-use glob::Pattern;
 use random::Random;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::snapshot::{Extent, Snapshot};
+use super::context::Context;
 use super::data_dir::{self, not_verified};
-use super::{ActionCall, ActionReport, Agent, Primitive, Stage};
+use crate::actions::damage::{Corruption, Damage, pattern};
+use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::agent::freeze;
 use crate::agent::service::Service;
@@ -27,58 +26,6 @@ use crate::lock::lock;
 
 /// How many paths the evidence names.
 const PATHS_MAX: usize = 20;
-
-/// What is done to the data.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Damage {
-    /// Changes every matching file that holds data.
-    Corrupt {
-        /// A glob pattern for file names or relative paths.
-        files: String,
-        /// The change to each.
-        change: Corruption,
-    },
-    /// Removes everything.
-    Wipe,
-    /// Restores the copy that was taken at [`Stage::Arm`].
-    Rollback,
-}
-
-/// A change to the data of a file. Preallocated zeros do not count as data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Corruption {
-    /// Flips this many distinct bits.
-    Flip(u64),
-    /// Cuts this many bytes off the end.
-    Truncate(u64),
-}
-
-impl Damage {
-    /// A [`Damage::Corrupt`] with a valid pattern.
-    ///
-    /// # Errors
-    /// What is wrong with the pattern.
-    pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
-        pattern(files)?;
-        Ok(Damage::Corrupt {
-            files: files.to_owned(),
-            change,
-        })
-    }
-}
-
-fn pattern(files: &str) -> Result<Pattern, String> {
-    if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(format!(
-            "`files` must be relative to the data directory, such as \"*.wal\"; found `{files}`"
-        ));
-    }
-    Pattern::new(files).map_err(|error| format!("invalid pattern in `files`: {}", error.msg))
-}
 
 /// The copies of each active fault.
 pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Copies>>>;
@@ -92,32 +39,33 @@ pub(super) struct Copies {
     undamaged: Option<Snapshot>,
 }
 
-#[async_trait]
-impl Primitive for Damage {
-    async fn run(&self, agent: &Agent, call: &ActionCall) -> Result<ActionReport, Refusal> {
+impl Damage {
+    pub(super) async fn run(
+        &self,
+        node: &Context<'_>,
+        call: &ActionCall,
+        backups: &Backups,
+    ) -> Result<ActionReport, Refusal> {
         match call.stage {
             Stage::Prepare | Stage::Recheck | Stage::VerifyHealed => {
                 return Ok("the services decide what becomes of the data"
                     .to_owned()
                     .into());
             }
-            Stage::Install => data_dir::require_stopped(agent, call).await?,
+            Stage::Install => data_dir::require_stopped(node, call).await?,
             Stage::Arm | Stage::Verify | Stage::Heal => {}
         }
-        let data = data_dir::path(agent, call).map(|dir| Data {
+        let data = data_dir::path(node, call).map(|dir| Data {
             dir,
-            scratch: agent.dir.clone(),
+            scratch: node.dir.to_owned(),
         });
         let services = call
             .services
             .iter()
-            .filter_map(|name| agent.services.find(name).ok());
+            .filter_map(|name| node.services.find(name).ok());
         let services: Vec<Service> = services.collect();
         let (damage, fault, stage) = (self.clone(), call.fault, call.stage);
-        let (backups, random) = (
-            Arc::clone(&agent.actions.backups),
-            data_dir::random(agent, call),
-        );
+        let (backups, random) = (Arc::clone(backups), data_dir::random(node, call));
         blocking(move || {
             // The lock also keeps two faults from changing the directory at once.
             let mut backups = lock(&backups);

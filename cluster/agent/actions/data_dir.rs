@@ -4,20 +4,21 @@ use std::path::PathBuf;
 
 use random::{Random, Seed};
 
-use super::{ActionCall, Agent};
+use super::context::Context;
+use crate::actions::ActionCall;
 use crate::agent::files;
 use crate::error::{Refusal, RefusalKind};
 
 /// The data directory, which need not exist. No symbolic link leads to it from the node's directory.
-pub(super) fn path(agent: &Agent, call: &ActionCall) -> Result<PathBuf, Refusal> {
+pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Refusal> {
     let unsupported = |message: String| Refusal::new(RefusalKind::Unsupported, message);
     let Some(relative) = &call.data_dir else {
         return Err(unsupported(
             "no data directory: set `data` in system.toml".to_owned(),
         ));
     };
-    let dir = files::inside(&agent.dir, relative)?;
-    let mut parts = dir.ancestors().take_while(|part| *part != agent.dir);
+    let dir = files::inside(node.dir, relative)?;
+    let mut parts = dir.ancestors().take_while(|part| *part != node.dir);
     if parts.any(|part| part.is_symlink()) {
         return Err(unsupported(format!(
             "`{relative}` leads through a symbolic link: set `data` to the real directory"
@@ -27,9 +28,9 @@ pub(super) fn path(agent: &Agent, call: &ActionCall) -> Result<PathBuf, Refusal>
 }
 
 /// Refuses to change data under a running service, such as one that another fault restarted.
-pub(super) async fn require_stopped(agent: &Agent, call: &ActionCall) -> Result<(), Refusal> {
+pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Result<(), Refusal> {
     for service in &call.services {
-        if !agent.services.processes(service).await?.is_empty() {
+        if !node.services.processes(service).await?.is_empty() {
             return Err(not_verified(format!("`{service}` is still running")));
         }
     }
@@ -37,8 +38,8 @@ pub(super) async fn require_stopped(agent: &Agent, call: &ActionCall) -> Result<
 }
 
 /// The random choices of one fault on one node.
-pub(super) fn random(agent: &Agent, call: &ActionCall) -> Random {
-    Seed::new(call.fault).named(&agent.name).stream()
+pub(super) fn random(node: &Context<'_>, call: &ActionCall) -> Random {
+    Seed::new(call.fault).named(node.name).stream()
 }
 
 pub(super) fn not_verified(message: impl Into<String>) -> Refusal {

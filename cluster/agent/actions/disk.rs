@@ -9,104 +9,43 @@ mod inodes;
 mod layer;
 mod probe;
 mod rules;
+mod state;
 mod sync_calls;
 mod unsynced;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use async_trait::async_trait;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tokio::sync::OnceCell;
 
 pub(super) use self::layer::Layer;
 use self::probe::Probe;
+use super::context::Context;
 use super::data_dir::{self, not_verified};
-use super::{ActionCall, ActionReport, Agent, Primitive, Stage};
+use crate::actions::disk::{Disk, Impairment};
+use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::error::Refusal;
 
-/// The device that the layer needs.
-pub(crate) const DEVICE: &str = "/dev/fuse";
 /// How many dropped files a summary names. Its facts list all.
 const NAMED_FILES_MAX: usize = 5;
 
-/// A fault of the disk under the data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Disk {
-    /// Drops the writes that were not synced. The services must have exited.
-    PowerLoss {
-        /// Whether those before a random sector of each file survive.
-        torn: bool,
-    },
-    /// Changes the outcome of calls until it is healed.
-    Impair(Impairment),
-    /// Makes every write so far durable, when it is prepared. It is no fault.
-    Sync,
-}
-
-/// What happens to calls.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Impairment {
-    /// They are delayed.
-    Slow {
-        /// The affected calls.
-        operations: Operations,
-        /// The delay of each, unless the fault is healed first.
-        delay: Duration,
-    },
-    /// They fail with `EIO`.
-    Error {
-        /// The affected calls.
-        operations: Operations,
-        /// The probability that one fails.
-        probability: f64,
-    },
-    /// Those that allocate space fail with `ENOSPC`.
-    Full {
-        /// Whether overwriting allocates space, as on a copy-on-write file system.
-        overwrites: bool,
-    },
-    /// Like [`Impairment::Error`], and a failed sync marks its writes as clean, as Linux does.
-    Discard {
-        /// The affected calls.
-        operations: Operations,
-        /// The probability that one fails.
-        probability: f64,
-    },
-}
-
-/// A class of file system calls.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Operations {
-    /// `fsync`, `fdatasync`, `msync` and synchronous writes.
-    Sync,
-    /// Writes.
-    Write,
-    /// Reads that miss the page cache.
-    Read,
-    /// All of these.
-    All,
-}
-
-#[async_trait]
-impl Primitive for Disk {
-    async fn run(&self, agent: &Agent, call: &ActionCall) -> Result<ActionReport, Refusal> {
+impl Disk {
+    pub(super) async fn run(
+        &self,
+        node: &Context<'_>,
+        call: &ActionCall,
+        mounted: &OnceCell<Layer>,
+    ) -> Result<ActionReport, Refusal> {
         if call.data_dir.is_none() && call.stage != Stage::Install {
             return Ok("no data directory".to_owned().into());
         }
-        let dir = data_dir::path(agent, call)?;
+        let dir = data_dir::path(node, call)?;
         if call.stage == Stage::Prepare {
-            let layer = agent.actions.disk.get_or_try_init(|| Layer::mount(dir));
+            let layer = mounted.get_or_try_init(|| Layer::mount(dir));
             return self.prepare(layer.await?.clone()).await;
         }
-        let Some(layer) = agent.actions.disk.get() else {
+        let Some(layer) = mounted.get() else {
             let absent = "this node has no disk layer".to_owned();
             return match call.stage {
                 Stage::Heal | Stage::VerifyHealed => Ok(absent.into()),
@@ -119,14 +58,12 @@ impl Primitive for Disk {
             ));
         }
         match *self {
-            Disk::PowerLoss { torn } => lose_power(agent, call, layer, dir, torn).await,
-            Disk::Impair(impairment) => impair(agent, call, layer, dir, impairment).await,
+            Disk::PowerLoss { torn } => lose_power(node, call, layer, dir, torn).await,
+            Disk::Impair(impairment) => impair(node, call, layer, dir, impairment).await,
             Disk::Sync => Ok(ActionReport::default()),
         }
     }
-}
 
-impl Disk {
     async fn prepare(self, layer: Layer) -> Result<ActionReport, Refusal> {
         match self {
             Disk::PowerLoss { .. } => layer.require_sync_calls()?,
@@ -150,7 +87,7 @@ fn describe_loss(files: &[String]) -> String {
 }
 
 async fn lose_power(
-    agent: &Agent,
+    node: &Context<'_>,
     call: &ActionCall,
     layer: &Layer,
     dir: PathBuf,
@@ -159,9 +96,9 @@ async fn lose_power(
     let probe = Probe::new(&dir, call.fault);
     let summary = match call.stage {
         Stage::Install => {
-            data_dir::require_stopped(agent, call).await?;
+            data_dir::require_stopped(node, call).await?;
             blocking(move || probe.write_unsynced()).await?;
-            let tear = torn.then(|| data_dir::random(agent, call));
+            let tear = torn.then(|| data_dir::random(node, call));
             let lost = layer.with(|state| {
                 state.dropped = state.inodes.lose_unsynced(tear)?;
                 Ok(state.dropped.clone())
@@ -189,7 +126,7 @@ async fn lose_power(
 }
 
 async fn impair(
-    agent: &Agent,
+    node: &Context<'_>,
     call: &ActionCall,
     layer: &Layer,
     dir: PathBuf,
@@ -198,7 +135,7 @@ async fn impair(
     let (fault, probe) = (call.fault, Probe::new(&dir, call.fault));
     match call.stage {
         Stage::Install => {
-            let random = data_dir::random(agent, call);
+            let random = data_dir::random(node, call);
             layer
                 .with(move |state| state.rules.add(fault, impairment, random))
                 .await?;

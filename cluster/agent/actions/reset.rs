@@ -11,16 +11,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use async_trait::async_trait;
 use nix::errno::Errno;
 use nix::sys::socket::{SockType, getsockopt, sockopt};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{ActionCall, ActionReport, Agent, Primitive, Stage};
+use super::context::Context;
+use crate::actions::reset::Reset;
+use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::agent::service::Services;
 use crate::agent::tree;
@@ -35,15 +36,6 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const SEARCH_PERIOD: Duration = Duration::from_millis(20);
 /// How many connections the evidence lists.
 const EXAMPLES_MAX: usize = 8;
-
-/// Which connections to reset, and how often.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reset {
-    /// Selects connections by their local or remote port.
-    pub ports: Ports,
-    /// The interval between resets until the fault is healed; `None` to reset once.
-    pub every: Option<Duration>,
-}
 
 /// The running resets of an agent, by fault.
 #[derive(Default)]
@@ -63,10 +55,13 @@ struct Progress {
     failure: Option<Refusal>,
 }
 
-#[async_trait]
-impl Primitive for Reset {
-    async fn run(&self, agent: &Agent, call: &ActionCall) -> Result<ActionReport, Refusal> {
-        let tasks = &agent.actions.resets.0;
+impl Reset {
+    pub(super) async fn run(
+        &self,
+        node: &Context<'_>,
+        call: &ActionCall,
+        Resets(tasks): &Resets,
+    ) -> Result<ActionReport, Refusal> {
         let summary = match call.stage {
             Stage::Prepare | Stage::Arm => {
                 check_support()?;
@@ -74,7 +69,7 @@ impl Primitive for Reset {
             }
             Stage::Install => {
                 let (sender, progress) = watch::channel(Progress::default());
-                let services = Arc::clone(&agent.services);
+                let services = Arc::clone(node.services);
                 let handle = tokio::spawn(self.repeat(services, call.services.clone(), sender));
                 lock(tasks).insert(call.fault, Task { progress, handle });
                 "resetting connections"
@@ -99,9 +94,7 @@ impl Primitive for Reset {
         };
         Ok(summary.to_owned().into())
     }
-}
 
-impl Reset {
     async fn repeat(
         self,
         services: Arc<Services>,

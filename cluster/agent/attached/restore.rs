@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::control::{Control, LIMIT, exit_within, family, poll};
 use super::shell::Shell;
-use crate::agent::{clock, freeze, links};
+use crate::agent::{clock, freeze, links, tree};
 use crate::attachment::MARKER;
 use crate::emulation::step::{Step, StepError, step};
 use crate::error::{Refusal, RefusalKind};
@@ -110,7 +110,7 @@ pub(super) struct PlanFile {
 impl PlanFile {
     /// The file of the agent whose parent is `parent`.
     pub(super) fn of(parent: Pid) -> PlanFile {
-        let started = crate::agent::started(parent.as_raw()).unwrap_or_default();
+        let started = tree::started(parent.as_raw()).unwrap_or_default();
         let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{started}.json"));
         PlanFile {
             path,

@@ -14,7 +14,7 @@ use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
 
-use crate::agent::service::tail;
+use crate::agent::files::output_tail;
 use crate::error::Refusal;
 use crate::protocol::{CommandOutput, Exit, ShellCommand};
 
@@ -73,8 +73,8 @@ impl Shell {
                     .parse()
                     .map_err(|_| io::Error::other("its shell was killed"))?,
             ),
-            stdout: tail(&stdout)?,
-            stderr: tail(&stderr)?,
+            stdout: output_tail(&stdout)?,
+            stderr: output_tail(&stderr)?,
         })
     }
 

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use super::control::{Control, LIMIT, current, family};
 use super::restore::PlanFile;
 use super::shell::Shell;
-use crate::agent::pulse::count_oom_kills;
+use crate::agent::tree::count_oom_kills;
 use crate::attachment::UNKNOWN_EXIT;
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;
@@ -23,7 +23,7 @@ const WATCH_EVERY: Duration = Duration::from_millis(20);
 const GRACE_MAX: Duration = Duration::from_secs(600);
 
 /// An attached service. Methods that run its scripts block.
-pub(in crate::agent) struct AttachedService {
+pub(crate) struct AttachedService {
     control: Control,
     shell: Shell,
     plan: PlanFile,
@@ -68,18 +68,18 @@ impl AttachedService {
         Arc::new(service)
     }
 
-    pub(in crate::agent) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.control.name()
     }
 
     /// The known processes.
-    pub(in crate::agent) fn look(&self) -> Result<Vec<ProcessState>, Refusal> {
+    pub(crate) fn look(&self) -> Result<Vec<ProcessState>, Refusal> {
         let roots = lock(&self.state).roots.clone();
         family(&roots)
     }
 
     /// If no known process is left, looks for one that a supervisor has started.
-    pub(in crate::agent) fn refresh(&self) -> Result<(), Refusal> {
+    pub(crate) fn refresh(&self) -> Result<(), Refusal> {
         if self.look()?.is_empty() {
             let _turn = self.turn()?;
             self.report_exit();
@@ -94,7 +94,7 @@ impl AttachedService {
         Ok(())
     }
 
-    pub(in crate::agent) fn start(&self) -> Result<i32, Refusal> {
+    pub(crate) fn start(&self) -> Result<i32, Refusal> {
         let _turn = self.turn()?;
         self.report_exit();
         let main = self.control.start(&self.shell)?;
@@ -105,7 +105,7 @@ impl AttachedService {
     }
 
     /// SIGKILL is sent directly and followed by `stop`. Any other signal runs `stop` in the background.
-    pub(in crate::agent) fn kill(self: Arc<Self>, signal: Signal) -> Result<KillEvidence, Refusal> {
+    pub(crate) fn kill(self: Arc<Self>, signal: Signal) -> Result<KillEvidence, Refusal> {
         let asked_ns = monotonic_ns();
         self.report_exit();
         let processes = self.look()?;
@@ -154,7 +154,7 @@ impl AttachedService {
     }
 
     /// Called before the service is paused or resumed.
-    pub(in crate::agent) fn set_paused(&self, paused: bool) {
+    pub(crate) fn set_paused(&self, paused: bool) {
         self.report_exit();
         let mut state = lock(&self.state);
         let was_signalled =

@@ -12,11 +12,11 @@ use crate::evidence::ClockUsage;
 const EXIT_FAULTS: i64 = 30;
 
 /// A process id and its start time.
-pub(in crate::agent) type ProcessId = (i32, u64);
+pub(crate) type ProcessId = (i32, u64);
 
 /// The clock reads counted in one parameter page, which forked processes share.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::agent) struct Reads {
+pub(crate) struct Reads {
     pub page: u64,
     pub wall: u64,
     pub all: u64,
@@ -24,7 +24,7 @@ pub(in crate::agent) struct Reads {
 
 /// The state of one process at one moment.
 #[derive(Debug, Clone)]
-pub(in crate::agent) struct Sample {
+pub(crate) struct Sample {
     pub id: ProcessId,
     pub parent: i32,
     pub command: String,
@@ -47,7 +47,7 @@ struct Process {
 
 /// The samples of one service so far.
 #[derive(Debug, Clone, Default)]
-pub(in crate::agent) struct UsageTracker {
+pub(crate) struct UsageTracker {
     processes: BTreeMap<ProcessId, Process>,
     living: BTreeSet<ProcessId>,
     pages: BTreeMap<u64, Reads>,
@@ -56,7 +56,7 @@ pub(in crate::agent) struct UsageTracker {
 
 impl UsageTracker {
     /// Adds a sample of every living process.
-    pub(in crate::agent) fn observe(&mut self, samples: Vec<Sample>) {
+    pub(crate) fn observe(&mut self, samples: Vec<Sample>) {
         let is_first = self.processes.is_empty();
         let earlier = std::mem::replace(&mut self.living, samples.iter().map(|s| s.id).collect());
         for sample in samples {
@@ -87,7 +87,7 @@ impl UsageTracker {
         }
     }
 
-    pub(in crate::agent) fn usage(&self) -> ClockUsage {
+    pub(crate) fn usage(&self) -> ClockUsage {
         // The unseen children of a server with forked workers are taken for more of them.
         let missed = self.processes.values().filter(|process| {
             process.last.child_faults > process.explained_faults

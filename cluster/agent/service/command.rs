@@ -1,7 +1,6 @@
 //! Runs a shell command to its end. Processes that it leaves behind live until the node stops.
 
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use nix::sys::signal::Signal;
@@ -11,17 +10,15 @@ use tokio::sync::watch;
 
 use super::{Service, Services, decode_exit};
 use crate::agent::blocking::blocking;
+use crate::agent::files::output_tail;
 use crate::agent::shim::{self, Program, Stdio};
-use crate::backends::containers::init::Container;
+use crate::backends::containers::init::container::Container;
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::{CommandOutput, ShellCommand};
 
-/// How much of the end of each output stream is returned.
-const OUTPUT_BYTES: u64 = 16 << 10;
-
 impl Services {
-    pub(in crate::agent) async fn run(
+    pub(crate) async fn run(
         &self,
         dir: &Path,
         command: &ShellCommand,
@@ -69,15 +66,8 @@ impl Services {
         exited.map_err(failed())?;
         Ok(CommandOutput {
             exit: decode_exit(i32::from_ne_bytes(word)),
-            stdout: tail(&stdout).map_err(failed())?,
-            stderr: tail(&stderr).map_err(failed())?,
+            stdout: output_tail(&stdout).map_err(failed())?,
+            stderr: output_tail(&stderr).map_err(failed())?,
         })
     }
-}
-
-pub(in crate::agent) fn tail(file: &File) -> std::io::Result<String> {
-    let len = file.metadata()?.len();
-    let mut bytes = vec![0; len.min(OUTPUT_BYTES) as usize];
-    file.read_exact_at(&mut bytes, len.saturating_sub(OUTPUT_BYTES))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -15,7 +15,8 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
 use super::engine::{is_podman, require_local};
-use crate::agent::{boot, started};
+use crate::agent::boot;
+use crate::agent::tree::started;
 use crate::clock::read_ns;
 use crate::error::Error;
 

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 use serde::{Deserialize, Serialize};
 
 use super::command::run;
-use super::init::mounts_below;
 use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
@@ -22,7 +22,7 @@ const TOOLS: &str = "sh awk base64 basename cat chmod chown cp cut date dd dirna
 
 /// Paths on this host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct HostFiles {
+pub(crate) struct HostFiles {
     /// What is mounted.
     pub mounts: Vec<PathBuf>,
     /// Symbolic links into the mounts, such as `/bin`, with their targets.
@@ -44,7 +44,7 @@ pub(super) struct HostFiles {
 impl HostFiles {
     pub(super) async fn find() -> Result<HostFiles, Error> {
         let print_maps = r#"while read -r line; do echo "$line"; done </proc/$$/maps"#;
-        let own = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+        let own = fs::read_to_string("/proc/self/maps").unwrap_or_default();
         let maps = own + &run("/bin/sh", &["-c", print_maps]).await?;
         let mapped: Vec<&Path> = maps
             .lines()
@@ -135,4 +135,25 @@ fn system_program(name: &str) -> Option<PathBuf> {
     ["/usr/bin", "/bin"]
         .iter()
         .find_map(|dir| Path::new(dir).join(name).canonicalize().ok())
+}
+
+/// The mount points below a directory.
+pub(super) fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let escapes = [
+        ("\\040", " "),
+        ("\\011", "\t"),
+        ("\\012", "\n"),
+        ("\\134", "\\"),
+    ];
+    let unescape = |path: &str| {
+        escapes
+            .iter()
+            .fold(path.to_owned(), |path, (from, to)| path.replace(from, to))
+    };
+    Ok(String::from_utf8_lossy(&fs::read("/proc/self/mounts")?)
+        .lines()
+        .filter_map(|line| line.split(' ').nth(1))
+        .map(|path| PathBuf::from(unescape(path)))
+        .filter(|path| path.starts_with(dir) && path != dir)
+        .collect())
 }

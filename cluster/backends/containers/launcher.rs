@@ -6,9 +6,10 @@ use std::time::Duration;
 use super::command::{Controller, bind};
 use super::engine::Image;
 use super::host::HostFiles;
-use super::init::{self, Config, tools};
+use super::init::config::{CONFIG_VARIABLE, Config};
+use super::init::{self, tools};
 use super::privileges::Privileges;
-use crate::backends::own_program;
+use crate::backends::files::own_program;
 use crate::emulation::attach;
 use crate::error::Error;
 use crate::spec::Engine;
@@ -25,11 +26,11 @@ pub struct ContainerLauncher {
 
 impl ContainerLauncher {
     /// The path of schism in a container.
-    pub const SCHISM: &str = "/.schism/bin/schism";
+    pub const SCHISM: &str = tools::SCHISM;
     /// The command that runs a script, given as its argument, with the host's programs.
     pub const HOST_SHELL: [&str; 2] = [Self::SCHISM, init::HOST_SHELL];
     /// The file that exists once `entrypoint` has run in a container.
-    pub const ENTRYPOINT_MARKER: &str = "/.schism/state/entrypoint";
+    pub const ENTRYPOINT_MARKER: &str = tools::ENTRYPOINT_MARKER;
 
     /// Resolves the image. `exe` is as in [`ClusterSpec`](crate::ClusterSpec).
     ///
@@ -97,7 +98,7 @@ impl ContainerLauncher {
         let mut args: Vec<String> = config.writable().map(|path| bind(path, path)).collect();
         args.extend([
             format!("--workdir={}", dir.display()),
-            format!("--env={}={json}", init::CONFIG_VARIABLE),
+            format!("--env={}={json}", CONFIG_VARIABLE),
             format!("--env=PATH={}", tools::search_path(&self.image)),
             "--init=false".to_owned(),
         ]);

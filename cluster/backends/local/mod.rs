@@ -41,15 +41,14 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use self::protocol::{NodeKind, Setup, SetupNode};
-use super::said;
+use super::files::said;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
 use crate::cluster::Cluster;
 use crate::emulation::Emulated;
 use crate::emulation::addresses::node_addr;
 use crate::error::Error;
-use crate::node::MadeNode;
-use crate::node::Node;
+use crate::node::{MadeNode, Node};
 use crate::spec::ClusterSpec;
 
 /// How long the sandbox may take to end once it was told to. The kernel has to kill every process

@@ -1,7 +1,6 @@
 //! Creates the sandbox's nodes: forks a process into new namespaces for each, connects it to the
 //! switch with a veth pair, and executes the agent in it.
 
-use std::ffi::CString;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::IpAddr;
@@ -17,7 +16,7 @@ use nix::unistd::{Pid, execv, pipe2};
 use super::namespaces::{adopt, die_with_parent, fork_into, inherit, mount_proc, separate_mounts};
 use super::protocol::{Setup, SetupNode};
 use crate::agent::{self, Machine};
-use crate::emulation::addresses::{direct_addr, direct_mac, node_addr, node_mac, port_mac};
+use crate::emulation::addresses::{direct_addr, direct_mac, node_addr};
 use crate::emulation::netlink::{Batch, End};
 use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::switch::Switch;
@@ -71,20 +70,7 @@ pub(super) fn make_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
     let devices: Vec<String> = (1..=n).map(|port| format!("v{port}")).collect();
     let mut batch = Batch::default();
     for (index, (node, device)) in unborn.iter().zip(&devices).enumerate() {
-        let near = End {
-            name: device,
-            mac: port_mac(index),
-            namespace_of: None,
-            up: true,
-        };
-        let pid = Some(node.pid.as_raw());
-        let far = End {
-            name: "eth0",
-            mac: node_mac(index),
-            namespace_of: pid,
-            up: false,
-        };
-        batch.veth(&near, &far);
+        batch.node_veth(index, device, node.pid.as_raw());
     }
     if setup.has_direct_pair() && n >= 2 {
         let end = |index: usize| End {
@@ -170,8 +156,6 @@ fn become_node(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conv
     step("unblock signals", SigSet::empty().thread_set_mask())?;
     let addr = IpAddr::V4(node_addr(index));
     let args = agent::args(name, addr, *channel, dir, &Machine::Shared);
-    let argv = ["schism".to_owned()].into_iter().chain(args);
-    let argv = argv.map(CString::new).collect::<Result<Vec<_>, _>>();
-    let argv = step("build the agent's arguments", argv)?;
+    let argv = agent::argv(args)?;
     step("execute the agent", execv(c"/proc/self/exe", &argv))
 }

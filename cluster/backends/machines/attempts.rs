@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use super::overlay::{Endpoint, Overlay};
 use crate::agent;
-use crate::agent::links::{Links, NodeLink, NodeLinks};
+use crate::agent::links::Links;
 use crate::backends::local::attempts::{Attempt, WALL_CLOCK, in_sandbox};
 use crate::emulation::netlink::Batch;
 use crate::emulation::step::{Step, StepError, step};
 use crate::links::LinkPolicy;
+use crate::protocol::links::{NodeLink, NodeLinks};
 use crate::remedy::{Remedy, as_root};
 
 /// The name of the capability to drop what comes from a node.

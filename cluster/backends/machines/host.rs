@@ -9,8 +9,8 @@ use std::sync::Arc;
 use nix::time::{ClockId, clock_gettime};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
+use tokio::task::spawn_blocking;
 
-use super::blocking;
 use super::place::{self, HOME};
 use super::session::{Login, SshError};
 use crate::error::Error;
@@ -159,4 +159,10 @@ pub(super) fn prepare(
 fn wall_clock_s() -> i64 {
     let now = clock_gettime(ClockId::CLOCK_REALTIME);
     now.map_or(0, |now| now.tv_sec())
+}
+
+/// Does something that waits for a machine beside the runtime.
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let done = spawn_blocking(work).await;
+    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use futures_util::future::try_join_all;
 
 use super::overlay::{Overlay, UDP_PORT};
-use crate::agent::links::{LinkUpdate, NodeLink, NodeLinks};
 use crate::backend::Fabric;
 use crate::clock::monotonic_ns;
 use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix, LinkPolicy};
 use crate::node::Node;
 use crate::protocol::Request;
+use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 
 /// The agents of all nodes.
 #[derive(Debug)]

@@ -38,23 +38,23 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 pub use self::attempts::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
-use self::host::{PreparedHost, Program, prepare};
+use self::host::{PreparedHost, Program, blocking, prepare};
 use self::links::Machines as Links;
 use self::overlay::{Endpoint, Overlay};
 use self::place::{NODE, NodeConfig, SHARED};
 use self::session::{Channel, Login};
+use super::files::{archive, own_program, said};
 use super::local::attempts::{Capability, PROBE};
 use super::local::to_tokio;
-use super::{archive, own_program, said};
-use crate::agent::{boot, started};
+use crate::agent::boot;
+use crate::agent::tree::started;
 use crate::backend::{Fabric, Nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::node::MadeNode;
-use crate::node::Node;
+use crate::node::{MadeNode, Node};
 use crate::spec::{ClusterSpec, Machine};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
@@ -273,12 +273,6 @@ fn unusable(node: &str, machine: &Machine, why: impl ToString) -> Error {
 
 fn log(dir: &Path, node: &str) -> PathBuf {
     dir.join(node).with_extension("agent.log")
-}
-
-/// Does something that waits for a machine beside the runtime.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let done = spawn_blocking(work).await;
-    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
 /// What names this cluster for good, and says to others whose it is.

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 
-use super::Machine;
+use crate::spec::Machine;
 
 /// An error that makes an SSH host unusable.
 #[derive(Debug, thiserror::Error)]

@@ -278,9 +278,7 @@ fn become_agent(
         controllers_boot: place.controllers_boot.clone(),
     };
     let args = agent::args(&place.node, place.addr, agent::STDIO, NODE, &machine);
-    let argv = ["schism".to_owned()].into_iter().chain(args);
-    let argv: Result<Vec<_>, _> = argv.map(std::ffi::CString::new).collect();
-    let argv = step("build the agent's arguments", argv)?;
+    let argv = agent::argv(args)?;
     step("execute the agent", execv(c"/proc/self/exe", &argv))
 }
 

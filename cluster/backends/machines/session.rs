@@ -4,53 +4,28 @@
 mod auth;
 mod config;
 mod connect;
+mod error;
 mod host_keys;
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::process::Command;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 pub(super) use ssh2::Channel;
 use ssh2::{BlockDirections, ErrorCode, ExtendedData, Session};
 
-use super::Machine;
+use self::error::SILENT_MAX_NS;
+pub(super) use self::error::SshError;
 use crate::clock::monotonic_ns;
+use crate::spec::Machine;
 
-/// An agent answers once a second. One that is silent for so long is lost, or its machine is; by
-/// then it has ended by itself where it hears nothing either.
-const SILENT_MAX_NS: u64 = 10_000_000_000;
 /// How much waits in memory for a side that is slow.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 /// What libssh2 says when it would wait.
 const AGAIN: ErrorCode = ErrorCode::Session(-37);
 /// Separates the output of the user's shell startup files from that of a command.
 const OUTPUT_MARKER: &str = "schism-output-follows";
-
-/// An error that makes an SSH host unusable.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SshError {
-    #[error("cannot use the SSH configuration: {0}")]
-    Config(String),
-    /// Connecting, host key verification or authentication failed. The text includes a remedy.
-    #[error("{0}")]
-    Login(String),
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("the connection failed: {0}")]
-    Ssh(#[from] ssh2::Error),
-    #[error("no response from the host for {} s", SILENT_MAX_NS / 1_000_000_000)]
-    Silent,
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "OpenSSH's tools and the user's ProxyCommand run on the controller"
-)]
-fn command(program: &str) -> Command {
-    Command::new(program)
-}
 
 /// A session, and its socket once more to wait for it.
 pub(super) struct Login {

@@ -13,8 +13,8 @@ use tokio::task::spawn_blocking;
 
 use super::image::{DISK_MAKER, find};
 use crate::agent::boot;
+use crate::backends::files::{archive, own_program};
 use crate::backends::local::protocol::SetupNode;
-use crate::backends::{archive, own_program};
 use crate::error::Error;
 use crate::spec::ClusterSpec;
 
@@ -113,4 +113,9 @@ async fn make_disk(disk: &Path, packed: &Path, bytes: u64) -> Result<(), Error> 
             Err(failed()(io::Error::other(said)))
         }
     }
+}
+
+/// Whether this process is the agent of a guest.
+pub(crate) fn is_guest_agent() -> bool {
+    std::process::id() == 1 && Path::new(MOUNTED).join(TICKET).exists()
 }

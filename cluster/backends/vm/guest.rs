@@ -39,11 +39,6 @@ pub(super) fn first_command(index: usize) -> String {
     format!("mount -o ro /dev/nvme0n2 {MOUNTED} && exec {MOUNTED}/{PROGRAM} {SUBCOMMAND} {index}")
 }
 
-/// Whether this process is the agent of a guest.
-pub(crate) fn is_agent() -> bool {
-    std::process::id() == 1 && Path::new(MOUNTED).join(TICKET).exists()
-}
-
 /// Makes this machine the node with the given place.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
@@ -106,19 +101,10 @@ fn become_node(index: usize) -> Step<Infallible> {
     };
     let addr = IpAddr::V4(node_addr(index));
     let args = agent::args(name, addr, agent::STDIO, dir, &machine);
-    let argv = ["schism".to_owned()].into_iter().chain(args);
+    let argv = agent::argv(args)?;
     let env = [format!("PATH={PATH}"), "HOME=/root".to_owned()];
-    let strings = |texts: &mut dyn Iterator<Item = String>| -> Result<Vec<CString>, _> {
-        texts.map(CString::new).collect()
-    };
-    let argv = step(
-        "build the agent's arguments",
-        strings(&mut argv.into_iter()),
-    )?;
-    let env = step(
-        "build the agent's environment",
-        strings(&mut env.into_iter()),
-    )?;
+    let env: Result<Vec<_>, _> = env.into_iter().map(CString::new).collect();
+    let env = step("build the agent's environment", env)?;
     step("execute the agent", execve(c"/proc/self/exe", &argv, &env))
 }
 

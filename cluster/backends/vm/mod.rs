@@ -15,7 +15,7 @@
 //! file. A guest sees its own files, the executable and the shared files at the same paths as the
 //! controller.
 
-mod config_drive;
+pub(crate) mod config_drive;
 mod emulator;
 pub(crate) mod guest;
 pub(crate) mod image;
@@ -27,9 +27,9 @@ use std::path::Path;
 use self::config_drive::ConfigDrive;
 use self::image::GuestImage;
 use self::suspension::Guest;
+use super::files::said;
 use super::local::protocol::NodeKind;
 use super::local::{Local, plan};
-use super::said;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::ClusterSpec;

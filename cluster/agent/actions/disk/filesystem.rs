@@ -26,9 +26,9 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 
 use super::inodes::Inodes;
-use super::layer::{Command, State, Submitted};
 use super::probe;
 use super::rules::{Call, Caller};
+use super::state::{Command, State, Submitted};
 use crate::lock::lock;
 
 /// The file system.

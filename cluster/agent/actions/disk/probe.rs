@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-use super::{Impairment, not_verified};
+use crate::actions::disk::Impairment;
+use crate::agent::actions::data_dir::not_verified;
 use crate::clock::monotonic_ns;
 use crate::error::Refusal;
 

@@ -13,7 +13,8 @@ use fuser::FileHandle;
 use random::Random;
 
 use super::inodes::Inodes;
-use super::{Impairment, Operations, probe};
+use super::probe;
+use crate::actions::disk::{Impairment, Operations};
 use crate::agent::tree;
 use crate::clock::monotonic_ns;
 

@@ -4,14 +4,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{chroot, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
-use super::Config;
-use super::tools::{EXECUTABLE, HOST_VIEW, create_parent, in_host_view};
-use crate::ContainerLauncher;
+use super::config::Config;
+use super::tools::{EXECUTABLE, HOST_VIEW, SCHISM, create_parent, in_host_view};
+use crate::backends::containers::host::mounts_below;
 
 const NONE: Option<&str> = None;
 
@@ -53,7 +53,7 @@ pub(super) fn complete(config: &Config) -> io::Result<()> {
     {
         bind(path, path)?;
     }
-    bind(Path::new(EXECUTABLE), Path::new(ContainerLauncher::SCHISM))
+    bind(Path::new(EXECUTABLE), Path::new(SCHISM))
 }
 
 /// Makes the view the root of this process, with the same working directory.
@@ -87,25 +87,4 @@ fn bind(source: &Path, path_in_view: &Path) -> io::Result<()> {
         MsFlags::MS_BIND | MsFlags::MS_REC,
         NONE,
     )?)
-}
-
-/// The mount points below a directory.
-pub(in super::super) fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let escapes = [
-        ("\\040", " "),
-        ("\\011", "\t"),
-        ("\\012", "\n"),
-        ("\\134", "\\"),
-    ];
-    let unescape = |path: &str| {
-        escapes
-            .iter()
-            .fold(path.to_owned(), |path, (from, to)| path.replace(from, to))
-    };
-    Ok(String::from_utf8_lossy(&fs::read("/proc/self/mounts")?)
-        .lines()
-        .filter_map(|line| line.split(' ').nth(1))
-        .map(|path| PathBuf::from(unescape(path)))
-        .filter(|path| path.starts_with(dir) && path != dir)
-        .collect())
 }

@@ -1,6 +1,8 @@
 //! The first process of a container. It adds what the image lacks, runs the agent or a shell, and
 //! finally returns the mounted files to their owner.
 
+pub(super) mod config;
+pub(crate) mod container;
 mod host_view;
 mod ownership;
 pub(super) mod tools;
@@ -10,24 +12,15 @@ use std::io::{self, Write};
 use std::net::UdpSocket;
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::sync::{OnceLock, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
-use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
-use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::wait;
-use nix::unistd::Pid;
-use serde::{Deserialize, Serialize};
 
-pub(super) use self::host_view::mounts_below;
-use self::ownership::Owner;
+use self::config::{CONFIG_FILE, CONFIG_VARIABLE, Config};
+use self::container::Container;
 pub(crate) use self::user::Identity;
-use self::user::User;
-use super::engine::Image;
-use super::host::HostFiles;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{Step, StepError, step};
 
@@ -39,119 +32,8 @@ pub(crate) const SHELL: &str = "container-shell";
 /// The hidden subcommand that runs a script in the host view.
 pub(crate) const HOST_SHELL: &str = "container-host-shell";
 
-pub(super) const CONFIG_VARIABLE: &str = "SCHISM_CONTAINER";
-const CONFIG_FILE: &str = "/.schism/config.json";
 /// Bounds the life of a container whose engine does not close its input.
 const NETWORK_WITHIN_NS: u64 = 120_000_000_000;
-
-/// What the controller tells a container.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Config {
-    pub image: Image,
-    pub host: HostFiles,
-    pub dir: PathBuf,
-    pub shared: Vec<PathBuf>,
-    /// Whether the container may mount the host view.
-    pub has_host_view: bool,
-}
-
-impl Config {
-    /// The host's directories that are mounted writable, under their own paths.
-    pub(super) fn writable(&self) -> impl Iterator<Item = &Path> {
-        self.shared.iter().chain([&self.dir]).map(PathBuf::as_path)
-    }
-}
-
-/// The container that this process is the first process of.
-pub(crate) struct Container {
-    config: Config,
-    user: User,
-    owner: Owner,
-}
-
-static CURRENT: OnceLock<Container> = OnceLock::new();
-
-impl Container {
-    /// `None` on other backends.
-    pub(crate) fn current() -> Option<&'static Container> {
-        CURRENT.get()
-    }
-
-    /// The environment that the engine would give the image's program; later entries win.
-    pub(crate) fn env(&self) -> Vec<(&str, String)> {
-        let image = &self.config.image;
-        let mut env = vec![("HOME", self.user.home.clone())];
-        env.extend(std::env::var("HOSTNAME").map(|name| ("HOSTNAME", name)));
-        env.extend(
-            image
-                .env
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.clone())),
-        );
-        env.push(("PATH", tools::search_path(image)));
-        env
-    }
-
-    /// The identity of services and hooks. Their user gets the files that schism has created.
-    pub(crate) fn prepare_service(&self) -> io::Result<Identity<'_>> {
-        ownership::lend(&self.config, self.owner, &self.user)?;
-        Ok(Identity::Service(&self.user))
-    }
-
-    /// Supplies the host's Python to a hook that calls it. This is not done at startup, where the
-    /// image's own programs would find it.
-    pub(crate) fn prepare_hook(&self, script: &str) -> io::Result<()> {
-        if script.contains("python3") {
-            tools::install_python(&self.config.host)?;
-        }
-        Ok(())
-    }
-
-    fn set_up() -> Step<&'static Container> {
-        let (1, Ok(json)) = (std::process::id(), std::env::var(CONFIG_VARIABLE)) else {
-            return Err(StepError::Seen(
-                "this is an internal command that only schism runs".to_owned(),
-            ));
-        };
-        let config: Config = step("read the configuration", serde_json::from_str(&json))?;
-        let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-        let user = User::resolve(
-            &config.image.user,
-            &read("/etc/passwd"),
-            &read("/etc/group"),
-        );
-        let user = step("resolve the image's USER", user)?;
-        let owner = step("read the node's directory", Owner::of(&config.dir))?;
-        step("store the configuration", std::fs::write(CONFIG_FILE, json))?;
-        step("install a shell and utilities", tools::install(&config))?;
-        step("mount the host view", host_view::complete(&config))?;
-        step(
-            "make the node's directory reachable",
-            ownership::open_parents(&config),
-        )?;
-        Ok(CURRENT.get_or_init(|| Container {
-            config,
-            user,
-            owner,
-        }))
-    }
-
-    /// Sets the container up, does its work and cleans up.
-    fn run(work: fn(&Container) -> Step<ExitCode>) -> Step<ExitCode> {
-        let container = Container::set_up()?;
-        let exit = work(container);
-        // As pid 1, this reaches exactly the container's processes. It fails if there are none.
-        let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
-        let detached = host_view::unmount_below(&container.config.dir);
-        while wait() != Err(Errno::ECHILD) {}
-        let restored = ownership::restore(&container.config, container.owner);
-        step(
-            "return the node's files to their owner",
-            detached.and(restored),
-        )?;
-        exit
-    }
-}
 
 /// Runs one of the hidden subcommands.
 pub(crate) fn main(subcommand: &str) -> ExitCode {

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 
-use super::Config;
+use super::config::Config;
 use super::user::User;
 
 /// The controller's user and group, as the container sees them.

@@ -17,13 +17,14 @@ use std::sync::Once;
 
 use super::super::engine::Image;
 use super::super::host::HostFiles;
-use super::Config;
-use crate::ContainerLauncher;
+use super::config::Config;
 
 /// Whether this program needs no loader.
 pub(crate) const IS_STATIC: bool = cfg!(target_feature = "crt-static");
 /// Where this program is mounted.
 pub(crate) const EXECUTABLE: &str = "/.schism/schism";
+pub(crate) const SCHISM: &str = "/.schism/bin/schism";
+pub(crate) const ENTRYPOINT_MARKER: &str = "/.schism/state/entrypoint";
 pub(super) const HOST_VIEW: &str = "/.schism/host";
 const BIN: &str = "/.schism/bin";
 const LOADER: &str = "/.schism/loader";
@@ -44,7 +45,7 @@ pub(crate) fn in_host_view(path: &Path) -> PathBuf {
 }
 
 /// The loader's search path for the host's programs.
-pub(in super::super) fn library_path(host: &HostFiles) -> String {
+pub(crate) fn library_path(host: &HostFiles) -> String {
     let dirs = host
         .libraries
         .iter()
@@ -71,13 +72,13 @@ pub(super) fn install(Config { host, image, .. }: &Config) -> io::Result<()> {
         install_program(host, name, &in_host_view(path))?;
     }
     if IS_STATIC {
-        symlink(EXECUTABLE, ContainerLauncher::SCHISM)?;
+        symlink(EXECUTABLE, SCHISM)?;
     } else {
         install_program(host, "schism", Path::new(EXECUTABLE))?;
     }
     link_if_missing("sh", "/bin/sh")?;
     fs::create_dir_all(&image.workdir)?;
-    let state = Path::new(ContainerLauncher::ENTRYPOINT_MARKER).with_file_name("");
+    let state = Path::new(ENTRYPOINT_MARKER).with_file_name("");
     fs::create_dir_all(&state)?;
     fs::set_permissions(state, Permissions::from_mode(0o777))?;
     // The image's own shell, if it has one, is compatible with its LD_PRELOAD.
@@ -130,13 +131,12 @@ fn entrypoint(image: &Image) -> String {
         r#"[ $# -gt 0 ] || set -- {cmd}
 set -- {entrypoint} "$@"
 [ $# -gt 0 ] || {{ echo 'entrypoint: the image has no ENTRYPOINT or CMD: name the program to run' >&2; exit 127; }}
-[ -e {marker} ] || : >{marker}
+[ -e {ENTRYPOINT_MARKER} ] || : >{ENTRYPOINT_MARKER}
 case $PATH in *{ENTRY}:*) PATH=${{PATH%%{ENTRY}:*}}${{PATH#*{ENTRY}:}} ;; esac
 cd {workdir} && exec {env} "$@"
 "#,
         cmd = words(&image.cmd),
         entrypoint = words(&image.entrypoint),
-        marker = ContainerLauncher::ENTRYPOINT_MARKER,
         workdir = quote(&image.workdir),
         env = words(&env),
     )

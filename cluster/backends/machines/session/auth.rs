@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ssh2::Session;
 
-use super::SshError;
 use super::config::Target;
+use super::error::SshError;
 
 pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshError> {
     // This tries the method `none`, which some servers accept.

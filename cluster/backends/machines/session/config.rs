@@ -3,10 +3,12 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use nix::unistd::{User, gethostname, getuid};
 
-use super::{Machine, SshError, command};
+use super::error::SshError;
+use crate::spec::Machine;
 
 /// The options where neither OpenSSH nor a configuration file exists.
 const DEFAULTS: &str = "port 22
@@ -266,6 +268,14 @@ fn split(name: &str) -> Destination<'_> {
     let parts = parts.and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
     let (host, port) = parts.unwrap_or((host, None));
     (user, host.trim_matches(['[', ']']), port)
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "OpenSSH's tools and the user's ProxyCommand run on the controller"
+)]
+pub(super) fn command(program: &str) -> Command {
+    Command::new(program)
 }
 
 #[cfg(test)]

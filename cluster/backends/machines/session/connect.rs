@@ -11,11 +11,12 @@ use std::time::Duration;
 use ssh2::{MethodType, Session};
 use tempfile::NamedTempFile;
 
+use super::Login;
 use super::auth::authenticate;
-use super::config::Target;
+use super::config::{Target, command};
+use super::error::SshError;
 use super::host_keys::KnownKeys;
-use super::{Login, SshError, command};
-use crate::backends::said;
+use crate::backends::files::said;
 
 /// The default of `ConnectTimeout`, in seconds.
 const CONNECT_WITHIN_S: u64 = 10;

@@ -8,8 +8,8 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use glob::Pattern;
 use ssh2::{CheckResult, HashType, KnownHostFileKind, Session};
 
-use super::config::Target;
-use super::{SshError, command};
+use super::config::{Target, command};
+use super::error::SshError;
 
 /// The `known_hosts` entries for one host.
 pub(super) struct KnownKeys<'a> {

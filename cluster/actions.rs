@@ -1,0 +1,93 @@
+//! Actions: fault primitives that the controller sends to an agent as data. `agent/actions/`
+//! implements them.
+
+pub mod clock_drift;
+pub mod damage;
+pub mod disk;
+pub mod reset;
+pub mod script;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// A fault primitive with its arguments.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Action {
+    /// Shell commands from a system definition.
+    Script(script::Script),
+    /// A wrong rate of the wall clock of services.
+    ClockDrift(clock_drift::ClockDrift),
+    /// A pause of a whole virtual machine. [`Guest`](crate::Guest) carries it out.
+    Suspend,
+    /// Resets of TCP connections.
+    Reset(reset::Reset),
+    /// A fault of the disk under the data directory.
+    Disk(disk::Disk),
+    /// Damage to the files in the data directory.
+    Damage(damage::Damage),
+}
+
+impl Action {
+    /// The action to prepare on a node when its server first becomes ready, if this one needs any.
+    pub fn at_readiness(&self) -> Option<Action> {
+        // A real server is installed long before it loses power.
+        matches!(self, Action::Disk(disk::Disk::PowerLoss { .. }))
+            .then_some(Action::Disk(disk::Disk::Sync))
+    }
+}
+
+/// A stage in the lifecycle of an action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Stage {
+    /// Before services start: sets up what the action needs, or refuses with a remedy. Idempotent.
+    Prepare,
+    /// Some time before the installation, for actions that need an earlier state.
+    Arm,
+    /// Puts the fault in place.
+    Install,
+    /// Looks for evidence of the fault, after the installation.
+    Verify,
+    /// Looks for evidence that the fault held, before it is healed.
+    Recheck,
+    /// Undoes the fault. It is safe where nothing, or only a part, was installed.
+    Heal,
+    /// Looks for evidence that the fault is gone.
+    VerifyHealed,
+}
+
+/// One stage of one action on one node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ActionCall {
+    /// The fault's number in the plan.
+    pub fault: u64,
+    /// What to do now.
+    pub stage: Stage,
+    /// The action.
+    pub action: Action,
+    /// The services that the fault targets.
+    pub services: Vec<String>,
+    /// The system's data directory, relative to the node's directory, if it declares one.
+    pub data_dir: Option<String>,
+}
+
+/// The evidence of a stage that succeeded. A stage that fails returns a [`Refusal`](crate::Refusal).
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ActionReport {
+    /// What was done or observed, in words.
+    pub summary: String,
+    /// The supporting data; `null` if there is none.
+    pub facts: Value,
+}
+
+impl From<String> for ActionReport {
+    fn from(summary: String) -> ActionReport {
+        ActionReport {
+            summary,
+            facts: Value::Null,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The parameters of damage to the data directory of stopped services.
+
+use glob::Pattern;
+use serde::{Deserialize, Serialize};
+
+/// What is done to the data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Damage {
+    /// Changes every matching file that holds data.
+    Corrupt {
+        /// A glob pattern for file names or relative paths.
+        files: String,
+        /// The change to each.
+        change: Corruption,
+    },
+    /// Removes everything.
+    Wipe,
+    /// Restores the copy that was taken at [`Stage::Arm`](super::Stage::Arm).
+    Rollback,
+}
+
+/// A change to the data of a file. Preallocated zeros do not count as data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Corruption {
+    /// Flips this many distinct bits.
+    Flip(u64),
+    /// Cuts this many bytes off the end.
+    Truncate(u64),
+}
+
+impl Damage {
+    /// A [`Damage::Corrupt`] with a valid pattern.
+    ///
+    /// # Errors
+    /// What is wrong with the pattern.
+    pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
+        pattern(files)?;
+        Ok(Damage::Corrupt {
+            files: files.to_owned(),
+            change,
+        })
+    }
+}
+
+pub(crate) fn pattern(files: &str) -> Result<Pattern, String> {
+    if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        return Err(format!(
+            "`files` must be relative to the data directory, such as \"*.wal\"; found `{files}`"
+        ));
+    }
+    Pattern::new(files).map_err(|error| format!("invalid pattern in `files`: {}", error.msg))
+}

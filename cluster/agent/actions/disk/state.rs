@@ -1,0 +1,61 @@
+//! The state that the disk layer's threads share.
+
+use std::io;
+
+use super::inodes::Inodes;
+use super::rules::{Call, Caller, Delayed, Rules};
+
+/// What the layer's threads share.
+pub(super) struct State {
+    pub inodes: Inodes,
+    pub rules: Rules,
+    /// Whether a service has written through the layer.
+    pub used: bool,
+    /// Whether the periodic writeback of mapped pages is in progress.
+    pub is_writing_back: bool,
+    /// The files that the latest power loss changed.
+    pub dropped: Vec<String>,
+}
+
+/// What became of a call.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Submitted {
+    Completed,
+    Delayed,
+    /// It was a sync that failed, and its writes are to be marked as clean.
+    Discarded,
+}
+
+impl State {
+    /// Fails, delays or performs a call. It is delayed only if a known thread waits for it.
+    pub(super) fn submit(
+        &mut self,
+        thread: Option<u32>,
+        caller: Caller,
+        call: Call,
+        complete: impl FnOnce(io::Result<&mut Inodes>) + Send + 'static,
+    ) -> Submitted {
+        if let Err(error) = self.rules.admit(caller, call) {
+            complete(Err(error));
+            return match call == Call::Sync && self.rules.discards(caller) {
+                true => Submitted::Discarded,
+                false => Submitted::Completed,
+            };
+        }
+        if let Some(thread) = thread {
+            let until_ns = self.rules.delays(caller, call);
+            if !until_ns.is_empty() {
+                self.rules.hold(Delayed {
+                    thread,
+                    until_ns,
+                    complete: Box::new(complete),
+                });
+                return Submitted::Delayed;
+            }
+        }
+        complete(Ok(&mut self.inodes));
+        Submitted::Completed
+    }
+}
+
+pub(super) type Command = Box<dyn FnOnce(&mut State) + Send>;

@@ -1,0 +1,23 @@
+//! The error type of SSH sessions.
+
+use std::io;
+
+/// An agent answers once a second. One that is silent for so long is lost, or its machine is; by
+/// then it has ended by itself where it hears nothing either.
+pub(super) const SILENT_MAX_NS: u64 = 10_000_000_000;
+
+/// An error that makes an SSH host unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SshError {
+    #[error("cannot use the SSH configuration: {0}")]
+    Config(String),
+    /// Connecting, host key verification or authentication failed. The text includes a remedy.
+    #[error("{0}")]
+    Login(String),
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("the connection failed: {0}")]
+    Ssh(#[from] ssh2::Error),
+    #[error("no response from the host for {} s", SILENT_MAX_NS / 1_000_000_000)]
+    Silent,
+}
