@@ -66,4 +66,18 @@ impl Error {
             source,
         }
     }
+
+    /// Corruption of a file, at no particular offset.
+    pub(crate) fn damaged(path: impl Into<PathBuf>, what: impl ToString) -> Error {
+        Error::Damaged {
+            path: path.into(),
+            offset: 0,
+            what: what.to_string(),
+        }
+    }
+
+    /// Returns a `map_err` closure for a thread or runtime that cannot be started.
+    pub(crate) fn start(what: &'static str) -> impl Fn(io::Error) -> Error {
+        move |source| Error::Start { what, source }
+    }
 }

@@ -155,12 +155,8 @@ pub fn read_single(path: &Path) -> Result<Option<Vec<u8>>, Error> {
             Ok(Some(frame.payload.to_vec()))
         }
         _ => {
-            let what = "expected exactly one complete frame".to_owned();
-            Err(Error::Damaged {
-                path: path.to_owned(),
-                offset: 0,
-                what,
-            })
+            let what = "expected exactly one complete frame";
+            Err(Error::damaged(path, what))
         }
     }
 }

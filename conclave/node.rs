@@ -404,10 +404,9 @@ impl Node {
             let _ = inputs.send(Input::SnapshotStaged { index, file });
         };
         let thread = std::thread::Builder::new().name("snapshot".to_owned());
-        thread.spawn(write).map_err(|source| Error::Start {
-            what: "snapshot thread",
-            source,
-        })?;
+        thread
+            .spawn(write)
+            .map_err(Error::start("snapshot thread"))?;
         self.staging = true;
         Ok(())
     }
@@ -441,11 +440,8 @@ fn node_status(raft: &Raft) -> NodeStatus {
 }
 
 fn parse_command(entry: &Entry, directory: &Path) -> Result<Command, Error> {
-    serde_json::from_slice(&entry.data).map_err(|e| Error::Damaged {
-        path: directory.join("log"),
-        offset: 0,
-        what: format!("entry {}: {e}", entry.index),
-    })
+    serde_json::from_slice(&entry.data)
+        .map_err(|e| Error::damaged(directory.join("log"), format!("entry {}: {e}", entry.index)))
 }
 
 fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
@@ -458,9 +454,6 @@ fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error
 }
 
 fn decode_snapshot(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {
-    serde_json::from_slice(&snapshot.data).map_err(|e| Error::Damaged {
-        path: directory.join("snapshot"),
-        offset: 0,
-        what: e.to_string(),
-    })
+    serde_json::from_slice(&snapshot.data)
+        .map_err(|e| Error::damaged(directory.join("snapshot"), e))
 }

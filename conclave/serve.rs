@@ -170,14 +170,7 @@ fn validate_timeouts(args: &ServeArgs) -> Result<(), Error> {
 pub fn serve(args: ServeArgs) -> Result<(), Error> {
     validate_timeouts(&args)?;
     let cluster = Cluster::from_args(&args)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|source| Error::Start {
-        what: "runtime",
-        source,
-    })?;
-    runtime.block_on(run(args, cluster))
+    web::runtime()?.block_on(run(args, cluster))
 }
 
 async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
@@ -200,7 +193,7 @@ async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
         switches: args.switches,
     };
     let (node, handle) = Node::open(&args.data_dir, config, outbox, inputs.clone(), log.clone())?;
-    let result = spawn_node(node, input_receiver)?;
+    let stopped = spawn_node(node, input_receiver)?;
     connect_peers(&args, &cluster, queues, peers, &inputs, &log);
     let switches = args.switches.flags().join(",");
     info!(log, "serves"; "switches" => switches);
@@ -212,7 +205,7 @@ async fn run(args: ServeArgs, cluster: Cluster) -> Result<(), Error> {
         watch_gap: args.switches.watch_gap,
     };
     tokio::select! {
-        result = result => result.unwrap_or(Err(Error::Died("raft"))),
+        result = stopped => result.unwrap_or(Err(Error::Died("raft"))),
         () = web::serve(clients, routes) => Ok(()),
     }
 }
@@ -222,14 +215,11 @@ fn spawn_node(
     node: Node,
     inputs: mpsc::UnboundedReceiver<Input>,
 ) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
-    let start_error = |source| Error::Start {
-        what: "raft thread",
-        source,
-    };
+    let start_error = Error::start("raft thread");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();
-    let runtime = runtime.map_err(start_error)?;
+    let runtime = runtime.map_err(&start_error)?;
     let (result_sender, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("raft".to_owned());
     // A panic drops the sender, which makes the process exit too.

@@ -184,13 +184,10 @@ fn reconcile_with_snapshot(log: Log, snapshot: Position, path: &Path) -> Result<
     }
     if log.start().index > snapshot.index {
         let (start, of) = (log.start().index, snapshot.index);
-        return Err(Error::Damaged {
-            path: path.to_owned(),
-            offset: 0,
-            what: format!(
-                "the log starts after entry {start}, but the snapshot ends at entry {of}"
-            ),
-        });
+        return Err(Error::damaged(
+            path,
+            format!("the log starts after entry {start}, but the snapshot ends at entry {of}"),
+        ));
     }
     Ok(log)
 }
@@ -211,11 +208,9 @@ pub fn stage_snapshot(
 
 fn read_snapshot(path: &Path) -> Result<Option<Snapshot>, Error> {
     let parsed = read_single(path)?.map(|bytes| postcard::from_bytes(&bytes));
-    parsed.transpose().map_err(|error| Error::Damaged {
-        path: path.to_owned(),
-        offset: 0,
-        what: error.to_string(),
-    })
+    parsed
+        .transpose()
+        .map_err(|error| Error::damaged(path, error))
 }
 
 /// Removes the temporary files that a crash left behind.
@@ -294,11 +289,7 @@ fn parse<T: DeserializeOwned>(body: &[u8], path: &Path, what: &str) -> Result<T,
 }
 
 fn corruption_error(path: &Path, what: &str) -> Error {
-    Error::Damaged {
-        path: path.to_owned(),
-        offset: 0,
-        what: format!("a frame with a valid checksum holds {what}"),
-    }
+    Error::damaged(path, format!("a frame with a valid checksum holds {what}"))
 }
 
 #[cfg(test)]

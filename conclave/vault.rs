@@ -106,17 +106,13 @@ impl Contents {
 
     /// The entry for `key`; null with token 0 if it was never written.
     pub fn get(&self, key: &str) -> VaultValue {
-        let absent = VaultValue {
-            v: Value::Null,
-            token: 0,
-            seq: 0,
-        };
-        let found = |e: &Entry| VaultValue {
-            v: e.v.clone(),
-            token: e.token,
-            seq: e.seq,
-        };
-        self.keys.get(key).map_or(absent, found)
+        let absent = Entry::default();
+        let entry = self.keys.get(key).unwrap_or(&absent);
+        VaultValue {
+            v: entry.v.clone(),
+            token: entry.token,
+            seq: entry.seq,
+        }
     }
 }
 
@@ -151,27 +147,17 @@ enum VaultRequest {
 /// # Errors
 /// The address cannot be bound, the data directory cannot be used, or the disk fails later on.
 pub fn vault(args: VaultArgs) -> Result<(), Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|source| Error::Start {
-        what: "runtime",
-        source,
-    })?;
-    runtime.block_on(async {
+    web::runtime()?.block_on(async {
         let listener = web::bind(&args.listen).await?;
         let (contents, file, _lock) = open(&args.data_dir, args.switches)?;
         let (requests, request_receiver) = mpsc::channel(BATCH_MAX);
-        let (result_sender, result) = oneshot::channel();
+        let (result_sender, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name("keeper".to_owned());
         let started = thread
             .spawn(move || result_sender.send(process_requests(contents, file, request_receiver)));
-        started.map_err(|source| Error::Start {
-            what: "keeper thread",
-            source,
-        })?;
+        started.map_err(Error::start("keeper thread"))?;
         tokio::select! {
-            result = result => result.unwrap_or(Err(Error::Died("keeper"))),
+            result = stopped => result.unwrap_or(Err(Error::Died("keeper"))),
             () = web::serve(listener, Routes { requests }) => Ok(()),
         }
     })
@@ -199,11 +185,7 @@ fn open(directory: &Path, switches: VaultSwitches) -> Result<(Contents, FrameFil
     let mut contents = Contents::new(switches);
     let (file, _) = FrameFile::open(&path, Sync::Always, |frame| {
         for entry in serde_json::Deserializer::from_slice(frame).into_iter() {
-            contents.apply(entry.map_err(|e| Error::Damaged {
-                path: path.clone(),
-                offset: 0,
-                what: e.to_string(),
-            })?);
+            contents.apply(entry.map_err(|e| Error::damaged(&path, e))?);
         }
         Ok(())
     })?;

@@ -142,6 +142,13 @@ fn json_response<T: Serialize>(status: StatusCode, body: &T) -> Answer {
 /// How long to retry an address that an exiting process may still hold.
 const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Creates the single-threaded runtime of a server process.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build();
+    runtime.map_err(Error::start("runtime"))
+}
+
 /// Binds an address.
 pub async fn bind(address: &str) -> Result<TcpListener, Error> {
     let begin = Instant::now();

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
 use crate::http::{Answer, Endpoint};
-use crate::leases::{Grant, Leaseholder, Leases};
+use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, millis};
 use crate::watch::Subscription;
 
 /// `schism client conclave`.
@@ -44,9 +44,7 @@ pub(crate) static PROGRAM: Program = Program {
             },
             watch: (setup.workload == "watch").then(Subscription::default),
             held: Leaseholder::default(),
-            data: Data {
-                nodes: Nodes::new(setup, thread),
-            },
+            nodes: Nodes::new(setup, thread),
             is_counter: setup.workload == "counter",
         })
     },
@@ -57,7 +55,7 @@ struct Conclave {
     grants: Grants,
     watch: Option<Subscription>,
     held: Leaseholder,
-    data: Data,
+    nodes: Nodes,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
 }
@@ -68,21 +66,21 @@ impl Client for Conclave {
         if let Some(subscription) = &mut self.watch
             && op.f != "status"
         {
-            return watch::invoke(&mut self.data.nodes, subscription, op, timeout).await;
+            return watch::invoke(&mut self.nodes, subscription, op, timeout).await;
         }
         match &*op.f {
             "acquire" | "renew" | "release" => {
                 self.held.invoke(&mut self.grants, op, timeout).await
             }
-            "read" => self.data.read(op, false, timeout).await,
-            "read-serializable" => self.data.read(op, true, timeout).await,
-            "write" => self.data.write(op, timeout).await,
-            "cas" => self.data.cas(op, timeout).await,
-            "add" if self.is_counter => self.data.increment(op, timeout).await,
-            "add" => self.data.add(op, timeout).await,
-            "final-read" => self.data.final_read(op, timeout).await,
-            "generate" => self.data.generate(op, timeout).await,
-            "status" => self.data.status(op, timeout).await,
+            "read" => self.nodes.read(op, false, timeout).await,
+            "read-serializable" => self.nodes.read(op, true, timeout).await,
+            "write" => self.nodes.write(op, timeout).await,
+            "cas" => self.nodes.cas(op, timeout).await,
+            "add" if self.is_counter => self.nodes.increment(op, timeout).await,
+            "add" => self.nodes.add(op, timeout).await,
+            "final-read" => self.nodes.final_read(op, timeout).await,
+            "generate" => self.nodes.generate(op, timeout).await,
+            "status" => self.nodes.status(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),
         }
     }
@@ -145,8 +143,9 @@ impl Nodes {
         ttl: Duration,
         timeout: &mut OpTimeout,
     ) -> Result<u64, Failure> {
-        let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        let open = api::OpenRequest { ttl_ms };
+        let open = api::OpenRequest {
+            ttl_ms: millis(ttl),
+        };
         let opened = self.request(op, "/session/open", &open, timeout).await;
         let api::Opened { session, .. } = opened.map_err(Failure::harmless)?;
         Ok(session)
@@ -173,26 +172,24 @@ impl Leases for Grants {
         // attempt expires by itself.
         let session = self.nodes.open_session(op, ttl, timeout).await?;
         let key = op.key_or(DEFAULT_KEY);
-        let granted = match &self.published {
+        let nodes = &mut self.nodes;
+        let api::Granted { token } = match self.published.clone() {
             None => {
                 let acquire = api::AcquireRequest { key, session };
-                self.nodes
+                nodes
                     .request(op, "/lock/acquire", &acquire, timeout)
-                    .await
+                    .await?
             }
-            Some(published) => {
-                let value = published.clone();
+            Some(value) => {
                 let campaign = api::CampaignRequest {
                     key,
                     session,
                     value,
                 };
-                self.nodes
-                    .request(op, "/leader/campaign", &campaign, timeout)
-                    .await
+                let path = "/leader/campaign";
+                nodes.request(op, path, &campaign, timeout).await?
             }
         };
-        let api::Granted { token } = granted?;
         Ok(Grant {
             token,
             session,
@@ -241,18 +238,13 @@ impl Leases for Grants {
 /// Translates conclave's definite error `code` to the protocol's `not-held`.
 fn translate_not_held(failure: Failure, code: &str) -> Failure {
     match failure {
-        Failure::Definite(error) if error == code => Failure::definite("not-held"),
+        Failure::Definite(error) if error == code => NOT_HELD,
         other => other,
     }
 }
 
 /// The operations on registers, sets and ids.
-#[derive(Debug)]
-struct Data {
-    nodes: Nodes,
-}
-
-impl Data {
+impl Nodes {
     async fn read(
         &mut self,
         op: &Op,
@@ -261,7 +253,7 @@ impl Data {
     ) -> Result<Value, Failure> {
         let key = op.key_or(DEFAULT_KEY);
         let get = api::GetRequest { key, serializable };
-        let response = self.nodes.request(op, "/kv/get", &get, timeout).await;
+        let response = self.request(op, "/kv/get", &get, timeout).await;
         // A read has no effect, so any failure is definite.
         let api::GetResponse { value, .. } = response.map_err(Failure::harmless)?;
         Ok(value)
@@ -272,7 +264,7 @@ impl Data {
             key: op.key_or(DEFAULT_KEY),
             value: op.value.clone(),
         };
-        let api::Written { .. } = self.nodes.request(op, "/kv/put", &put, timeout).await?;
+        let api::Written { .. } = self.request(op, "/kv/put", &put, timeout).await?;
         Ok(op.value.clone())
     }
 
@@ -285,7 +277,7 @@ impl Data {
             old: old.clone(),
             new: new.clone(),
         };
-        let api::Written { .. } = self.nodes.request(op, "/kv/cas", &cas, timeout).await?;
+        let api::Written { .. } = self.request(op, "/kv/cas", &cas, timeout).await?;
         Ok(op.value.clone())
     }
 
@@ -294,7 +286,7 @@ impl Data {
             key: op.key_or(DEFAULT_KEY),
             v: op.value.clone(),
         };
-        let api::Written { .. } = self.nodes.request(op, "/set/add", &add, timeout).await?;
+        let api::Written { .. } = self.request(op, "/set/add", &add, timeout).await?;
         Ok(op.value.clone())
     }
 
@@ -304,14 +296,13 @@ impl Data {
             key: op.key_or(DEFAULT_KEY),
             local: op.node.is_some(),
         };
-        let read = self.nodes.request(op, "/set/read", &read, timeout).await;
+        let read = self.request(op, "/set/read", &read, timeout).await;
         let api::SetReadResponse { values, .. } = read.map_err(Failure::harmless)?;
         Ok(Value::Array(values))
     }
 
     async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let api::Id { id } = self
-            .nodes
             .request(op, "/ids/generate", &json!({}), timeout)
             .await?;
         Ok(Value::from(id))
@@ -333,8 +324,8 @@ impl Data {
 
     /// Reports a node's leader and term and, if requested, whether it can serve clients.
     async fn status(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let node = self.nodes.route.choose(op.node);
-        let endpoint = &mut self.nodes.endpoints[node];
+        let node = self.route.choose(op.node);
+        let endpoint = &mut self.endpoints[node];
         let status: api::Status = parse_response(&endpoint.get("/status", timeout).await?)
             .map_err(ResponseError::into_failure)?;
         let check_readiness = op.value == Value::Bool(true);

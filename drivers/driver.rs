@@ -16,7 +16,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::rc::Rc;
 
 use async_trait::async_trait;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
@@ -27,7 +27,6 @@ use crate::error::Error;
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
 use crate::protocol::{ClientHello, Hello, Reply, Request, ServedBy};
 
-/// The initial size of the read buffer.
 const READ_BYTES: usize = 64 << 10;
 
 /// The environment variable with a socket descriptor to use instead of standard input and output.
@@ -148,19 +147,20 @@ async fn serve(
 ) -> Result<(), Error> {
     let outbox = Rc::new(Outbox::default());
     let dispatching = async {
-        dispatch_requests(program, Lines::new(input), &outbox).await?;
+        dispatch_requests(program, input, &outbox).await?;
         outbox.close();
         Ok(())
     };
     tokio::try_join!(dispatching, outbox.drain(output)).map(|((), ())| ())
 }
 
-async fn dispatch_requests<R: AsyncRead + Unpin>(
+async fn dispatch_requests(
     program: &dyn Greet,
-    mut lines: Lines<R>,
+    input: impl AsyncRead + Unpin,
     outbox: &Rc<Outbox>,
 ) -> Result<(), Error> {
-    let Some(line) = lines.next().await? else {
+    let (mut input, mut buffer) = (BufReader::with_capacity(READ_BYTES, input), Vec::new());
+    let Some(line) = read_line(&mut input, &mut buffer).await? else {
         return Ok(());
     };
     let Request::Hello(hello) = Request::parse(line).map_err(Error::Protocol)? else {
@@ -170,7 +170,7 @@ async fn dispatch_requests<R: AsyncRead + Unpin>(
     let handshake = program.greet(*hello, outbox).await?;
     outbox.push(&Reply::Hello(handshake.hello.clone()));
     let mut workers: HashMap<u64, mpsc::UnboundedSender<Op>> = HashMap::new();
-    while let Some(line) = lines.next().await? {
+    while let Some(line) = read_line(&mut input, &mut buffer).await? {
         let invoke = match Request::parse(line).map_err(Error::Protocol)? {
             Request::Invoke(invoke) => invoke,
             Request::Hello(_) => return Err(Error::Client("unexpected second `hello`".to_owned())),
@@ -212,52 +212,14 @@ async fn run_worker(
     }
 }
 
-/// Splits a stream into lines without copying them.
-struct Lines<R> {
-    input: R,
-    buffer: Vec<u8>,
-    /// The offset of the next line.
-    start: usize,
-    /// The offset up to which no line feed was found; at least `start`.
-    searched: usize,
-    /// The number of bytes in the buffer.
-    end: usize,
-}
-
-impl<R: AsyncRead + Unpin> Lines<R> {
-    fn new(input: R) -> Lines<R> {
-        Lines {
-            input,
-            buffer: vec![0; READ_BYTES],
-            start: 0,
-            searched: 0,
-            end: 0,
-        }
-    }
-
-    /// The next line without its line feed; `None` at end of input. An unterminated last line is
-    /// dropped.
-    async fn next(&mut self) -> Result<Option<&[u8]>, Error> {
-        loop {
-            let unsearched = &self.buffer[self.searched..self.end];
-            if let Some(length) = memchr::memchr(b'\n', unsearched) {
-                let line = self.start..self.searched + length;
-                self.start = line.end + 1;
-                self.searched = self.start;
-                return Ok(Some(&self.buffer[line]));
-            }
-            self.searched = self.end;
-            self.buffer.copy_within(self.start..self.end, 0);
-            (self.end, self.searched) = (self.end - self.start, self.searched - self.start);
-            self.start = 0;
-            if self.end == self.buffer.len() {
-                self.buffer.resize(2 * self.end, 0);
-            }
-            let read = self.input.read(&mut self.buffer[self.end..]).await;
-            match read.map_err(|error| Error::Client(format!("cannot read a request: {error}")))? {
-                0 => return Ok(None),
-                n => self.end += n,
-            }
-        }
-    }
+/// Reads the next line without its line feed; `None` at end of input. An unterminated last line is
+/// dropped.
+async fn read_line<'a>(
+    input: &mut (impl AsyncBufRead + Unpin),
+    line: &'a mut Vec<u8>,
+) -> Result<Option<&'a [u8]>, Error> {
+    line.clear();
+    let read = input.read_until(b'\n', line).await;
+    read.map_err(|error| Error::Client(format!("cannot read a request: {error}")))?;
+    Ok(line.strip_suffix(b"\n"))
 }

@@ -11,14 +11,15 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 
-use crate::client::{Client, Failure, Node, Op, OpTimeout, Program};
+use crate::client::{Client, Failure, Node, Op, OpTimeout, Program, Setup};
 use crate::leases::Leaseholder;
 use crate::protocol::DELETE_PREFIX;
 use client::election::Elections;
 use client::watch::WatchClient;
-use client::{Data, LeasedKeys, Members, key_prefix};
+use client::{LeasedKeys, Members, key_prefix};
 
 pub(crate) use gateway::{ERRORS, ErrorClass};
+use transactions::Transactions;
 
 /// etcd's port for traffic between members.
 const PEER_PORT: u16 = 2380;
@@ -51,25 +52,7 @@ pub(crate) static PROGRAM: Program = Program {
         "status",
         DELETE_PREFIX,
     ],
-    client: |setup, thread| {
-        let prefix = match &*setup.workload {
-            "leader" => "election",
-            _ => "lock",
-        };
-        let members = || Members::new(setup, thread);
-        let etcd = Box::new(Etcd {
-            leases: LeasedKeys::new(members(), prefix, thread),
-            elections: (setup.workload == "herd")
-                .then(|| Elections::new(LeasedKeys::new(members(), "queue", thread))),
-            watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
-            held: Leaseholder::default(),
-            data: Data::new(members()),
-            is_counter: setup.workload == "counter",
-            unidentified: key_prefix(setup).map(|_| setup.names()),
-            ids: setup.nodes.iter().map(member_id_and_name).collect(),
-        });
-        transactions::Transactions::wrap(setup, thread, etcd)
-    },
+    client: |setup, thread| Transactions::wrap(setup, thread, Box::new(Etcd::new(setup, thread))),
 };
 
 /// The etcd client of one worker.
@@ -79,7 +62,7 @@ struct Etcd {
     elections: Option<Elections>,
     watch: Option<WatchClient>,
     held: Leaseholder,
-    data: Data,
+    members: Members,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
     /// Node names by member id.
@@ -107,27 +90,46 @@ impl Client for Etcd {
             },
             "status" => {
                 if let Some(nodes) = &self.unidentified {
-                    self.ids = self.data.query_member_ids(nodes, op, timeout).await?;
+                    self.ids = self.members.query_member_ids(nodes, op, timeout).await?;
                     self.unidentified = None;
                 }
-                let status = self.data.status(op, timeout).await?;
+                let status = self.members.status(op, timeout).await?;
                 // The id of a member that was added at run time cannot be derived.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
-                    for (id, name) in self.data.member_names(op, timeout).await? {
+                    for (id, name) in self.members.member_names(op, timeout).await? {
                         self.ids.entry(id).or_insert(name);
                     }
                 }
                 let check_readiness = op.value == Value::Bool(true);
-                let ready = !check_readiness || self.data.is_healthy(op, timeout).await?;
+                let ready = !check_readiness || self.members.is_healthy(op, timeout).await?;
                 Ok(self.status_result(&status, ready))
             }
-            "add" if self.is_counter => self.data.increment(op, timeout).await,
-            _ => self.data.invoke(op, timeout).await,
+            "add" if self.is_counter => self.members.increment(op, timeout).await,
+            _ => self.members.invoke(op, timeout).await,
         }
     }
 }
 
 impl Etcd {
+    fn new(setup: &Setup, thread: u64) -> Etcd {
+        let prefix = match &*setup.workload {
+            "leader" => "election",
+            _ => "lock",
+        };
+        let members = || Members::new(setup, thread);
+        Etcd {
+            leases: LeasedKeys::new(members(), prefix, thread),
+            elections: (setup.workload == "herd")
+                .then(|| Elections::new(LeasedKeys::new(members(), "queue", thread))),
+            watch: (setup.workload == "watch").then(|| WatchClient::new(members())),
+            held: Leaseholder::default(),
+            members: members(),
+            is_counter: setup.workload == "counter",
+            unidentified: key_prefix(setup).map(|_| setup.names()),
+            ids: setup.nodes.iter().map(member_id_and_name).collect(),
+        }
+    }
+
     /// Converts a member's status to the result of `status`. The term is reported as
     /// `applied_term`, because it is that of the last *applied* entry: it does not advance during
     /// an outage, and lags behind the new leader's afterwards.
@@ -171,19 +173,9 @@ mod tests {
 
     #[test]
     fn status_maps_the_leader_id_to_a_node_name() {
-        let setup = std::rc::Rc::new(crate::client::Setup::sample("register", 3));
+        let setup = Setup::sample("register", 3);
         let id = member_id_and_name(&setup.nodes[1]).0;
-        let members = || Members::new(&setup, 0);
-        let etcd = Etcd {
-            leases: LeasedKeys::new(members(), "lock", 0),
-            elections: None,
-            watch: None,
-            held: Leaseholder::default(),
-            data: Data::new(members()),
-            is_counter: setup.workload == "counter",
-            unidentified: None,
-            ids: setup.nodes.iter().map(member_id_and_name).collect(),
-        };
+        let etcd = Etcd::new(&setup, 0);
         let result_for = |leader: &str| {
             let status = json!({"leader": leader, "raftTerm": "7"});
             etcd.status_result(&serde_json::from_value(status).unwrap(), true)

@@ -38,7 +38,7 @@ use crate::child::{Child, Errors, Events};
 use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout};
 use crate::driver::{Greet, Handshake};
 use crate::error::Error;
-use crate::leases::{NOT_HELD, find_lease};
+use crate::leases::{NOT_HELD, find_lease, millis};
 use crate::outbox::Outbox;
 use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, NodeAddr, ServedBy};
 
@@ -177,7 +177,7 @@ impl Relay {
             f: Cow::Borrowed(f),
             key: Cow::Borrowed(&op.key),
             value: Cow::Borrowed(value),
-            timeout_ms: u64::try_from(op.timeout.as_millis()).unwrap_or(u64::MAX),
+            timeout_ms: millis(op.timeout),
         };
         let (result, served_by) = self.child.request(invoke).await;
         self.served_by = served_by;

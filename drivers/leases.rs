@@ -144,7 +144,7 @@ pub(crate) fn find_lease<L>(
     found.map(|(key, _)| key.clone())
 }
 
-fn millis(ttl: Duration) -> u64 {
+pub(crate) fn millis(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
 }
 

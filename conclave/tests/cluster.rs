@@ -1,10 +1,9 @@
 //! Tests registers and sets while leaders are killed, paused and partitioned: no acknowledged write
 //! is lost, no read is stale, and terms never decrease.
 
-use crate::support::{Cluster, DEADLINE, poll_until, try_call};
+use crate::support::{Cluster, poll_until, try_call};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,7 +17,7 @@ async fn a_cluster_elects_a_leader_and_serves() {
     let put = cluster
         .call(leader, "/kv/put", json!({"key": "a", "value": 1}))
         .await;
-    let revision = put.ok()["revision"].as_u64().unwrap();
+    let revision = put.int("revision");
     let get = cluster.call(leader, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(get.ok(), &json!({"value": 1, "revision": revision}));
     let cas = json!({"key": "a", "old": 1, "new": {"b": [2]}});
@@ -68,9 +67,7 @@ async fn add_until_stopped(
 async fn killing_leaders_under_load_loses_nothing() {
     let mut cluster = Cluster::start(3, &["--snapshot-every", "500"]).await;
     cluster.leader().await;
-    let addresses: Vec<_> = (0..3)
-        .map(|node| cluster.address(node).to_owned())
-        .collect();
+    let addresses = cluster.clients.clone();
     let (stop, stopped) = watch::channel(false);
     let writers: Vec<_> = (0..4)
         .map(|w| tokio::spawn(add_until_stopped(addresses.clone(), w, stopped.clone())))
@@ -85,9 +82,7 @@ async fn killing_leaders_under_load_loses_nothing() {
             (cluster.status(leader).await?["applied"].as_u64()? > before + 50).then_some(())
         })
         .await;
-        cluster.nodes[leader].kill();
-        cluster.leader_among(&cluster.others(leader)).await;
-        cluster.nodes[leader].start();
+        cluster.fail_over(leader).await;
         for (node, term) in terms.iter_mut().enumerate() {
             let now = poll_until("every node answers", async || cluster.status(node).await).await;
             let now = now["term"].as_u64().unwrap();
@@ -107,11 +102,7 @@ async fn killing_leaders_under_load_loses_nothing() {
     eprintln!("{} acknowledged", acknowledged.len());
     cluster.converged().await;
     for node in 0..3 {
-        let read = cluster
-            .call(node, "/set/read", json!({"key": "s", "local": true}))
-            .await;
-        let values: Vec<u64> = serde_json::from_value(read.ok()["values"].clone()).unwrap();
-        let values: BTreeSet<u64> = values.into_iter().collect();
+        let values = cluster.local_set(node).await;
         let lost = acknowledged.iter().filter(|v| !values.contains(v)).count();
         assert_eq!(lost, 0, "lost on n{}", node + 1);
     }
@@ -121,9 +112,8 @@ async fn killing_leaders_under_load_loses_nothing() {
 async fn writes_survive_killing_all_nodes() {
     let mut cluster = Cluster::start(3, &[]).await;
     for round in 0..3 {
-        let put = json!({"key": format!("k{round}"), "value": round});
-        cluster.call_leader("/kv/put", put).await.ok();
-        let term = cluster.status(0).await.unwrap()["term"].as_u64().unwrap();
+        cluster.put(&format!("k{round}"), round).await;
+        let term = cluster.term(0).await;
         cluster.nodes.iter_mut().for_each(|node| node.kill());
         cluster.nodes.iter_mut().for_each(|node| node.start());
         let leader = cluster.leader().await;
@@ -133,8 +123,7 @@ async fn writes_survive_killing_all_nodes() {
             "a term was used twice: {status}"
         );
         for old in 0..=round {
-            let get = json!({"key": format!("k{old}")});
-            assert_eq!(cluster.call_leader("/kv/get", get).await.ok()["value"], old);
+            assert_eq!(cluster.get(&format!("k{old}")).await, old);
         }
     }
 }
@@ -143,14 +132,11 @@ async fn writes_survive_killing_all_nodes() {
 async fn a_resumed_stale_leader_refuses_requests() {
     let cluster = Cluster::start(3, &[]).await;
     for round in 0..3 {
-        cluster
-            .call_leader("/kv/put", json!({"key": "a", "value": round}))
-            .await
-            .ok();
+        cluster.put("a", round).await;
         let leader = cluster.leader().await;
         cluster.nodes[leader].signal(Signal::SIGSTOP);
         // These requests wait in the stopped leader's sockets.
-        let request: Vec<_> = ["/kv/get", "/kv/put", "/lock/acquire"]
+        let requests: Vec<_> = ["/kv/get", "/kv/put", "/lock/acquire"]
             .into_iter()
             .map(|path| {
                 let body = match path {
@@ -158,8 +144,7 @@ async fn a_resumed_stale_leader_refuses_requests() {
                     "/kv/put" => json!({"key": "a", "value": "from the old leader"}),
                     _ => json!({"key": "L", "session": 1}),
                 };
-                let address = cluster.address(leader).to_owned();
-                tokio::spawn(async move { try_call(&address, path, body, DEADLINE).await })
+                cluster.spawn_call(leader, path, body)
             })
             .collect();
         let others = cluster.others(leader);
@@ -171,12 +156,11 @@ async fn a_resumed_stale_leader_refuses_requests() {
         });
         put.await;
         cluster.nodes[leader].signal(Signal::SIGCONT);
-        for request in request {
-            let reply = request.await.unwrap().expect("the old leader answers");
+        for request in requests {
+            let reply = request.await.unwrap();
             assert!([421, 503].contains(&reply.status), "{reply:?}");
         }
-        let get = cluster.call_leader("/kv/get", json!({"key": "a"})).await;
-        assert_eq!(get.ok()["value"], round + 100);
+        assert_eq!(cluster.get("a").await, round + 100);
     }
 }
 
@@ -184,10 +168,7 @@ async fn a_resumed_stale_leader_refuses_requests() {
 async fn an_isolated_leader_steps_down_and_acknowledges_nothing() {
     let cluster = Cluster::start(3, &["--request-timeout-ms", "1500"]).await;
     let leader = cluster.leader().await;
-    cluster
-        .call_leader("/kv/put", json!({"key": "a", "value": 0}))
-        .await
-        .ok();
+    cluster.put("a", 0).await;
     cluster.isolate(leader, true);
     let (write, read) = tokio::join!(
         cluster.call(leader, "/kv/put", json!({"key": "a", "value": "lost"})),
@@ -217,12 +198,11 @@ async fn a_superseded_write_fails_definitely() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     cluster.isolate(leader, true);
-    let address = cluster.address(leader).to_owned();
     let body = json!({"key": "a", "value": "lost"});
-    let write = tokio::spawn(async move { try_call(&address, "/kv/put", body, DEADLINE).await });
+    let write = cluster.spawn_call(leader, "/kv/put", body);
     cluster.leader_among(&cluster.others(leader)).await;
     cluster.isolate(leader, false);
-    let reply = write.await.unwrap().unwrap();
+    let reply = write.await.unwrap();
     assert_eq!(reply.error(), "superseded", "{reply:?}");
     assert_eq!(reply.body["definite"], true);
 }
@@ -233,22 +213,8 @@ async fn a_follower_behind_the_compacted_log_gets_a_snapshot() {
     let leader = cluster.leader().await;
     let behind = cluster.others(leader)[0];
     cluster.nodes[behind].kill();
-    let address = cluster.address(leader).to_owned();
-    let writers = (0..8).map(|writer| {
-        let address = address.clone();
-        tokio::spawn(async move {
-            for n in 0..400 {
-                let body = json!({"key": format!("{writer} {}", n % 7), "value": n});
-                try_call(&address, "/kv/put", body, DEADLINE)
-                    .await
-                    .unwrap()
-                    .ok();
-            }
-        })
-    });
-    for writer in writers.collect::<Vec<_>>() {
-        writer.await.unwrap();
-    }
+    let key = |writer, n| format!("{writer} {}", n % 7);
+    cluster.put_many(leader, 8, 400, key).await;
     cluster.nodes[behind].start();
     let converged = cluster.converged().await;
     assert_eq!(converged["kv"].as_object().unwrap().len(), 56);

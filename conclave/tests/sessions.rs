@@ -1,7 +1,7 @@
 //! Tests sessions, locks and fencing tokens: session lifetime, and lock ownership across leader
 //! changes.
 
-use crate::support::{Cluster, DEADLINE, poll_until, try_call};
+use crate::support::{Cluster, poll_until};
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::time::Duration;
@@ -10,45 +10,31 @@ use tokio::time::{Instant, sleep};
 /// An upper bound on an election plus scheduling delays under load.
 const SLACK: Duration = Duration::from_secs(5);
 
-async fn open_session(cluster: &Cluster, ttl_ms: u64) -> u64 {
-    let opened = cluster
-        .call_leader("/session/open", json!({"ttl_ms": ttl_ms}))
-        .await;
-    opened.ok()["session"].as_u64().unwrap()
-}
-
 #[tokio::test]
 async fn a_session_lives_for_its_ttl_and_not_much_longer() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.leader().await;
     let ttl = Duration::from_millis(1000);
     let requested = Instant::now();
-    let first = open_session(&cluster, 1000).await;
-    let token = cluster
-        .call_leader("/lock/acquire", json!({"key": "L", "session": first}))
-        .await;
-    let token = token.ok()["token"].as_u64().unwrap();
+    let first = cluster.open_session(1000).await;
+    let token = cluster.acquire("L", first).await;
+    let token = token.int("token");
     let renewed = Instant::now();
-    cluster
-        .call_leader("/session/renew", json!({"session": first}))
-        .await
-        .ok();
+    cluster.session_call("/session/renew", first).await.ok();
     assert!(
         requested.elapsed() < ttl,
         "this machine is too slow for the test"
     );
-    let second = open_session(&cluster, 60_000).await;
+    let second = cluster.open_session(60_000).await;
     let granted = poll_until("the session is over", async || {
-        let reply = cluster
-            .call_leader("/lock/acquire", json!({"key": "L", "session": second}))
-            .await;
+        let reply = cluster.acquire("L", second).await;
         match reply.error() {
             "held" => {
                 assert_eq!(reply.body["holder"]["session"], first);
                 assert_eq!(reply.body["holder"]["token"], token);
                 None
             }
-            _ => Some(reply.ok()["token"].as_u64().unwrap()),
+            _ => Some(reply.int("token")),
         }
     })
     .await;
@@ -56,9 +42,7 @@ async fn a_session_lives_for_its_ttl_and_not_much_longer() {
     assert!(lived >= ttl, "it lived for {lived:?} only");
     assert!(lived < ttl + SLACK, "it lived for {lived:?}");
     assert!(granted > token);
-    let late = cluster
-        .call_leader("/session/renew", json!({"session": first}))
-        .await;
+    let late = cluster.session_call("/session/renew", first).await;
     assert_eq!((late.status, late.error()), (404, "no-session"));
     let release = json!({"key": "L", "session": first, "token": token});
     let release = cluster.call_leader("/lock/release", release).await;
@@ -68,42 +52,22 @@ async fn a_session_lives_for_its_ttl_and_not_much_longer() {
 #[tokio::test]
 async fn tokens_increase_and_sessions_survive_across_leader_changes() {
     let mut cluster = Cluster::start(3, &[]).await;
-    let keeper = open_session(&cluster, 10_000).await;
-    let held = cluster
-        .call_leader("/lock/acquire", json!({"key": "kept", "session": keeper}))
-        .await;
-    let held = held.ok()["token"].as_u64().unwrap();
+    let keeper = cluster.open_session(10_000).await;
+    let held = cluster.acquire("kept", keeper).await;
+    let held = held.int("token");
     let mut last = held;
     for round in 0..3 {
-        let session = open_session(&cluster, 60_000).await;
-        let acquire = json!({"key": "L", "session": session});
-        let token = cluster
-            .call_leader("/lock/acquire", acquire.clone())
-            .await
-            .ok()["token"]
-            .clone();
-        let token = token.as_u64().unwrap();
+        let session = cluster.open_session(60_000).await;
+        let token = cluster.acquire("L", session).await.int("token");
         assert!(token > last, "token {token} after {last}");
         last = token;
         // The session that holds the lock gets the same token again.
-        assert_eq!(
-            cluster.call_leader("/lock/acquire", acquire).await.ok()["token"],
-            token
-        );
+        assert_eq!(cluster.acquire("L", session).await.int("token"), token);
         let leader = cluster.leader().await;
-        cluster.nodes[leader].kill();
-        cluster.leader_among(&cluster.others(leader)).await;
-        cluster.nodes[leader].start();
-        cluster
-            .call_leader("/session/renew", json!({"session": keeper}))
-            .await
-            .ok();
+        cluster.fail_over(leader).await;
+        cluster.session_call("/session/renew", keeper).await.ok();
         let release = match round % 2 {
-            0 => {
-                cluster
-                    .call_leader("/session/close", json!({"session": session}))
-                    .await
-            }
+            0 => cluster.session_call("/session/close", session).await,
             _ => {
                 let release = json!({"key": "L", "session": session, "token": token});
                 cluster.call_leader("/lock/release", release).await
@@ -124,14 +88,14 @@ async fn tokens_increase_and_sessions_survive_across_leader_changes() {
 async fn observers_see_the_campaign_value() {
     let cluster = Cluster::start(1, &[]).await;
     let (first, second) = (
-        open_session(&cluster, 60_000).await,
-        open_session(&cluster, 60_000).await,
+        cluster.open_session(60_000).await,
+        cluster.open_session(60_000).await,
     );
     let campaign = |session, name| json!({"key": "E", "session": session, "value": name});
     let won = cluster
         .call_leader("/leader/campaign", campaign(first, "a"))
         .await;
-    let token = won.ok()["token"].as_u64().unwrap();
+    let token = won.int("token");
     let lost = cluster
         .call_leader("/leader/campaign", campaign(second, "b"))
         .await;
@@ -154,16 +118,13 @@ async fn observers_see_the_campaign_value() {
 #[tokio::test]
 async fn a_resumed_leader_processes_renewals_before_expiring_sessions() {
     let cluster = Cluster::start(1, &["--election-timeout-ms", "4000"]).await;
-    let session = open_session(&cluster, 1500).await;
+    let session = cluster.open_session(1500).await;
     cluster.nodes[0].signal(Signal::SIGSTOP);
-    let address = cluster.address(0).to_owned();
-    let renew = json!({"session": session});
-    let renewed =
-        tokio::spawn(async move { try_call(&address, "/session/renew", renew, DEADLINE).await });
+    let renewed = cluster.spawn_call(0, "/session/renew", json!({"session": session}));
     // A real sleep is needed here: the TTL must elapse.
     sleep(Duration::from_millis(2000)).await;
     cluster.nodes[0].signal(Signal::SIGCONT);
-    renewed.await.unwrap().expect("the node answers").ok();
+    renewed.await.unwrap().ok();
 }
 
 #[tokio::test]
@@ -171,7 +132,7 @@ async fn a_stale_leader_expires_no_renewed_session() {
     let cluster = Cluster::start(3, &[]).await;
     let mut sessions = Vec::new();
     for _ in 0..20 {
-        sessions.push(open_session(&cluster, 1500).await);
+        sessions.push(cluster.open_session(1500).await);
     }
     let old = cluster.leader().await;
     cluster.nodes[old].signal(Signal::SIGSTOP);

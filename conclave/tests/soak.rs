@@ -233,9 +233,7 @@ async fn all_guarantees_hold_under_random_faults() {
         .collect();
     let mut cluster = Cluster::start(3, &flags).await;
     cluster.leader().await;
-    let addresses: Vec<_> = (0..3)
-        .map(|node| cluster.address(node).to_owned())
-        .collect();
+    let addresses = cluster.clients.clone();
     let client = || Client {
         addresses: addresses.clone(),
         at: 0,
@@ -298,15 +296,8 @@ async fn check_final_state(cluster: &Cluster, history: &History) {
     );
     let added = history.added.lock().unwrap().clone();
     for node in 0..3 {
-        let read = cluster
-            .call(node, "/set/read", json!({"key": "s", "local": true}))
-            .await;
-        let mut values: Vec<u64> = serde_json::from_value(read.body["values"].clone()).unwrap();
-        values.sort();
-        let lost = added
-            .iter()
-            .filter(|v| values.binary_search(v).is_err())
-            .count();
+        let values = cluster.local_set(node).await;
+        let lost = added.iter().filter(|v| !values.contains(v)).count();
         assert_eq!(
             lost,
             0,

@@ -93,12 +93,8 @@ async fn elections_under_a_partial_partition() {
             let leader = cluster.leader().await;
             let cut = cluster.others(leader)[0];
             let links = [(leader, cut), (cut, leader)];
-            let term = async |node| {
-                cluster.status(node).await.unwrap()["term"]
-                    .as_u64()
-                    .unwrap()
-            };
-            let before = term(cut).await;
+
+            let before = cluster.term(cut).await;
             let (begin, mut changes, mut last) = (Instant::now(), 0, leader);
             let (mut writes, mut gap, mut written) = (0, Duration::ZERO, Instant::now());
             while begin.elapsed() < Duration::from_secs(24) {
@@ -120,7 +116,7 @@ async fn elections_under_a_partial_partition() {
                 }
                 sleep(Duration::from_millis(20)).await;
             }
-            let terms = term(cut).await - before;
+            let terms = cluster.term(cut).await - before;
             let kind = if flapping { "flapping" } else { "steady" };
             eprintln!(
                 "{flags:?} {kind}: +{terms} terms, {changes} changes of leader, longest gap {gap:?}"

@@ -13,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener as StdListener};
 use std::path::PathBuf;
@@ -23,6 +23,7 @@ use tempfile::TempDir;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 /// A timeout that a healthy cluster meets even on a loaded host.
@@ -162,6 +163,11 @@ impl Reply {
         &self.body
     }
 
+    /// An integer field of the body; panics unless the status is 200.
+    pub fn int(&self, field: &str) -> u64 {
+        self.ok()[field].as_u64().unwrap()
+    }
+
     pub fn is_ok(&self) -> bool {
         self.status == 200
     }
@@ -247,7 +253,7 @@ fn unique_loopback_address(directory: &TempDir) -> Ipv4Addr {
 /// A cluster of nodes n1, n2, ..., which methods identify by zero-based index.
 pub struct Cluster {
     pub nodes: Vec<Program>,
-    clients: Vec<String>,
+    pub clients: Vec<String>,
     links: BTreeMap<(usize, usize), Link>,
     directory: TempDir,
 }
@@ -354,6 +360,90 @@ impl Cluster {
             (reply.status != 421 && reply.status != 503).then_some(reply)
         })
         .await
+    }
+
+    /// Sends a request to a node in the background.
+    pub fn spawn_call(&self, node: usize, path: &'static str, body: Value) -> JoinHandle<Reply> {
+        let address = self.clients[node].clone();
+        tokio::spawn(async move {
+            let reply = try_call(&address, path, body, DEADLINE).await;
+            reply.expect("the node responds")
+        })
+    }
+
+    /// Has `writers` concurrent clients write `0..count` to a node, under `key(writer, value)`.
+    pub async fn put_many(
+        &self,
+        node: usize,
+        writers: u64,
+        count: u64,
+        key: fn(u64, u64) -> String,
+    ) {
+        let mut tasks = JoinSet::new();
+        for writer in 0..writers {
+            let address = self.clients[node].clone();
+            tasks.spawn(async move {
+                for n in 0..count {
+                    let put = json!({"key": key(writer, n), "value": n});
+                    let reply = try_call(&address, "/kv/put", put, DEADLINE).await;
+                    reply.unwrap().ok();
+                }
+            });
+        }
+        tasks.join_all().await;
+    }
+
+    /// Writes a register on the leader; panics unless that succeeds.
+    pub async fn put(&self, key: &str, value: impl Into<Value>) {
+        let put = json!({"key": key, "value": value.into()});
+        self.call_leader("/kv/put", put).await.ok();
+    }
+
+    /// Writes a register on one node; panics unless that succeeds.
+    pub async fn put_on(&self, node: usize, key: &str, value: &str) {
+        let put = json!({"key": key, "value": value});
+        self.call(node, "/kv/put", put).await.ok();
+    }
+
+    /// Reads a register on the leader.
+    pub async fn get(&self, key: &str) -> Value {
+        self.call_leader("/kv/get", json!({"key": key})).await.ok()["value"].clone()
+    }
+
+    /// Opens a session and returns its id.
+    pub async fn open_session(&self, ttl_ms: u64) -> u64 {
+        let open = json!({"ttl_ms": ttl_ms});
+        self.call_leader("/session/open", open).await.int("session")
+    }
+
+    /// Sends a request about a session to the leader.
+    pub async fn session_call(&self, path: &str, session: u64) -> Reply {
+        self.call_leader(path, json!({"session": session})).await
+    }
+
+    /// Asks the leader to acquire a lock.
+    pub async fn acquire(&self, key: &str, session: u64) -> Reply {
+        let acquire = json!({"key": key, "session": session});
+        self.call_leader("/lock/acquire", acquire).await
+    }
+
+    /// The elements of the set `s` in a node's local state.
+    pub async fn local_set(&self, node: usize) -> BTreeSet<u64> {
+        let read = json!({"key": "s", "local": true});
+        let read = self.call(node, "/set/read", read).await;
+        serde_json::from_value(read.ok()["values"].clone()).unwrap()
+    }
+
+    /// A node's term; panics if it does not respond.
+    pub async fn term(&self, node: usize) -> u64 {
+        self.status(node).await.unwrap()["term"].as_u64().unwrap()
+    }
+
+    /// Kills the leader, and restarts it once another node leads.
+    pub async fn fail_over(&mut self, leader: usize) {
+        self.nodes[leader].kill();
+        self.leader_among(&self.others(leader)).await;
+        self.nodes[leader].start();
     }
 
     /// A node's status, if it responds.

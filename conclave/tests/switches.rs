@@ -15,17 +15,11 @@ use std::collections::BTreeMap;
 #[tokio::test]
 async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
     let cluster = Cluster::start(3, &["--stale-reads", "--no-check-quorum"]).await;
-    cluster
-        .call_leader("/kv/put", json!({"key": "a", "value": "old"}))
-        .await
-        .ok();
+    cluster.put("a", "old").await;
     let old = cluster.leader().await;
     cluster.isolate(old, true);
     let new = cluster.leader_among(&cluster.others(old)).await;
-    cluster
-        .call(new, "/kv/put", json!({"key": "a", "value": "new"}))
-        .await
-        .ok();
+    cluster.put_on(new, "a", "new").await;
     let read = cluster.call(old, "/kv/get", json!({"key": "a"})).await;
     assert_eq!(read.ok()["value"], "old");
     // Without check-quorum the old leader never steps down.
@@ -36,23 +30,11 @@ async fn with_stale_reads_an_isolated_leader_returns_an_old_value() {
 async fn early_acknowledgements_are_lost_with_the_leader() {
     let cluster = Cluster::start(3, &["--ack-before-commit"]).await;
     let old = cluster.leader().await;
-    cluster
-        .call(old, "/kv/put", json!({"key": "a", "value": "kept"}))
-        .await
-        .ok();
+    cluster.put_on(old, "a", "kept").await;
     // Without faults a read sees what was acknowledged.
-    assert_eq!(
-        cluster
-            .call_leader("/kv/get", json!({"key": "a"}))
-            .await
-            .ok()["value"],
-        "kept"
-    );
+    assert_eq!(cluster.get("a").await, "kept");
     cluster.isolate(old, true);
-    cluster
-        .call(old, "/kv/put", json!({"key": "a", "value": "lost"}))
-        .await
-        .ok();
+    cluster.put_on(old, "a", "lost").await;
     cluster.leader_among(&cluster.others(old)).await;
     cluster.isolate(old, false);
     assert_eq!(cluster.converged().await["kv"]["a"]["value"], "kept");
@@ -64,9 +46,7 @@ async fn a_forgotten_vote_gives_a_term_two_leaders() {
     let mut leaders: BTreeMap<u64, usize> = BTreeMap::new();
     let twice = loop {
         let leader = cluster.leader().await;
-        let term = cluster.status(leader).await.unwrap()["term"]
-            .as_u64()
-            .unwrap();
+        let term = cluster.term(leader).await;
         if leaders
             .insert(term, leader)
             .is_some_and(|before| before != leader)
@@ -85,22 +65,18 @@ async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
     let (mut tokens, mut ids) = (Vec::new(), Vec::new());
     for key in ["a", "b"] {
         let leader = cluster.leader().await;
-        let opened = cluster
-            .call_leader("/session/open", json!({"ttl_ms": 60_000}))
-            .await;
+        let session = cluster.open_session(60_000).await;
         for n in 0..3 {
-            let acquire = json!({"key": format!("{key}{n}"), "session": opened.body["session"]});
-            let granted = cluster.call_leader("/lock/acquire", acquire).await;
-            tokens.push(granted.ok()["token"].as_u64().unwrap());
+            let granted = cluster.acquire(&format!("{key}{n}"), session).await;
+            tokens.push(granted.int("token"));
             ids.push(
-                cluster.call_leader("/ids/generate", json!({})).await.ok()["id"]
-                    .as_u64()
-                    .unwrap(),
+                cluster
+                    .call_leader("/ids/generate", json!({}))
+                    .await
+                    .int("id"),
             );
         }
-        cluster.nodes[leader].kill();
-        cluster.leader_among(&cluster.others(leader)).await;
-        cluster.nodes[leader].start();
+        cluster.fail_over(leader).await;
     }
     assert_eq!(tokens, [1, 2, 3, 1, 2, 3]);
     assert_eq!(ids, [1, 2, 3, 1, 2, 3]);
@@ -109,19 +85,13 @@ async fn unreplicated_tokens_and_ids_restart_with_each_leader() {
 #[tokio::test]
 async fn with_watch_gap_a_resumed_watch_skips_events() {
     let cluster = Cluster::start(1, &["--watch-gap"]).await;
-    cluster
-        .call_leader("/kv/put", json!({"key": "a", "value": "missed"}))
-        .await
-        .ok();
+    cluster.put("a", "missed").await;
     let mut watch = Watch::open(cluster.address(0), Some(1)).await;
     assert!(matches!(
         watch.next().await,
         Some(WatchLine::Progress { .. })
     ));
-    cluster
-        .call_leader("/kv/put", json!({"key": "a", "value": "seen"}))
-        .await
-        .ok();
+    cluster.put("a", "seen").await;
     loop {
         if let Some(WatchLine::Event(event)) = watch.next().await {
             break assert_eq!(event.value, "seen");
@@ -133,17 +103,15 @@ async fn with_watch_gap_a_resumed_watch_skips_events() {
 async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
     let cluster = Cluster::start(3, &["--no-prevote"]).await;
     let leader = cluster.leader().await;
-    let term = cluster.status(leader).await.unwrap()["term"]
-        .as_u64()
-        .unwrap();
+    let term = cluster.term(leader).await;
     let cut = cluster.others(leader)[0];
     cluster.isolate(cut, true);
-    poll_until("the term of the node that is cut off grows", async || {
+    poll_until("the isolated node's term increases", async || {
         (cluster.status(cut).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
     cluster.isolate(cut, false);
-    poll_until("the others follow it", async || {
+    poll_until("the old leader adopts that term", async || {
         (cluster.status(leader).await?["term"].as_u64()? > term + 1).then_some(())
     })
     .await;
@@ -153,21 +121,14 @@ async fn without_pre_vote_a_rejoining_node_deposes_the_leader() {
 #[tokio::test]
 async fn with_stale_reads_a_resumed_leader_returns_an_old_value() {
     let cluster = Cluster::start(3, &["--stale-reads"]).await;
-    cluster
-        .call_leader("/kv/put", json!({"key": "a", "value": 0}))
-        .await
-        .ok();
+    cluster.put("a", 0).await;
     // In the old leader, the read races with the new leader's messages; retry until the read wins.
     let mut round = 0;
     poll_until("an old value is read", async || {
         round += 1;
         let old = cluster.leader().await;
         cluster.nodes[old].signal(Signal::SIGSTOP);
-        let address = cluster.address(old).to_owned();
-        let get = json!({"key": "a"});
-        let read = tokio::spawn(async move {
-            crate::support::try_call(&address, "/kv/get", get, crate::support::DEADLINE).await
-        });
+        let read = cluster.spawn_call(old, "/kv/get", json!({"key": "a"}));
         let new = cluster.leader_among(&cluster.others(old)).await;
         let put = json!({"key": "a", "value": round});
         let acknowledged = cluster
@@ -175,7 +136,7 @@ async fn with_stale_reads_a_resumed_leader_returns_an_old_value() {
             .await
             .is_some_and(|r| r.is_ok());
         cluster.nodes[old].signal(Signal::SIGCONT);
-        let read = read.await.unwrap().unwrap();
+        let read = read.await.unwrap();
         (acknowledged && read.is_ok() && read.body["value"] != round).then_some(())
     })
     .await;

@@ -1,6 +1,6 @@
 //! Tests that watches deliver every event once and in order, across reconnects and leader changes.
 
-use crate::support::{Cluster, Connection, DEADLINE, try_call};
+use crate::support::{Cluster, Connection, DEADLINE};
 use conclave::api::WatchLine;
 use http_body_util::BodyExt;
 use hyper::Response;
@@ -59,11 +59,8 @@ async fn a_watch_that_is_resumed_misses_nothing() {
             let value = json!(round * 100 + n);
             let put = json!({"key": "a", "value": value});
             let put = cluster.call_leader("/kv/put", put).await;
-            written.push((put.ok()["revision"].as_u64().unwrap(), value));
-            cluster
-                .call_leader("/kv/put", json!({"key": "b", "value": n}))
-                .await
-                .ok();
+            written.push((put.int("revision"), value));
+            cluster.put("b", n).await;
         }
         // Kill the watched node, and resume the watch on another.
         cluster.nodes[watched].kill();
@@ -89,23 +86,8 @@ async fn a_watch_that_is_resumed_misses_nothing() {
 async fn a_watch_from_a_compacted_revision_reports_the_oldest_one() {
     let cluster = Cluster::start(1, &[]).await;
     let leader = cluster.leader().await;
-    let address = cluster.address(leader).to_owned();
-    let writers = (0..16).map(|_| {
-        let address = address.clone();
-        tokio::spawn(async move {
-            for n in 0..700 {
-                let put = json!({"key": "a", "value": n});
-                try_call(&address, "/kv/put", put, DEADLINE)
-                    .await
-                    .unwrap()
-                    .ok();
-            }
-        })
-    });
-    for writer in writers.collect::<Vec<_>>() {
-        writer.await.unwrap();
-    }
-    let mut watch = Watch::open(&address, Some(1)).await;
+    cluster.put_many(leader, 16, 700, |_, _| "a".into()).await;
+    let mut watch = Watch::open(cluster.address(leader), Some(1)).await;
     match watch.next().await {
         Some(WatchLine::Compacted { oldest, .. }) => assert!(oldest > 1000),
         other => panic!("{other:?}"),

@@ -23,7 +23,7 @@ use super::gateway::{
 };
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
 use crate::http::Endpoint;
-use crate::leases::{Grant, Leases};
+use crate::leases::{Grant, Leases, NOT_HELD};
 use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
 
 /// The connections of one worker to the members.
@@ -70,6 +70,19 @@ impl Members {
                 self.route.avoid(node);
             }
         })
+    }
+
+    /// Writes a value without a lease, and returns the revision. `key` is in Base64.
+    async fn put(
+        &mut self,
+        op: &Op,
+        key: String,
+        value: &Value,
+        timeout: &mut OpTimeout,
+    ) -> Result<u64, Failure> {
+        let put = put_request(key, value);
+        let written: PutResponse = self.request(op, "/v3/kv/put", &put, timeout).await?;
+        Ok(written.header.revision)
     }
 
     async fn txn(
@@ -169,7 +182,7 @@ impl Leases for LeasedKeys {
         let path = "/v3/lease/keepalive";
         let alive: KeepAlive = self.members.request(op, path, &renew, timeout).await?;
         match alive.result.ttl {
-            0 => Err(Failure::definite("not-held")),
+            0 => Err(NOT_HELD),
             _ => Ok(()),
         }
     }
@@ -188,9 +201,7 @@ impl Leases for LeasedKeys {
             .request(op, "/v3/lease/revoke", &revoke, timeout);
         match revoked.await {
             Ok(Done {}) => Ok(()),
-            Err(Failure::Definite(code)) if code == "no-session" => {
-                Err(Failure::definite("not-held"))
-            }
+            Err(Failure::Definite(code)) if code == "no-session" => Err(NOT_HELD),
             Err(other) => Err(other),
         }
     }
@@ -198,16 +209,7 @@ impl Leases for LeasedKeys {
 
 /// The operations on registers, sets and ids. Values are stored as JSON text, and null as an absent
 /// key.
-#[derive(Debug)]
-pub(super) struct Data {
-    members: Members,
-}
-
-impl Data {
-    pub(super) fn new(members: Members) -> Data {
-        Data { members }
-    }
-
+impl Members {
     async fn read(
         &mut self,
         op: &Op,
@@ -232,10 +234,7 @@ impl Data {
         range: &RangeRequest,
         timeout: &mut OpTimeout,
     ) -> Result<RangeResponse, Failure> {
-        let found = self
-            .members
-            .request(op, "/v3/kv/range", range, timeout)
-            .await;
+        let found = self.request(op, "/v3/kv/range", range, timeout).await;
         // A read has no effect, so any failure is definite.
         found.map_err(Failure::harmless)
     }
@@ -244,16 +243,10 @@ impl Data {
         let key = self.register_key(op);
         if op.value.is_null() {
             let delete = DeleteRequest { key };
-            let deleted = self
-                .members
-                .request(op, "/v3/kv/deleterange", &delete, timeout);
+            let deleted = self.request(op, "/v3/kv/deleterange", &delete, timeout);
             let Done {} = deleted.await?;
         } else {
-            let put = put_request(key, &op.value);
-            let PutResponse { .. } = self
-                .members
-                .request(op, "/v3/kv/put", &put, timeout)
-                .await?;
+            self.put(op, key, &op.value, timeout).await?;
         }
         Ok(op.value.clone())
     }
@@ -306,7 +299,7 @@ impl Data {
         } else {
             Operation::RequestPut(put_request(key, new))
         };
-        let changed = self.members.txn(op, compare, change, timeout).await?;
+        let changed = self.txn(op, compare, change, timeout).await?;
         if !changed.succeeded {
             return Err(Failure::definite("mismatch"));
         }
@@ -316,11 +309,7 @@ impl Data {
     /// Adds a set element as a separate key, so that additions do not contend.
     async fn add(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let key = to_base64(format!("{}{}", self.set_prefix(op), op.value));
-        let put = put_request(key, &Value::Null);
-        let PutResponse { .. } = self
-            .members
-            .request(op, "/v3/kv/put", &put, timeout)
-            .await?;
+        self.put(op, key, &Value::Null, timeout).await?;
         Ok(op.value.clone())
     }
 
@@ -346,20 +335,13 @@ impl Data {
 
     /// Generates a unique id: the revision of a new write.
     async fn generate(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let put = put_request(
-            to_base64(format!("{}ids", self.members.key_prefix)),
-            &Value::Null,
-        );
-        let written: PutResponse = self
-            .members
-            .request(op, "/v3/kv/put", &put, timeout)
-            .await?;
-        Ok(Value::from(written.header.revision))
+        let key = to_base64(format!("{}ids", self.key_prefix));
+        Ok(self.put(op, key, &Value::Null, timeout).await?.into())
     }
 
     /// Deletes all keys of this run, and returns their number.
     async fn delete_prefix(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let prefix = &self.members.key_prefix;
+        let prefix = &self.key_prefix;
         if !prefix.ends_with('/') || op.value != *prefix {
             return Err(Failure::bad_argument(
                 op,
@@ -368,18 +350,17 @@ impl Data {
         }
         let range = json!({ "key": to_base64(prefix), "range_end": range_end(prefix) });
         let response: DeleteResponse = self
-            .members
             .request(op, "/v3/kv/deleterange", &range, timeout)
             .await?;
         Ok(response.deleted.into())
     }
 
     fn register_key(&self, op: &Op) -> String {
-        to_base64(self.members.key("register", op))
+        to_base64(self.key("register", op))
     }
 
     fn set_prefix(&self, op: &Op) -> String {
-        self.members.key("set", op) + "/"
+        self.key("set", op) + "/"
     }
 }
 
@@ -403,7 +384,7 @@ pub(super) fn decode_value(value: &str) -> Result<Value, Failure> {
     value.ok_or_else(|| Failure::definite("bad-answer: cannot decode the stored value"))
 }
 
-impl Data {
+impl Members {
     pub(super) async fn invoke(
         &mut self,
         op: &Op,
@@ -429,7 +410,7 @@ impl Data {
         timeout: &mut OpTimeout,
     ) -> Result<Status, Failure> {
         let path = "/v3/maintenance/status";
-        self.members.request(op, path, &json!({}), timeout).await
+        self.request(op, path, &json!({}), timeout).await
     }
 
     /// The ids and names of the started members, from one member's local state.
@@ -439,7 +420,7 @@ impl Data {
         timeout: &mut OpTimeout,
     ) -> Result<Vec<(u64, String)>, Failure> {
         let path = "/v3/cluster/member/list";
-        let list: MemberList = self.members.request(op, path, &json!({}), timeout).await?;
+        let list: MemberList = self.request(op, path, &json!({}), timeout).await?;
         let members = list.members.into_iter();
         Ok(members
             .filter_map(|member| Some((member.id, member.name?)))
@@ -483,8 +464,8 @@ impl Data {
         op: &Op,
         timeout: &mut OpTimeout,
     ) -> Result<bool, Failure> {
-        let node = self.members.route.choose(op.node);
-        let health = self.members.endpoints[node].get("/health", timeout).await?;
+        let node = self.route.choose(op.node);
+        let health = self.endpoints[node].get("/health", timeout).await?;
         Ok(reports_healthy(health.status, &health.body))
     }
 }

@@ -25,6 +25,18 @@ pub struct HookContext<'a> {
     pub schism: &'a str,
 }
 
+impl<'a> HookContext<'a> {
+    /// A context for validating templates before there is a cluster.
+    pub(super) fn sample(server: &'a Server, members: &'a [Server]) -> HookContext<'a> {
+        HookContext {
+            server,
+            members,
+            member: None,
+            schism: "schism",
+        }
+    }
+}
+
 impl System {
     /// The system's data directory, relative to a node's directory.
     pub fn data_dir(&self) -> Option<&str> {
@@ -111,12 +123,7 @@ impl System {
         params: &Params,
     ) -> Result<(), SpecError> {
         let members: Vec<Server> = (1..=nodes.max(1)).map(Server::sample).collect();
-        let context = HookContext {
-            server: &members[0],
-            members: &members,
-            member: None,
-            schism: "schism",
-        };
+        let context = HookContext::sample(&members[0], &members);
         fault
             .hooks()
             .try_for_each(|hook| self.render(hook, context, params).map(drop))
@@ -135,7 +142,7 @@ impl System {
             .map(|hook| hook.0.get_ref().as_str())
     }
 
-    fn validate_lifecycle_hooks(&self) -> Result<(), (std::ops::Range<usize>, &'static str)> {
+    fn validate_lifecycle_hooks(&self) -> Result<(), SpecError> {
         for secret in self.setup.iter().flat_map(|setup| &setup.secrets) {
             let name = secret.get_ref();
             let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -144,7 +151,7 @@ impl System {
                     .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
             if !is_word || crate::secrets::is_reserved(name) || self.secret_lines.contains_key(name)
             {
-                return Err((
+                return Err(self.error_at(
                     secret.span(),
                     "a secret needs an unused name of letters, digits, `-` and `_`",
                 ));
@@ -156,16 +163,16 @@ impl System {
         if let Some(service) = &source.get_ref().service
             && !self.services.iter().any(|(name, _)| name == service)
         {
-            return Err((
+            return Err(self.error_at(
                 source.span(),
                 "`service` must name an entry of `[services]`",
             ));
         }
         match &source.get_ref().follow {
             None if source.get_ref().run.is_none() => {
-                Err((source.span(), "`[events]` needs `follow`, `run` or both"))
+                Err(self.error_at(source.span(), "`[events]` needs `follow`, `run` or both"))
             }
-            Some(file) if !is_plain_relative_path(file) => Err((
+            Some(file) if !is_plain_relative_path(file) => Err(self.error_at(
                 source.span(),
                 "`follow` must be a plain path below the node's directory, such as \"app.log\"",
             )),
@@ -181,8 +188,7 @@ impl System {
             let message = "`data` must be a subdirectory of the node's directory, such as \"data\"";
             return Err(at(written.span(), message.to_owned()));
         }
-        self.validate_lifecycle_hooks()
-            .map_err(|(span, message)| at(span, message.to_owned()))?;
+        self.validate_lifecycle_hooks()?;
         for (name, fault) in &self.faults {
             for (param, default) in fault.params.iter() {
                 let others = self.defaults.iter().map(|(other, _)| other);
@@ -218,12 +224,7 @@ impl System {
             return Err(error.help("add `data = \"DIRECTORY\"` at the top of the file"));
         }
         let members: Vec<Server> = (1..=3).map(Server::sample).collect();
-        let mut context = HookContext {
-            server: &members[0],
-            members: &members,
-            member: None,
-            schism: "schism",
-        };
+        let mut context = HookContext::sample(&members[0], &members);
         self.render(&hooks.list, context, &self.defaults)?;
         context.member = members.last();
         hooks

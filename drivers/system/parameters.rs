@@ -142,12 +142,7 @@ impl System {
         let mut lines = Vec::from_iter(self.version_line(params, "schism")?);
         for server in cluster.iter().chain(&self.sample_site().nodes) {
             services.extend(self.services(server, &cluster, params, "schism")?);
-            let context = HookContext {
-                server,
-                members: &cluster,
-                member: None,
-                schism: "schism",
-            };
+            let context = HookContext::sample(server, &cluster);
             for hook in self.hooks_on(&server.name) {
                 lines.push(self.render(hook, context, params)?);
             }

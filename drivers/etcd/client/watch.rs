@@ -4,11 +4,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::{Members, decode_value, put_request, range_end};
+use super::{Members, decode_value, range_end};
 use crate::client::{Failure, Op, OpTimeout};
 use crate::etcd::gateway::{
-    DeleteRequest, DeleteResponse, Done, Header, PutResponse, from_base64, int_from_string,
-    to_base64,
+    DeleteRequest, DeleteResponse, Done, Header, from_base64, int_from_string, to_base64,
 };
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
@@ -57,26 +56,16 @@ impl WatchClient {
 
     async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let key = to_base64(self.members.key(KIND, op));
-        let header = if op.value.is_null() {
-            let delete = DeleteRequest { key };
-            let response: DeleteResponse = self
-                .members
-                .request(op, "/v3/kv/deleterange", &delete, timeout)
-                .await?;
-            if response.deleted == 0 {
-                // The header has the revision of some earlier write.
-                return Ok(Value::Null);
-            }
-            response.header
-        } else {
-            let put = put_request(key, &op.value);
-            let response: PutResponse = self
-                .members
-                .request(op, "/v3/kv/put", &put, timeout)
-                .await?;
-            response.header
-        };
-        Ok(json!({ "revision": header.revision }))
+        if !op.value.is_null() {
+            return Ok(json!({ "revision": self.members.put(op, key, &op.value, timeout).await? }));
+        }
+        let (path, delete) = ("/v3/kv/deleterange", DeleteRequest { key });
+        let response: DeleteResponse = self.members.request(op, path, &delete, timeout).await?;
+        Ok(match response.deleted {
+            // The header has the revision of some earlier write.
+            0 => Value::Null,
+            _ => json!({ "revision": response.header.revision }),
+        })
     }
 
     async fn watch(
