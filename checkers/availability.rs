@@ -2,227 +2,189 @@
 //!
 //! A violation needs writes that a healthy majority could have served. [`phases`] determines who
 //! could have served them, [`demand`] when clients sent them, and [`gaps`] how long they went
-//! unserved. [`groups`] does the same for each consensus group that replies name, and
-//! [`crate::progress`] finds the units that never recovered.
+//! unserved. [`crate::shared::groups`] does the same for each consensus group that replies name, and
+//! [`crate::shared::progress`] finds the units that never recovered.
 
 mod analysis;
 mod blind_spots;
 mod demand;
-mod final_state;
 mod gaps;
 mod group_demand;
-mod groups;
 mod phases;
-mod topology;
 mod writes;
 
 use std::ops::Range;
 
 use history::{EventRef, History, Outcome};
+use verdict::params::{Param, Takes};
 
 use self::analysis::{Analysis, GroupGap, Measured};
-pub(crate) use self::final_state::FinalState;
-use self::gaps::Gap;
-pub(crate) use self::groups::GroupNames;
-pub use self::groups::SERVED_BY_GROUP;
+use self::demand::OP_TIMEOUT;
+use self::gaps::{Gap, MAJORITY_CONNECTED};
 use self::writes::{WriteTest, Writes};
-pub(crate) use self::writes::{arises_in_client, error_code, is_decided};
-use crate::host::{self, Host};
-use crate::leaders::{View, views};
-use crate::params::{Param, Takes};
+use crate::shared::faults::ELECTION_TIMEOUT;
+use crate::shared::host::{self, Host};
+use crate::shared::leaders::{View, views};
+use crate::shared::progress;
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Reason, Scope,
+    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Metric,
+    Reason, Scope, actors,
 };
-use crate::{actors, progress};
 
-/// The header parameter with the system's longest election timeout.
-pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
 const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
-const OP_TIMEOUT: &str = "op_timeout_ms";
-const MAJORITY_CONNECTED: &str = "majority_connected_ms";
 
-/// Writes go on while a majority is connected.
-pub struct Availability;
-
-impl Checker for Availability {
-    fn name(&self) -> &'static str {
-        "availability"
-    }
-
-    fn promise(&self) -> &'static str {
-        "While a majority of servers is connected and clients send it writes, no period without a \
-         completed write is longer than the bound, and whatever worked before the faults works after them."
-    }
-
-    fn method(&self) -> &'static str {
-        "Measures the gaps between writes that succeeded or that the service decided against (a \
-         lock that is held, a cas that did not match). Writes to the protected resource \
-         and read-only transactions are ignored. Time counts only while a running client with a clear \
-         link has a write pending at the leader, while its writes fail there at least three times \
-         in a row, or while writes fail and no leader has a quorum. A client that chooses its own \
-         server gets one more attempt per server. If the leader is unknown, refusals count once \
-         every healthy server has refused. Timeouts do not count if they are shorter than 100 ms \
-         or four median write latencies, or if the quorum needs slow or lossy links. Time without \
-         a connected majority (faults with `majority: false`), host stalls and time after the \
-         workload stopped are excluded. A bound that you set applies as given. The default bound \
-         of a run (lease plus election timeout, or two election timeouts) restarts whenever a \
-         server fault starts or ends, and grows by one election timeout for a lost leader and for \
-         each new term, by three at most. It is suspended while the quorum needs slow or lossy \
-         links, and during elections without a fully connected majority. It is also suspended \
-         while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
-         restart): set a bound to check those periods. The result states the suspensions. It is \
-         unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
-         cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
-         and never include a server whose data was damaged. Gaps are also measured for each group \
-         that replies name. A function that is refused for longer than `settle` (at least 10 s) after the faults, \
-         everywhere or for one key, server or group, is a violation even without a bound. The leaderless gap is \
-         the longest time in which a majority of the observed nodes cannot have named one leader. \
-         O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "availability_bound_ms",
-                takes: Takes::Ms,
-                default: "`bound_ms`, else not checked",
-                about: "longest allowed write gap",
-            },
-            Param {
-                name: "bound_ms",
-                takes: Takes::Ms,
-                default: "none",
-                about: "see `availability_bound_ms`",
-            },
-            Param {
-                name: LEADERLESS_BOUND,
-                takes: Takes::Ms,
-                default: "counted, not checked",
-                about: "bound on the leaderless gap",
-            },
-            Param {
-                name: MAJORITY_CONNECTED,
-                takes: Takes::Spans,
-                default: "from the faults",
-                about: "periods [from, to] in which a majority was connected; in a history without \
-                        `threads`, writes are assumed to be due throughout them",
-            },
-            Param {
-                name: "writes",
-                takes: Takes::Names,
-                default: "by workload",
-                about: "the functions that count as writes",
-            },
-            Param {
-                name: OP_TIMEOUT,
-                takes: Takes::Ms,
-                default: "unknown",
-                about: "how long clients wait for a response",
-            },
-            Param {
-                name: ELECTION_TIMEOUT,
-                takes: Takes::Ms,
-                default: "unknown",
-                about: "the longest election timeout, from which a run derives its default bound",
-            },
-            actors::THREADS,
-            actors::CLIENTS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::ByMeaning)
-                .in_scope(Scope::Clients)
-                .optional(),
+pub(crate) static AVAILABILITY: Property = Property {
+    name: "availability",
+    aliases: &[],
+    promise: "While a majority of servers is connected and clients send it writes, no period without a \
+     completed write is longer than the bound, and whatever worked before the faults works after them.",
+    method: "Measures the gaps between writes that succeeded or that the service decided against (a \
+     lock that is held, a cas that did not match). Writes to the protected resource \
+     and read-only transactions are ignored. Time counts only while a running client with a clear \
+     link has a write pending at the leader, while its writes fail there at least three times \
+     in a row, or while writes fail and no leader has a quorum. A client that chooses its own \
+     server gets one more attempt per server. If the leader is unknown, refusals count once \
+     every healthy server has refused. Timeouts do not count if they are shorter than 100 ms \
+     or four median write latencies, or if the quorum needs slow or lossy links. Time without \
+     a connected majority (faults with `majority: false`), host stalls and time after the \
+     workload stopped are excluded. A bound that you set applies as given. The default bound \
+     of a run (lease plus election timeout, or two election timeouts) restarts whenever a \
+     server fault starts or ends, and grows by one election timeout for a lost leader and for \
+     each new term, by three at most. It is suspended while the quorum needs slow or lossy \
+     links, and during elections without a fully connected majority. It is also suspended \
+     while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
+     restart): set a bound to check those periods. The result states the suspensions. It is \
+     unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
+     cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
+     and never include a server whose data was damaged. Gaps are also measured for each group \
+     that replies name. A function that is refused for longer than `settle` (at least 10 s) after the faults, \
+     everywhere or for one key, server or group, is a violation even without a bound. The leaderless gap is \
+     the longest time in which a majority of the observed nodes cannot have named one leader. \
+     O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020).",
+    declaration: Declaration::reading(Functions::ByMeaning)
+        .in_scope(Scope::Clients)
+        .optional(),
+    params: &[
+        Param {
+            name: "availability_bound_ms",
+            takes: Takes::Ms,
+            default: "`bound_ms`, else not checked",
+            about: "longest allowed write gap",
+        },
+        Param {
+            name: "bound_ms",
+            takes: Takes::Ms,
+            default: "none",
+            about: "see `availability_bound_ms`",
+        },
+        Param {
+            name: LEADERLESS_BOUND,
+            takes: Takes::Ms,
+            default: "counted, not checked",
+            about: "bound on the leaderless gap",
+        },
+        Param {
+            name: MAJORITY_CONNECTED,
+            takes: Takes::Spans,
+            default: "from the faults",
+            about: "periods [from, to] in which a majority was connected; in a history without \
+                    `threads`, writes are assumed to be due throughout them",
+        },
+        Param {
+            name: "writes",
+            takes: Takes::Names,
+            default: "by workload",
+            about: "the functions that count as writes",
+        },
+        Param {
+            name: OP_TIMEOUT,
+            takes: Takes::Ms,
+            default: "unknown",
+            about: "how long clients wait for a response",
+        },
+        Param {
+            name: ELECTION_TIMEOUT,
+            takes: Takes::Ms,
+            default: "unknown",
+            about: "the longest election timeout, from which a run derives its default bound",
+        },
+        actors::THREADS,
+        actors::CLIENTS,
+    ],
+    counts: &[
+        Metric::number(
+            "writes_ok",
+            "writes that succeeded or failed their precondition",
+        ),
+        Metric::number("writes_tried", "writes invoked"),
+        Metric::ms(
+            "longest_gap",
+            "longest time in which a connected majority was sent writes and served none",
+        ),
+        Metric::ms(
+            "suspended_gap",
+            "longest gap while the bound was suspended, if it was",
+        ),
+        Metric::ms("gap_bound", "bound on the longest gap, if any"),
+        Metric::number(
+            "gap_refused",
+            "requests invoked in the longest gap that failed",
+        ),
+        Metric::number(
+            "gap_queued",
+            "requests invoked in the longest gap that succeeded after it",
+        ),
+        Metric::number(
+            "gap_reads",
+            "reads that were invoked and succeeded in the longest gap",
+        ),
+        Metric::number(
+            "gap_unanswered",
+            "requests invoked in the longest gap whose outcome is unknown",
+        ),
+        Metric::ms(
+            "longest_leaderless",
+            "longest time without a leader named by a majority of the observed nodes",
+        ),
+        Metric::percent(
+            "write_success",
+            "share of writes that succeeded or failed their precondition",
+        ),
+        Metric::percent(
+            "write_success",
+            "`write_success` of the writes sent to one node",
         )
-    }
+        .each("node"),
+    ],
+    evidence: &[Evidence::of(&["writes_ok"], 1)],
+    example: Example {
+        history: "param bound_ms 500
+            0-100 A write x 1 -> 1
+            100-600 A write x 2 -> 2",
+        change: ("600", "601"),
+    },
+    laws: &[],
+    check,
+    violations: Some(violations),
+};
 
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number(
-                    "writes_ok",
-                    "writes that succeeded or failed their precondition",
-                ),
-                Metric::number("writes_tried", "writes invoked"),
-                Metric::ms(
-                    "longest_gap",
-                    "longest time in which a connected majority was sent writes and served none",
-                ),
-                Metric::ms(
-                    "suspended_gap",
-                    "longest gap while the bound was suspended, if it was",
-                ),
-                Metric::ms("gap_bound", "bound on the longest gap, if any"),
-                Metric::number(
-                    "gap_refused",
-                    "requests invoked in the longest gap that failed",
-                ),
-                Metric::number(
-                    "gap_queued",
-                    "requests invoked in the longest gap that succeeded after it",
-                ),
-                Metric::number(
-                    "gap_reads",
-                    "reads that were invoked and succeeded in the longest gap",
-                ),
-                Metric::number(
-                    "gap_unanswered",
-                    "requests invoked in the longest gap whose outcome is unknown",
-                ),
-                Metric::ms(
-                    "longest_leaderless",
-                    "longest time without a leader named by a majority of the observed nodes",
-                ),
-                Metric::percent(
-                    "write_success",
-                    "share of writes that succeeded or failed their precondition",
-                ),
-                Metric::percent(
-                    "write_success",
-                    "`write_success` of the writes sent to one node",
-                )
-                .each("node"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["writes_ok"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "param bound_ms 500
-                0-100 A write x 1 -> 1
-                100-600 A write x 2 -> 2",
-            change: ("600", "601"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        match Analysis::of(history) {
-            Some(analysis) => host::check(history, |host| check(history, &analysis, host)),
-            None => Checked::unknown(Reason::NotApplicable("nothing was written".to_owned())),
-        }
-    }
-
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        let host = host::excusing(history);
-        Analysis::of(history).map_or_else(Vec::new, |analysis| {
-            violations(history, &analysis, &analysis.measure(&host), &host)
-        })
+fn check(history: &History, _budget: &Budget) -> Checked {
+    match Analysis::of(history) {
+        Some(analysis) => host::check(history, |host| check_gaps(history, &analysis, host)),
+        None => Checked::unknown(Reason::NotApplicable("nothing was written".to_owned())),
     }
 }
 
-fn violations(
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let host = host::excusing(history);
+    Analysis::of(history).map_or_else(Vec::new, |analysis| {
+        find_violations(history, &analysis, &analysis.measure(&host), &host)
+    })
+}
+
+fn find_violations(
     history: &History,
     analysis: &Analysis<'_>,
     measured: &Measured<'_, '_>,
@@ -239,11 +201,11 @@ fn violations(
     outage.into_iter().chain(no_leader).chain(stall).collect()
 }
 
-fn check(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checked {
+fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checked {
     let (writes, measured) = (&analysis.writes, analysis.measure(host));
     let gap = measured.gap;
     let bound = analysis.gaps.bound(gap);
-    let result = match violations(history, analysis, &measured, host).into_iter().next() {
+    let result = match find_violations(history, analysis, &measured, host).into_iter().next() {
         Some(violation) => Checked::invalid(violation),
         None if bound.or(history.header.param_ms(LEADERLESS_BOUND)).is_some() => Checked::valid(),
         None => Checked::unknown(Reason::NotApplicable(

@@ -7,157 +7,125 @@ use std::borrow::Cow;
 use history::{EventRef, History, NONE, ValueRef};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
+use verdict::params::{Param, Takes};
 
-use crate::elements::{at, key, place};
 use crate::ident::integer;
-use crate::params::{Param, Takes};
+use crate::shared::elements::{at, key, place};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-    Situation,
+    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
 };
 
 const READS: &[&str] = &["read", "final-read"];
 
-/// Money is moved, never made or lost.
-pub struct Bank;
+pub(crate) static BANK: Property = Property {
+    name: "bank",
+    aliases: &[],
+    promise: "Every read of all accounts sums to the same total despite concurrent transfers; no \
+     balance is missing, or negative unless allowed. At the end of a run, the balances reflect every \
+     acknowledged transfer exactly once.",
+    method: "Sums the balances of every `read` that returned a map of accounts or a list of balances \
+     (accounts 0, 1, and so on). Under snapshot isolation, each read sees all of a transfer or \
+     none of it. O(n). In a run, the last read through each server after healing must also equal \
+     the opening balances plus all acknowledged transfers and a subset of the indeterminate \
+     ones, which a bounded search looks for. Source: Jepsen's bank test.",
+    declaration: Declaration::reading(Functions::Named(&["transfer", "read", "final-read"]))
+        .needing(&[Situation::CaughtUp]),
+    params: &[
+        Param {
+            name: "total_amount",
+            takes: Takes::Count,
+            default: "the total of the first read",
+            about: "expected sum of all balances",
+        },
+        Param {
+            name: "accounts",
+            takes: Takes::Names,
+            default: "not checked",
+            about: "the expected accounts, as named in reads",
+        },
+        Param {
+            name: "negative_balances",
+            takes: Takes::Flag,
+            default: "false",
+            about: "whether a balance may be negative",
+        },
+    ],
+    counts: &[
+        Metric::number("transfers", "successful transfers"),
+        Metric::number("reads", "reads that returned balances"),
+        Metric::number("wrong_total", "reads with an incorrect total"),
+        Metric::number(
+            "negative",
+            "reads with a negative balance that is not allowed",
+        ),
+        Metric::number("nil", "reads with a non-integer balance"),
+        Metric::number("unexpected", "reads with an unexpected account"),
+        Metric::number("missing", "reads that omit an expected account"),
+    ],
+    evidence: &[Evidence::of(&["reads"], 1)],
+    example: Example {
+        history: r#"0-1 A read - null -> {"a":10,"b":0}
+            2-3 A read - null -> {"a":7,"b":3}"#,
+        change: ("3}", "4}"),
+    },
+    laws: &[Law::Longer, Law::Timeless, Law::Lasting],
+    check,
+    violations: None,
+};
 
-impl Checker for Bank {
-    fn name(&self) -> &'static str {
-        "bank"
-    }
-
-    fn promise(&self) -> &'static str {
-        "Every read of all accounts sums to the same total despite concurrent transfers; no \
-         balance is missing, or negative unless allowed. At the end of a run, the balances reflect every \
-         acknowledged transfer exactly once."
-    }
-
-    fn method(&self) -> &'static str {
-        "Sums the balances of every `read` that returned a map of accounts or a list of balances \
-         (accounts 0, 1, and so on). Under snapshot isolation, each read sees all of a transfer or \
-         none of it. O(n). In a run, the last read through each server after healing must also equal \
-         the opening balances plus all acknowledged transfers and a subset of the indeterminate \
-         ones, which a bounded search looks for. Source: Jepsen's bank test."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "total_amount",
-                takes: Takes::Count,
-                default: "the total of the first read",
-                about: "expected sum of all balances",
-            },
-            Param {
-                name: "accounts",
-                takes: Takes::Names,
-                default: "not checked",
-                about: "the expected accounts, as named in reads",
-            },
-            Param {
-                name: "negative_balances",
-                takes: Takes::Flag,
-                default: "false",
-                about: "whether a balance may be negative",
-            },
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&["transfer", "read", "final-read"]))
-                .needing(&[Situation::CaughtUp]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("transfers", "successful transfers"),
-                Metric::number("reads", "reads that returned balances"),
-                Metric::number("wrong_total", "reads with an incorrect total"),
-                Metric::number(
-                    "negative",
-                    "reads with a negative balance that is not allowed",
-                ),
-                Metric::number("nil", "reads with a non-integer balance"),
-                Metric::number("unexpected", "reads with an unexpected account"),
-                Metric::number("missing", "reads that omit an expected account"),
-            ]
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let rules = Rules::of(history);
+    let mut found = Findings::default();
+    let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
+    let mut malformed = None;
+    for op in history.ops() {
+        if op.f() == "transfer" {
+            found.tried = true;
+            found.transfers += u64::from(op.is_ok());
         }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["reads"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 A read - null -> {"a":10,"b":0}
-                2-3 A read - null -> {"a":7,"b":3}"#,
-            change: ("3}", "4}"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Timeless, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let rules = Rules::of(history);
-        let mut found = Findings::default();
-        let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
-        let mut malformed = None;
-        for op in history.ops() {
-            if op.f() == "transfer" {
-                found.tried = true;
-                found.transfers += u64::from(op.is_ok());
-            }
-            let answer = op.completion.filter(|_| op.is_ok());
-            let Some(answer) = answer.filter(|_| READS.contains(&op.f())) else {
-                continue;
-            };
-            let Some(sheet) = rules.sheet(answer.value()) else {
-                malformed = malformed.or(Some(answer));
-                continue;
-            };
-            found.reads += 1;
-            let first = at(&mut first_reads, place(op.key_id()));
-            let (total, other) = match (rules.total, *first) {
-                (Some(total), _) => (total, None),
-                (None, Some((total, read))) => (total, Some(read)),
-                (None, None) => (sheet.total, None),
-            };
-            if first.is_none() && sheet.is_whole() {
-                *first = Some((sheet.total, answer));
-            }
-            found.check(answer, &sheet, total, other, rules.accounts.as_ref());
-        }
-        // Other tools record an unanswered read as null.
-        let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
-        let result = match (&found.first, malformed) {
-            (Some(wrong), _) => wrong.explain(history),
-            (_, Some(read)) => Checked::unknown(Reason::Coverage(format!(
-                "a read by {} returned {} instead of the balances; a client must answer `fail` if it has none",
-                words::who(read),
-                words::value(read.value())
-            ))),
-            _ if found.reads > 0 => ledger::check(history).unwrap_or_else(Checked::valid),
-            _ if found.tried => {
-                Checked::unknown(Reason::Coverage("no balances were read".to_owned()))
-            }
-            _ => Checked::unknown(Reason::NotApplicable("there are no accounts".to_owned())),
+        let answer = op.completion.filter(|_| op.is_ok());
+        let Some(answer) = answer.filter(|_| READS.contains(&op.f())) else {
+            continue;
         };
-        result
-            .count("transfers", found.transfers)
-            .count("reads", found.reads)
-            .count("wrong_total", found.wrong_total)
-            .count("negative", found.negative)
-            .count("nil", found.nil)
-            .count("unexpected", found.unexpected)
-            .count("missing", found.missing)
+        let Some(sheet) = rules.sheet(answer.value()) else {
+            malformed = malformed.or(Some(answer));
+            continue;
+        };
+        found.reads += 1;
+        let first = at(&mut first_reads, place(op.key_id()));
+        let (total, other) = match (rules.total, *first) {
+            (Some(total), _) => (total, None),
+            (None, Some((total, read))) => (total, Some(read)),
+            (None, None) => (sheet.total, None),
+        };
+        if first.is_none() && sheet.is_whole() {
+            *first = Some((sheet.total, answer));
+        }
+        found.check(answer, &sheet, total, other, rules.accounts.as_ref());
     }
+    // Other tools record an unanswered read as null.
+    let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
+    let result = match (&found.first, malformed) {
+        (Some(wrong), _) => wrong.explain(history),
+        (_, Some(read)) => Checked::unknown(Reason::Coverage(format!(
+            "a read by {} returned {} instead of the balances; a client must answer `fail` if it has none",
+            words::who(read),
+            words::value(read.value())
+        ))),
+        _ if found.reads > 0 => ledger::check(history).unwrap_or_else(Checked::valid),
+        _ if found.tried => Checked::unknown(Reason::Coverage("no balances were read".to_owned())),
+        _ => Checked::unknown(Reason::NotApplicable("there are no accounts".to_owned())),
+    };
+    result
+        .count("transfers", found.transfers)
+        .count("reads", found.reads)
+        .count("wrong_total", found.wrong_total)
+        .count("negative", found.negative)
+        .count("nil", found.nil)
+        .count("unexpected", found.unexpected)
+        .count("missing", found.missing)
 }
 
 struct Rules<'h> {
@@ -394,10 +362,10 @@ impl InvalidRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Bank.check(&script::history("bank", text), &Budget::unlimited())
+        BANK.check(&script::history("bank", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"
@@ -473,7 +441,7 @@ mod tests {
     #[test]
     fn a_run_does_not_pass_with_a_read_that_has_no_balances() {
         let mut history = script::history("bank", &format!("{GOOD}\n20-21 A read - null -> null"));
-        let verdict = |history: &History| Bank.check(history, &Budget::unlimited()).verdict;
+        let verdict = |history: &History| BANK.check(history, &Budget::unlimited()).verdict;
         assert_eq!(verdict(&history), Verdict::Valid);
         history.header = history.header.clone().with_end();
         assert!(matches!(verdict(&history), Verdict::Unknown(_)));

@@ -1,19 +1,18 @@
 //! `causal`: a session that observes a write also observes its causal predecessors.
 
 use history::History;
+use verdict::params::{Param, Takes};
 
-use crate::causality::{self, Level, Sessions};
-use crate::params::{Param, Takes};
-use crate::registers::{self, Registers};
+use crate::shared::causality::{self, Level, Sessions};
+use crate::shared::property::Property;
+use crate::shared::registers::{self, Registers};
+use crate::shared::sessions;
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason, Situation, sessions,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
+    Situation,
 };
 
-/// Whoever sees an effect sees its causes.
-pub struct Causal;
-
-const CAUSAL: Param = Param {
+const LEVEL: Param = Param {
     name: "causal",
     takes: Takes::Word(&["ccv", "cc"]),
     default: "ccv",
@@ -21,140 +20,112 @@ const CAUSAL: Param = Param {
             `cc`: causal consistency, they need not",
 };
 
-impl Checker for Causal {
-    fn name(&self) -> &'static str {
-        "causal"
-    }
+pub(crate) static CAUSAL: Property = Property {
+    name: "causal",
+    aliases: &[],
+    promise: "No read returns a value overwritten in its causal past (its session's earlier operations \
+     and the writes it observed, transitively), and sessions agree on the order of concurrent \
+     writes.",
+    method: "Checks all keys together for the bad patterns of Bouajjani et al. (On Verifying Causal \
+     Consistency, 2017): a read of an unwritten value, a causal cycle, a read of an initial or \
+     written value overwritten in its causal past and, for causal convergence, a cycle of \
+     causal order and the write order implied by reads. Exact if each value read was written \
+     once. Reads of values written twice are skipped, and the verdict is `unknown` unless \
+     another violation is found. One vector clock per session: O(n s) for s sessions; \
+     exceeding the memory budget is `unknown`. A cas is a read and a write. Real time is \
+     ignored. Jepsen's causal register is the case of one process per key, with `initial` 0 \
+     and `nil_reads` `unknown`; its `read-init` is a read.",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: &[
+        LEVEL,
+        registers::SESSIONS,
+        verdict::params::INITIAL,
+        verdict::params::STARTS_EMPTY,
+        verdict::params::READS,
+        verdict::params::NIL_READS,
+        verdict::params::FAILS,
+        crate::actors::THREADS,
+    ],
+    counts: &[
+        Metric::number("keys", "registers read or written"),
+        Metric::number("sessions", "sessions that read or wrote"),
+        Metric::number("reads", "reads checked"),
+        Metric::number("values_read", "reads that returned a written value"),
+        Metric::number("writes", "successful writes"),
+        Metric::number("unanswered", "writes whose outcome is unknown"),
+        Metric::number(
+            "seen_of_others",
+            "reads that saw a write of another session",
+        ),
+        Metric::number("orders_told", "write-order constraints inferred from reads"),
+    ],
+    evidence: &[Evidence::of(&["values_read"], 1)],
+    example: Example {
+        history: "0-1 A write q 1 -> 1
+            2-3 B read q null -> 1
+            4-5 B write a 2 -> 2
+            6-7 C read a null -> 2
+            8-9 C read q null -> 1",
+        change: ("8-9 C read q null -> 1", "8-9 C read q null -> null"),
+    },
+    laws: &[],
+    check,
+    violations: Some(violations),
+};
 
-    fn promise(&self) -> &'static str {
-        "No read returns a value overwritten in its causal past (its session's earlier operations \
-         and the writes it observed, transitively), and sessions agree on the order of concurrent \
-         writes."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks all keys together for the bad patterns of Bouajjani et al. (On Verifying Causal \
-         Consistency, 2017): a read of an unwritten value, a causal cycle, a read of an initial or \
-         written value overwritten in its causal past and, for causal convergence, a cycle of \
-         causal order and the write order implied by reads. Exact if each value read was written \
-         once. Reads of values written twice are skipped, and the verdict is `unknown` unless \
-         another violation is found. One vector clock per session: O(n s) for s sessions; \
-         exceeding the memory budget is `unknown`. A cas is a read and a write. Real time is \
-         ignored. Jepsen's causal register is the case of one process per key, with `initial` 0 \
-         and `nil_reads` `unknown`; its `read-init` is a read."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            CAUSAL,
-            registers::SESSIONS,
-            crate::params::INITIAL,
-            crate::params::STARTS_EMPTY,
-            crate::params::READS,
-            crate::params::NIL_READS,
-            crate::params::FAILS,
-            crate::actors::THREADS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("keys", "registers read or written"),
-                Metric::number("sessions", "sessions that read or wrote"),
-                Metric::number("reads", "reads checked"),
-                Metric::number("values_read", "reads that returned a written value"),
-                Metric::number("writes", "successful writes"),
-                Metric::number("unanswered", "writes whose outcome is unknown"),
-                Metric::number(
-                    "seen_of_others",
-                    "reads that saw a write of another session",
+fn check(history: &History, budget: &Budget) -> Checked {
+    let registers = match Registers::of(history, budget) {
+        Ok(registers) => registers,
+        Err(limit) => {
+            return Checked::unknown(Reason::exhausted(limit, "reading the history".to_owned()));
+        }
+    };
+    let level = match LEVEL.word(&history.header) {
+        "cc" => Level::Causal,
+        _ => Level::Convergent,
+    };
+    let mut orders = 0;
+    let result = if let Some(read) = &registers.unwritten {
+        sessions::unwritten(history, &registers, read)
+    } else if registers.is_empty() {
+        return Checked::unknown(Reason::NotApplicable(
+            "no register was read or written".to_owned(),
+        ));
+    } else {
+        let of = Sessions::of(&registers);
+        match causality::explore(&registers, &of, level, budget) {
+            Err(limit) => Checked::unknown(Reason::exhausted(
+                limit,
+                format!(
+                    "{} sessions, {} reads and writes",
+                    of.count(),
+                    registers.accesses.len()
                 ),
-                Metric::number("orders_told", "write-order constraints inferred from reads"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["values_read"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write q 1 -> 1
-                2-3 B read q null -> 1
-                4-5 B write a 2 -> 2
-                6-7 C read a null -> 2
-                8-9 C read q null -> 1",
-            change: ("8-9 C read q null -> 1", "8-9 C read q null -> null"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let registers = match Registers::of(history, budget) {
-            Ok(registers) => registers,
-            Err(limit) => {
-                return Checked::unknown(Reason::exhausted(
-                    limit,
-                    "reading the history".to_owned(),
-                ));
-            }
-        };
-        let level = match CAUSAL.word(&history.header) {
-            "cc" => Level::Causal,
-            _ => Level::Convergent,
-        };
-        let mut orders = 0;
-        let result = if let Some(read) = &registers.unwritten {
-            sessions::unwritten(history, &registers, read)
-        } else if registers.is_empty() {
-            return Checked::unknown(Reason::NotApplicable(
-                "no register was read or written".to_owned(),
-            ));
-        } else {
-            let of = Sessions::of(&registers);
-            match causality::explore(&registers, &of, level, budget) {
-                Err(limit) => Checked::unknown(Reason::exhausted(
-                    limit,
-                    format!(
-                        "{} sessions, {} reads and writes",
-                        of.count(),
-                        registers.accesses.len()
-                    ),
-                )),
-                Ok(found) => {
-                    orders = found.missed;
-                    match (&found.broken, registers.why_ambiguous(history)) {
-                        (Some(broken), _) => causality::explain(history, &registers, &of, broken),
-                        (None, Some(why)) => Checked::unknown(Reason::Coverage(why)),
-                        (None, None) => Checked::valid(),
-                    }
+            )),
+            Ok(found) => {
+                orders = found.missed;
+                match (&found.broken, registers.why_ambiguous(history)) {
+                    (Some(broken), _) => causality::explain(history, &registers, &of, broken),
+                    (None, Some(why)) => Checked::unknown(Reason::Coverage(why)),
+                    (None, None) => Checked::valid(),
                 }
             }
-        };
-        registers.count(result).count("orders_told", orders)
-    }
+        }
+    };
+    registers.count(result).count("orders_told", orders)
+}
+
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(&CAUSAL, history, budget))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Causal.check(&script::history("register", text), &Budget::unlimited())
+        CAUSAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
     /// A question, its answer, and a third who sees the answer first.

@@ -2,142 +2,105 @@
 
 use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::params;
 
 use crate::ident::Ident;
-use crate::params::{self, Param};
+use crate::shared::property::Property;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-};
-
-/// What was written later is not seen without what was written before.
-pub struct CausalReverse;
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
 const WRITES: &[&str] = &["write", "insert", "add"];
 
-impl Checker for CausalReverse {
-    fn name(&self) -> &'static str {
-        "causal-reverse"
-    }
+pub(crate) static CAUSAL_REVERSE: Property = Property {
+    name: "causal-reverse",
+    aliases: &["comments"],
+    promise: "A read of all values that observes a write also observes every write acknowledged before \
+     that write was invoked.",
+    method: "For each key and each `read` that returns a list, finds the latest invocation among the \
+     writes it observed. Every value whose `write` (`insert`, `add`) was acknowledged before \
+     then must be in the list. Values should be unique; for a repeated value, the first \
+     invocation and first acknowledgement are used, which is conservative. Values never \
+     written are counted. Linear in the size of the reads, O(n log n) in the writes. Source: \
+     Jepsen's causal-reverse and CockroachDB comments tests: a write visible without an \
+     earlier one violates strict serializability.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "read",
+        "final-read",
+        "write",
+        "insert",
+        "add",
+    ])),
+    params: &[params::READS, params::FAILS, ties::TIES, ties::CLOCK_ERROR],
+    counts: &[
+        Metric::number("writes", "values that were written, or may have been"),
+        Metric::number("acknowledged", "acknowledged values"),
+        Metric::number("reads", "reads that returned a list"),
+        Metric::number("values_read", "values returned by reads"),
+        Metric::number("unwritten", "values read but never written"),
+        Metric::number("reversed", "reads in which an earlier value is missing"),
+    ],
+    evidence: &[
+        Evidence::of(&["acknowledged"], 1),
+        Evidence::of(&["values_read"], 1),
+    ],
+    example: Example {
+        history: "0-1 A write - 1 -> 1
+            2-3 B write - 2 -> 2
+            2-5 C read - null -> [1,2]",
+        change: ("[1,2]", "[2]"),
+    },
+    laws: &[Law::Longer, Law::ByKey],
+    check,
+    violations: None,
+};
 
-    fn aliases(&self) -> &'static [&'static str] {
-        &["comments"]
-    }
-
-    fn promise(&self) -> &'static str {
-        "A read of all values that observes a write also observes every write acknowledged before \
-         that write was invoked."
-    }
-
-    fn method(&self) -> &'static str {
-        "For each key and each `read` that returns a list, finds the latest invocation among the \
-         writes it observed. Every value whose `write` (`insert`, `add`) was acknowledged before \
-         then must be in the list. Values should be unique; for a repeated value, the first \
-         invocation and first acknowledgement are used, which is conservative. Values never \
-         written are counted. Linear in the size of the reads, O(n log n) in the writes. Source: \
-         Jepsen's causal-reverse and CockroachDB comments tests: a write visible without an \
-         earlier one violates strict serializability."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[params::READS, params::FAILS, ties::TIES, ties::CLOCK_ERROR]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "read",
-            "final-read",
-            "write",
-            "insert",
-            "add",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("writes", "values that were written, or may have been"),
-                Metric::number("acknowledged", "acknowledged values"),
-                Metric::number("reads", "reads that returned a list"),
-                Metric::number("values_read", "values returned by reads"),
-                Metric::number("unwritten", "values read but never written"),
-                Metric::number("reversed", "reads in which an earlier value is missing"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const {
-            &[
-                Evidence::of(&["acknowledged"], 1),
-                Evidence::of(&["values_read"], 1),
-            ]
-        }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write - 1 -> 1
-                2-3 B write - 2 -> 2
-                2-5 C read - null -> [1,2]",
-            change: ("[1,2]", "[2]"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let header = &history.header;
-        let more = header
-            .params
-            .get(params::READS.name)
-            .and_then(serde_json::Value::as_array);
-        let more = more
-            .into_iter()
-            .flatten()
-            .filter_map(serde_json::Value::as_str);
-        let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
-        let uncertain = params::FAILS.word(header) == "uncertain";
-        let written = WriteIndex::of(history, uncertain);
-        let mut seen = ReadScan::new(&written);
-        let reads = history.ops().filter(|op| names.contains(&op.f()));
-        for op in reads {
-            let Some(list) = op.output().filter(|output| output.as_list().is_some()) else {
-                continue;
-            };
-            if let Err(limit) =
-                budget.spend(1 + list.as_list().map_or(0, |items| items.len() as u64))
-            {
-                let text = format!("{} reads checked", seen.reads);
-                return Checked::unknown(Reason::exhausted(limit, text));
-            }
-            seen.read(op, list);
-        }
-        if seen.reads == 0 || written.values.is_empty() {
-            return Checked::unknown(Reason::NotApplicable(
-                "no read returned a list of written values".to_owned(),
-            ));
-        }
-        let result = match seen.first {
-            None => Checked::valid(),
-            Some(broken) => explain(history, &broken),
+fn check(history: &History, budget: &Budget) -> Checked {
+    let header = &history.header;
+    let more = header
+        .params
+        .get(params::READS.name)
+        .and_then(serde_json::Value::as_array);
+    let more = more
+        .into_iter()
+        .flatten()
+        .filter_map(serde_json::Value::as_str);
+    let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
+    let uncertain = params::FAILS.word(header) == "uncertain";
+    let written = WriteIndex::of(history, uncertain);
+    let mut seen = ReadScan::new(&written);
+    let reads = history.ops().filter(|op| names.contains(&op.f()));
+    for op in reads {
+        let Some(list) = op.output().filter(|output| output.as_list().is_some()) else {
+            continue;
         };
-        let acknowledged = written
-            .values
-            .iter()
-            .filter(|value| value.end.is_some())
-            .count();
-        result
-            .count("writes", written.values.len() as u64)
-            .count("acknowledged", acknowledged as u64)
-            .count("reads", seen.reads)
-            .count("values_read", seen.values)
-            .count("unwritten", seen.unwritten)
-            .count("reversed", seen.reversed)
+        if let Err(limit) = budget.spend(1 + list.as_list().map_or(0, |items| items.len() as u64)) {
+            let text = format!("{} reads checked", seen.reads);
+            return Checked::unknown(Reason::exhausted(limit, text));
+        }
+        seen.read(op, list);
     }
+    if seen.reads == 0 || written.values.is_empty() {
+        return Checked::unknown(Reason::NotApplicable(
+            "no read returned a list of written values".to_owned(),
+        ));
+    }
+    let result = match seen.first {
+        None => Checked::valid(),
+        Some(broken) => explain(history, &broken),
+    };
+    let acknowledged = written
+        .values
+        .iter()
+        .filter(|value| value.end.is_some())
+        .count();
+    result
+        .count("writes", written.values.len() as u64)
+        .count("acknowledged", acknowledged as u64)
+        .count("reads", seen.reads)
+        .count("values_read", seen.values)
+        .count("unwritten", seen.unwritten)
+        .count("reversed", seen.reversed)
 }
 
 /// A value, with the first request to write it and the first acknowledgement.
@@ -310,10 +273,10 @@ fn explain(history: &History, broken: &Reversal<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        CausalReverse.check(&script::history("set", text), &Budget::unlimited())
+        CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())
     }
 
     const TWIN: &str = r#"

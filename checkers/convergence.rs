@@ -2,141 +2,110 @@
 
 use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::params::{Param, Takes};
 
-use crate::exits;
-use crate::faults::faults;
-use crate::host;
 use crate::ident::Ident;
-use crate::leaders::views;
-use crate::membership::Membership;
-use crate::params::{Param, Takes};
+use crate::shared::faults::faults;
+use crate::shared::leaders::views;
+use crate::shared::membership::Membership;
+use crate::shared::property::Property;
+use crate::shared::{exits, host};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-    Situation,
+    Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Reason, Situation,
 };
 
-/// At the end all nodes say the same.
-pub struct Convergence;
+pub(crate) static CONVERGENCE: Property = Property {
+    name: "convergence",
+    aliases: &[],
+    promise: "The final reads of all nodes agree.",
+    method: "Compares the last `final-read` of every node, per key. Lists are compared as multisets \
+     unless the header sets `ordered`. The verdict is `unknown` if a node in the header has \
+     no final read, unless a kill fault still keeps it down, it exited on damaged data or it is \
+     no longer a member. It is also `unknown` if a host stall may explain a \
+     difference. O(n log n). Source: Redis issue 13658.",
+    declaration: Declaration::reading(Functions::Known)
+        .needing(&[Situation::CaughtUp])
+        .optional(),
+    params: &[Param {
+        name: "ordered",
+        takes: Takes::Flag,
+        default: "false",
+        about: "whether the order of list elements matters",
+    }],
+    counts: &[
+        Metric::number("final_reads", "successful final reads that name their node"),
+        Metric::number("answers", "non-empty final reads"),
+        Metric::number("nodes", "nodes that were read"),
+        Metric::number("keys", "keys that were read"),
+        Metric::number("diverged", "keys on which two nodes differ"),
+    ],
+    evidence: &[Evidence::of(&["nodes"], 2), Evidence::of(&["answers"], 2)],
+    example: Example {
+        history: "0-1 A final-read - null -> [1,2] @n1
+            2-3 A final-read - null -> [2,1] @n2",
+        change: ("[2,1]", "[2]"),
+    },
+    laws: &[],
+    check,
+    violations: None,
+};
 
-impl Checker for Convergence {
-    fn name(&self) -> &'static str {
-        "convergence"
-    }
-
-    fn promise(&self) -> &'static str {
-        "The final reads of all nodes agree."
-    }
-
-    fn method(&self) -> &'static str {
-        "Compares the last `final-read` of every node, per key. Lists are compared as multisets \
-         unless the header sets `ordered`. The verdict is `unknown` if a node in the header has \
-         no final read, unless a kill fault still keeps it down, it exited on damaged data or it is \
-         no longer a member. It is also `unknown` if a host stall may explain a \
-         difference. O(n log n). Source: Redis issue 13658."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[Param {
-            name: "ordered",
-            takes: Takes::Flag,
-            default: "false",
-            about: "whether the order of list elements matters",
-        }]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Known)
-                .needing(&[Situation::CaughtUp])
-                .optional(),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("final_reads", "successful final reads that name their node"),
-                Metric::number("answers", "non-empty final reads"),
-                Metric::number("nodes", "nodes that were read"),
-                Metric::number("keys", "keys that were read"),
-                Metric::number("diverged", "keys on which two nodes differ"),
-            ]
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let reads: Vec<Op<'_>> = history
+        .ops_of(&["final-read"])
+        .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
+        .collect();
+    let ordered = history
+        .header
+        .params
+        .get("ordered")
+        .and_then(serde_json::Value::as_bool);
+    let mut keys: Vec<u32> = Vec::new();
+    let mut last: FxHashMap<u32, Vec<(&str, Op<'_>)>> = FxHashMap::default();
+    let mut place: FxHashMap<(u32, &str), usize> = FxHashMap::default();
+    let mut nodes: Vec<&str> = Vec::new();
+    for &read in &reads {
+        let (key, node) = (read.key_id().unwrap_or(NONE), read.node().unwrap_or(""));
+        let of_key = last.entry(key).or_default();
+        if of_key.is_empty() {
+            keys.push(key);
         }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["nodes"], 2), Evidence::of(&["answers"], 2)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A final-read - null -> [1,2] @n1
-                2-3 A final-read - null -> [2,1] @n2",
-            change: ("[2,1]", "[2]"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let reads: Vec<Op<'_>> = history
-            .ops_of(&["final-read"])
-            .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
-            .collect();
-        let ordered = history
-            .header
-            .params
-            .get("ordered")
-            .and_then(serde_json::Value::as_bool);
-        let mut keys: Vec<u32> = Vec::new();
-        let mut last: FxHashMap<u32, Vec<(&str, Op<'_>)>> = FxHashMap::default();
-        let mut place: FxHashMap<(u32, &str), usize> = FxHashMap::default();
-        let mut nodes: Vec<&str> = Vec::new();
-        for &read in &reads {
-            let (key, node) = (read.key_id().unwrap_or(NONE), read.node().unwrap_or(""));
-            let of_key = last.entry(key).or_default();
-            if of_key.is_empty() {
-                keys.push(key);
-            }
-            let next = of_key.len();
-            let at = *place.entry((key, node)).or_insert(next);
-            if at == next {
-                of_key.push((node, read));
-                nodes.push(node);
-            } else {
-                of_key[at].1 = read;
-            }
-        }
-        nodes.sort_unstable();
-        nodes.dedup();
-        let diverged: Vec<(Op<'_>, Op<'_>)> = keys
-            .iter()
-            .filter_map(|key| clash(&last[key], ordered == Some(true)))
-            .collect();
-        let result = if let Some(&(a, b)) = diverged.first() {
-            host::unless_nodes_lagged(history, explain(history, a, b))
-        } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
-            Checked::unknown(Reason::NotApplicable("there is no final read".to_owned()))
-        } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
-            Checked::unknown(Reason::NotApplicable("there is only one node".to_owned()))
-        } else if let Some(missing) = unread(history, &nodes) {
-            Checked::unknown(Reason::Coverage(missing))
+        let next = of_key.len();
+        let at = *place.entry((key, node)).or_insert(next);
+        if at == next {
+            of_key.push((node, read));
+            nodes.push(node);
         } else {
-            Checked::valid()
-        };
-        result
-            .count("final_reads", reads.len() as u64)
-            .count(
-                "answers",
-                reads.iter().filter(|read| says_something(**read)).count() as u64,
-            )
-            .count("nodes", nodes.len() as u64)
-            .count("keys", keys.len() as u64)
-            .count("diverged", diverged.len() as u64)
+            of_key[at].1 = read;
+        }
     }
+    nodes.sort_unstable();
+    nodes.dedup();
+    let diverged: Vec<(Op<'_>, Op<'_>)> = keys
+        .iter()
+        .filter_map(|key| clash(&last[key], ordered == Some(true)))
+        .collect();
+    let result = if let Some(&(a, b)) = diverged.first() {
+        host::unless_nodes_lagged(history, explain(history, a, b))
+    } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
+        Checked::unknown(Reason::NotApplicable("there is no final read".to_owned()))
+    } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
+        Checked::unknown(Reason::NotApplicable("there is only one node".to_owned()))
+    } else if let Some(missing) = unread(history, &nodes) {
+        Checked::unknown(Reason::Coverage(missing))
+    } else {
+        Checked::valid()
+    };
+    result
+        .count("final_reads", reads.len() as u64)
+        .count(
+            "answers",
+            reads.iter().filter(|read| says_something(**read)).count() as u64,
+        )
+        .count("nodes", nodes.len() as u64)
+        .count("keys", keys.len() as u64)
+        .count("diverged", diverged.len() as u64)
 }
 
 /// Whether there is anything in what a read returned.
@@ -281,10 +250,10 @@ fn explain(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Convergence.check(&script::history("set", text), &Budget::unlimited())
+        CONVERGENCE.check(&script::history("set", text), &Budget::unlimited())
     }
 
     const AGREE: &str = r#"
@@ -338,7 +307,7 @@ mod tests {
             );
             let mut history = script::history("set", &text);
             history.header.nodes = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
-            Convergence.check(&history, &Budget::unlimited()).verdict
+            CONVERGENCE.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!(verdict(9), Verdict::Valid);
         assert!(matches!(verdict(1), Verdict::Unknown(Reason::Coverage(_))));

@@ -4,20 +4,23 @@
 //! The check is sound but incomplete, because reads are checked independently. `linearizable` with
 //! the model `counter` checks them together.
 
+mod subset_sum;
+
 use std::collections::BTreeMap;
 
 use history::{EventRef, History, Kind, NONE, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::params::{self, Param, Takes};
 
-use crate::elements::{at, key, place};
+use self::subset_sum::is_reachable;
 use crate::ident::integer;
-use crate::params::{self, Param, Takes};
-use crate::subset_sum::is_reachable;
+use crate::shared::elements::{at, key, place};
+use crate::shared::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Exhausted, Functions, Law, Metric,
-    Reason, Situation,
+    Budget, Checked, Declaration, Evidence, Example, Exhausted, Functions, Law, Metric, Reason,
+    Situation,
 };
 
 const READS: &[&str] = &["read", FINAL_READ];
@@ -31,88 +34,58 @@ pub(crate) const LAGGING_READS: Param = Param {
     about: "`allowed`: only a `final-read` must include all earlier acknowledged additions",
 };
 
-/// Every read lies between what was certainly added and what may have been.
-pub struct Counter;
+pub(crate) static COUNTER: Property = Property {
+    name: "counter",
+    aliases: &[],
+    promise: "Every counter read is consistent with the preceding and concurrent additions.",
+    method: "A read must include every addition acknowledged before its invocation, and may include \
+     any other invoked before its completion. The minimum and maximum sums bound the read; \
+     additions may be negative. Failed additions are excluded unless `fails` is `uncertain`. \
+     Within the bounds, some subset of the optional additions must give exactly the value read \
+     (subset sum; exceeding the budget is `unknown`). Reads are checked independently. O(n) \
+     for small amounts. Source: Jepsen's `counter` checker and issue 303.",
+    declaration: Declaration::reading(Functions::Named(&["add", "read", "final-read"]))
+        .needing(&[Situation::IsolatedRead]),
+    params: &[
+        Param {
+            default: "0",
+            about: "initial value of the counter; a null read counts as this value",
+            ..params::INITIAL
+        },
+        params::NIL_READS,
+        params::FAILS,
+        LAGGING_READS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("additions", "additions that were acknowledged"),
+        Metric::number("reads", "reads that returned a number"),
+        Metric::number("wrong", "reads that returned an impossible number"),
+        Metric::number("exact_reads", "reads with only one possible value"),
+        Metric::number(
+            "width_max",
+            "largest difference between a read's upper and lower bounds",
+        ),
+    ],
+    evidence: &[Evidence::of(&["reads"], 1)],
+    example: Example {
+        history: "0-1 A add - 2 -> 2
+            2-9 B add - 3 -> info timeout
+            4-5 A read - null -> 5",
+        change: ("null -> 5", "null -> 6"),
+    },
+    laws: &[Law::Longer, Law::ByKey, Law::Lasting],
+    check,
+    violations: None,
+};
 
-impl Checker for Counter {
-    fn name(&self) -> &'static str {
-        "counter"
-    }
-
-    fn promise(&self) -> &'static str {
-        "Every counter read is consistent with the preceding and concurrent additions."
-    }
-
-    fn method(&self) -> &'static str {
-        "A read must include every addition acknowledged before its invocation, and may include \
-         any other invoked before its completion. The minimum and maximum sums bound the read; \
-         additions may be negative. Failed additions are excluded unless `fails` is `uncertain`. \
-         Within the bounds, some subset of the optional additions must give exactly the value read \
-         (subset sum; exceeding the budget is `unknown`). Reads are checked independently. O(n) \
-         for small amounts. Source: Jepsen's `counter` checker and issue 303."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                default: "0",
-                about: "initial value of the counter; a null read counts as this value",
-                ..params::INITIAL
-            },
-            params::NIL_READS,
-            params::FAILS,
-            LAGGING_READS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&["add", "read", "final-read"]))
-                .needing(&[Situation::IsolatedRead]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("additions", "additions that were acknowledged"),
-                Metric::number("reads", "reads that returned a number"),
-                Metric::number("wrong", "reads that returned an impossible number"),
-                Metric::number("exact_reads", "reads with only one possible value"),
-                Metric::number(
-                    "width_max",
-                    "largest difference between a read's upper and lower bounds",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["reads"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A add - 2 -> 2
-                2-9 B add - 3 -> info timeout
-                4-5 A read - null -> 5",
-            change: ("null -> 5", "null -> 6"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, |history| check(history, budget))
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, |history| check_counters(history, budget))
 }
 
 /// Checks by the order of events.
-fn check(history: &History, budget: &Budget) -> Checked {
+fn check_counters(history: &History, budget: &Budget) -> Checked {
     if history.ops_of(&["add"]).next().is_none() {
         return Checked::unknown(Reason::NotApplicable("nothing was added".to_owned()));
     }
@@ -410,10 +383,10 @@ impl BoundedRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Counter.check(&script::history("counter", text), &Budget::unlimited())
+        COUNTER.check(&script::history("counter", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"

@@ -8,158 +8,127 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
+use verdict::params::{self, Param, Takes};
 
-use crate::faults::{Fault, Spans, faults, join};
 use crate::ident::Ident;
-use crate::leaders::{Leaders, views};
-use crate::params::{self, Param, Takes};
-use crate::{
-    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-};
+use crate::shared::faults::{Fault, faults};
+use crate::shared::leaders::{Leaders, views};
+use crate::shared::property::Property;
+use crate::shared::spans::{Spans, join};
+use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason};
 
 /// A function that was asked for so often, and never happened, is not tested.
 const IN_VAIN_MIN: u64 = 20;
 
-/// Enough happened for the other verdicts to mean something.
-pub struct Coverage;
+pub(crate) static COVERAGE: Property = Property {
+    name: "coverage",
+    aliases: &[],
+    promise: "Enough operations succeeded, in total and during faults, and all required events \
+     occurred.",
+    method: "Counts successful operations (by function, and by whether a fault was active at \
+     completion), distinct values read, faults that took effect (`verified` is not false) and \
+     leader changes, and compares them with the parameters. Any shortfall makes the verdict \
+     `unknown`, as does a function that never succeeded in 20 or more attempts, or every read \
+     returning null despite successful writes. O(n log n). Source: etcd issue 16759, \
+     RedisRaft issue 292, `Set was never read` in RabbitMQ's Jepsen test.",
+    declaration: Declaration::reading(Functions::Any),
+    params: &[
+        Param {
+            name: "min_ok",
+            takes: Takes::Count,
+            default: "1",
+            about: "minimum successful operations",
+        },
+        Param {
+            name: "min_ok_during_faults",
+            takes: Takes::Count,
+            default: "0",
+            about: "minimum successes during faults",
+        },
+        Param {
+            name: "required",
+            takes: Takes::Names,
+            default: "none",
+            about: "functions that must succeed and faults that must take effect",
+        },
+        Param {
+            name: "min_values_read",
+            takes: Takes::Count,
+            default: "0",
+            about: "minimum distinct values returned by reads",
+        },
+        Param {
+            name: "min_leader_changes",
+            takes: Takes::Count,
+            default: "0",
+            about: "minimum observed leader changes",
+        },
+        Param {
+            about: "functions that read, besides read, get, final-read, list, dequeue and drain",
+            ..params::READS
+        },
+    ],
+    counts: &[
+        Metric::number("ok", "successful operations"),
+        Metric::number("fail", "failed operations"),
+        Metric::number("info", "operations whose outcome is unknown"),
+        Metric::number(
+            "ok_before_faults",
+            "successful operations before the first fault",
+        ),
+        Metric::number("ok_during_faults", "successful operations during faults"),
+        Metric::number(
+            "ok_after_faults",
+            "successful operations between or after faults",
+        ),
+        Metric::number("values_read", "distinct non-null values read"),
+        Metric::number(
+            "faults_landed",
+            "injected faults, excluding unverified ones",
+        ),
+        Metric::number("faults_unverified", "faults that could not be verified"),
+        Metric::number("leader_changes", "observed leader changes"),
+        Metric::number(
+            "leader_reports",
+            "status responses that named a leader, in a run without operations",
+        ),
+        Metric::number("handovers", "times a lock passed to another client thread"),
+        Metric::number("final_reads", "successful final reads"),
+        Metric::number("ok_before_faults", "`ok_before_faults` of one function").each("function"),
+        Metric::number("ok_during_faults", "`ok_during_faults` of one function").each("function"),
+        Metric::number("ok_after_faults", "`ok_after_faults` of one function").each("function"),
+    ],
+    evidence: &[Evidence::of(&["ok", "leader_reports"], 1)],
+    example: Example {
+        history: "param min_ok 2
+            0-1 A write x 1 -> 1
+            2-3 B read x null -> 1",
+        change: ("null -> 1", "null -> fail refused"),
+    },
+    laws: &[],
+    check,
+    violations: None,
+};
 
-impl Checker for Coverage {
-    fn name(&self) -> &'static str {
-        "coverage"
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let seen = Tally::of(history);
+    let missing = seen.missing(history);
+    let result = if missing.is_empty() {
+        Checked::valid()
+    } else {
+        Checked::unknown(Reason::Coverage(missing.join("; ")))
+    };
+    let result = seen.count(result, handovers(history));
+    let result = restarts(history).fold(result, Checked::blind_spot);
+    let sends_nothing =
+        Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
+    if !sends_nothing || history.ops().next().is_some() {
+        return result;
     }
-
-    fn promise(&self) -> &'static str {
-        "Enough operations succeeded, in total and during faults, and all required events \
-         occurred."
-    }
-
-    fn method(&self) -> &'static str {
-        "Counts successful operations (by function, and by whether a fault was active at \
-         completion), distinct values read, faults that took effect (`verified` is not false) and \
-         leader changes, and compares them with the parameters. Any shortfall makes the verdict \
-         `unknown`, as does a function that never succeeded in 20 or more attempts, or every read \
-         returning null despite successful writes. O(n log n). Source: etcd issue 16759, \
-         RedisRaft issue 292, `Set was never read` in RabbitMQ's Jepsen test."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "min_ok",
-                takes: Takes::Count,
-                default: "1",
-                about: "minimum successful operations",
-            },
-            Param {
-                name: "min_ok_during_faults",
-                takes: Takes::Count,
-                default: "0",
-                about: "minimum successes during faults",
-            },
-            Param {
-                name: "required",
-                takes: Takes::Names,
-                default: "none",
-                about: "functions that must succeed and faults that must take effect",
-            },
-            Param {
-                name: "min_values_read",
-                takes: Takes::Count,
-                default: "0",
-                about: "minimum distinct values returned by reads",
-            },
-            Param {
-                name: "min_leader_changes",
-                takes: Takes::Count,
-                default: "0",
-                about: "minimum observed leader changes",
-            },
-            Param {
-                about: "functions that read, besides read, get, final-read, list, dequeue and drain",
-                ..params::READS
-            },
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Any))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("ok", "successful operations"),
-                Metric::number("fail", "failed operations"),
-                Metric::number("info", "operations whose outcome is unknown"),
-                Metric::number(
-                    "ok_before_faults",
-                    "successful operations before the first fault",
-                ),
-                Metric::number("ok_during_faults", "successful operations during faults"),
-                Metric::number(
-                    "ok_after_faults",
-                    "successful operations between or after faults",
-                ),
-                Metric::number("values_read", "distinct non-null values read"),
-                Metric::number(
-                    "faults_landed",
-                    "injected faults, excluding unverified ones",
-                ),
-                Metric::number("faults_unverified", "faults that could not be verified"),
-                Metric::number("leader_changes", "observed leader changes"),
-                Metric::number(
-                    "leader_reports",
-                    "status responses that named a leader, in a run without operations",
-                ),
-                Metric::number("handovers", "times a lock passed to another client thread"),
-                Metric::number("final_reads", "successful final reads"),
-                Metric::number("ok_before_faults", "`ok_before_faults` of one function")
-                    .each("function"),
-                Metric::number("ok_during_faults", "`ok_during_faults` of one function")
-                    .each("function"),
-                Metric::number("ok_after_faults", "`ok_after_faults` of one function")
-                    .each("function"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["ok", "leader_reports"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "param min_ok 2
-                0-1 A write x 1 -> 1
-                2-3 B read x null -> 1",
-            change: ("null -> 1", "null -> fail refused"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let seen = Tally::of(history);
-        let missing = seen.missing(history);
-        let result = if missing.is_empty() {
-            Checked::valid()
-        } else {
-            Checked::unknown(Reason::Coverage(missing.join("; ")))
-        };
-        let result = seen.count(result, handovers(history));
-        let result = restarts(history).fold(result, Checked::blind_spot);
-        let sends_nothing =
-            Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
-        if !sends_nothing || history.ops().next().is_some() {
-            return result;
-        }
-        let reports = views(history).filter(|view| view.leader.is_some());
-        result
-            .count("leader_reports", reports.count() as u64)
-            .blind_spot("there were no operations: only leaders, crashes and logs were checked")
-    }
+    let reports = views(history).filter(|view| view.leader.is_some());
+    result
+        .count("leader_reports", reports.count() as u64)
+        .blind_spot("there were no operations: only leaders, crashes and logs were checked")
 }
 
 #[derive(Clone, Copy, Default)]
@@ -439,7 +408,7 @@ fn restarts(history: &History) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(params: &str) -> Checked {
         let text = format!(
@@ -455,7 +424,7 @@ mod tests {
             22-23 A read x null -> fail refused
             24-25 A read x null -> info timeout"#
         );
-        Coverage.check(&script::history("register", &text), &Budget::unlimited())
+        COVERAGE.check(&script::history("register", &text), &Budget::unlimited())
     }
 
     #[test]
@@ -499,7 +468,7 @@ mod tests {
             };
             let holds: String = (1..=20).map(hold).collect();
             let history = script::history("lock", &format!("0-1 A renew L null -> 1\n{holds}"));
-            Coverage.check(&history, &Budget::unlimited()).verdict
+            COVERAGE.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!(verdict("fail not-held"), Verdict::Valid);
         assert!(matches!(verdict("1"), Verdict::Unknown(_)));
@@ -510,7 +479,7 @@ mod tests {
         let text = "0-1 A write x 1 -> 1\n2-3 A read x null -> 2";
         let check = |text: &str| {
             let history = script::history("register", text);
-            Coverage.check(&history, &Budget::unlimited())
+            COVERAGE.check(&history, &Budget::unlimited())
         };
         assert_eq!(check(text).verdict, Verdict::Valid);
         let found = check(&text.replace("null -> 2", "null -> null"));
@@ -533,7 +502,7 @@ mod tests {
                 ));
             }
             let history = script::history("register", &text);
-            Coverage.check(&history, &Budget::unlimited()).verdict
+            COVERAGE.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!(check(19), Verdict::Valid);
         match check(20) {

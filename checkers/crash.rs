@@ -6,132 +6,109 @@ use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::exits::{Cause, causes, describe, text, unexplained};
-use crate::host;
+use crate::shared::exits::{Cause, causes, describe, text, unexplained};
+use crate::shared::host;
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason, Scope,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Metric, Reason,
+    Scope,
 };
 
-/// No program of the system or of a client ends by itself.
-pub struct Crash;
+pub(crate) static CRASH: Property = Property {
+    name: "crash",
+    aliases: &[],
+    promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
+     client processes.",
+    method: "Reads the observers' `exit` events: `{\"service\": ..., \"how\": ...}`. A fault that \
+     kills processes explains one exit of each of its `services` (all by default) on its \
+     target nodes, if the exit is one of its `exits` (`signal 9` by default) and is recorded \
+     during the fault or within a second of its end. A service that exits again when it is \
+     restarted has crashed. A fault that degrades processes explains one exit in the same \
+     way, if it lists `exits`. The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, \
+     SIGTRAP, SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a \
+     node's data is damaged, no exit on that node is a crash. A crash signal after a server \
+     accepted wiped or older data, and that fault ended, is `unknown`. The `stop` of a removed member, \
+     and an exit that the service lists in `restart`, are not crashes. Exits that were excused \
+     are stated as blind spots. \
+     In a cell without `asserts`, the exit of a client process is a \
+     harness failure, not a violation. An exit on a full disk, or by `signal 9` when the host \
+     ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
+     `start` event. O(n). Source: the crash checkers of Jepsen's tests; etcd's robustness \
+     tests fail on a panic.",
+    declaration: Declaration::reading(Functions::Any).in_scope(Scope::Always),
+    params: &[],
+    counts: &[
+        Metric::number("watched", "services monitored for exits"),
+        Metric::number("exits", "exits of services"),
+        Metric::number("by_faults", "exits that a fault explains"),
+        Metric::number(
+            "by_host",
+            "exits explained by a full disk or an out-of-memory kill",
+        ),
+        Metric::number("crashes", "unexplained exits"),
+    ],
+    evidence: &[Evidence::of(&["watched"], 1)],
+    example: Example {
+        history: r#"0 observer start - {"service":"db"} @n1
+            10 nemesis kill - {"id":1,"phase":"begin","target":"n1"}
+            11 observer exit - {"service":"db","how":"signal 9"} @n1"#,
+        change: (r#""target":"n1""#, r#""target":"n2""#),
+    },
+    laws: &[],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for Crash {
-    fn name(&self) -> &'static str {
-        "crash"
-    }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let observed = || history.events().filter(|event| event.is_observer());
+    let watched: FxHashSet<(&str, &str)> = observed()
+        .filter(|event| event.f() == "start")
+        .map(|event| (event.node().unwrap_or("?"), text(event, "service")))
+        .collect();
+    let exits = observed().filter(|event| event.f() == "exit").count();
+    let (causes, unexplained) = (causes(history), unexplained(history));
+    let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
+        .iter()
+        .filter(|&&exit| is_judged(exit))
+        .partition(|&&exit| host::why_ended(history, exit).is_some());
+    let result = if let Some(&first) = crashes.first() {
+        Checked::invalid(explain(history, first))
+    } else if let Some(&first) = by_host.first() {
+        let why = host::why_ended(history, first).unwrap_or_default();
+        Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
+    } else if let Some((exit, _)) = causes
+        .iter()
+        .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
+    {
+        Checked::unknown(Reason::Coverage(format!(
+            "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
+            describe(*exit)
+        )))
+    } else if watched.is_empty() {
+        let why = "process exits were not monitored";
+        Checked::unknown(Reason::NotApplicable(why.to_owned()))
+    } else {
+        Checked::valid()
+    };
+    excused(history, &causes)
+        .into_iter()
+        .fold(result, Checked::blind_spot)
+        .count("watched", watched.len() as u64)
+        .count("exits", exits as u64)
+        .count("by_faults", (exits - unexplained.len()) as u64)
+        .count("by_host", by_host.len() as u64)
+        .count("crashes", crashes.len() as u64)
+}
 
-    fn promise(&self) -> &'static str {
-        "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
-         client processes."
-    }
-
-    fn method(&self) -> &'static str {
-        "Reads the observers' `exit` events: `{\"service\": ..., \"how\": ...}`. A fault that \
-         kills processes explains one exit of each of its `services` (all by default) on its \
-         target nodes, if the exit is one of its `exits` (`signal 9` by default) and is recorded \
-         during the fault or within a second of its end. A service that exits again when it is \
-         restarted has crashed. A fault that degrades processes explains one exit in the same \
-         way, if it lists `exits`. The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, \
-         SIGTRAP, SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a \
-         node's data is damaged, no exit on that node is a crash. A crash signal after a server \
-         accepted wiped or older data, and that fault ended, is `unknown`. The `stop` of a removed member, \
-         and an exit that the service lists in `restart`, are not crashes. Exits that were excused \
-         are stated as blind spots. \
-         In a cell without `asserts`, the exit of a client process is a \
-         harness failure, not a violation. An exit on a full disk, or by `signal 9` when the host \
-         ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
-         `start` event. O(n). Source: the crash checkers of Jepsen's tests; etcd's robustness \
-         tests fail on a panic."
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Any).in_scope(Scope::Always))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("watched", "services monitored for exits"),
-                Metric::number("exits", "exits of services"),
-                Metric::number("by_faults", "exits that a fault explains"),
-                Metric::number(
-                    "by_host",
-                    "exits explained by a full disk or an out-of-memory kill",
-                ),
-                Metric::number("crashes", "unexplained exits"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["watched"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0 observer start - {"service":"db"} @n1
-                10 nemesis kill - {"id":1,"phase":"begin","target":"n1"}
-                11 observer exit - {"service":"db","how":"signal 9"} @n1"#,
-            change: (r#""target":"n1""#, r#""target":"n2""#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let observed = || history.events().filter(|event| event.is_observer());
-        let watched: FxHashSet<(&str, &str)> = observed()
-            .filter(|event| event.f() == "start")
-            .map(|event| (event.node().unwrap_or("?"), text(event, "service")))
-            .collect();
-        let exits = observed().filter(|event| event.f() == "exit").count();
-        let (causes, unexplained) = (causes(history), unexplained(history));
-        let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
-            .iter()
-            .filter(|&&exit| is_judged(exit))
-            .partition(|&&exit| host::why_ended(history, exit).is_some());
-        let result = if let Some(&first) = crashes.first() {
-            Checked::invalid(explain(history, first))
-        } else if let Some(&first) = by_host.first() {
-            let why = host::why_ended(history, first).unwrap_or_default();
-            Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
-        } else if let Some((exit, _)) = causes
-            .iter()
-            .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
-        {
-            Checked::unknown(Reason::Coverage(format!(
-                "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
-                describe(*exit)
-            )))
-        } else if watched.is_empty() {
-            let why = "process exits were not monitored";
-            Checked::unknown(Reason::NotApplicable(why.to_owned()))
-        } else {
-            Checked::valid()
-        };
-        excused(history, &causes)
-            .into_iter()
-            .fold(result, Checked::blind_spot)
-            .count("watched", watched.len() as u64)
-            .count("exits", exits as u64)
-            .count("by_faults", (exits - unexplained.len()) as u64)
-            .count("by_host", by_host.len() as u64)
-            .count("crashes", crashes.len() as u64)
-    }
-
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        let mut services = FxHashSet::default();
-        unexplained(history)
-            .into_iter()
-            .filter(|&exit| is_judged(exit) && host::why_ended(history, exit).is_none())
-            .filter(|&exit| services.insert((text(exit, "service"), text(exit, "how"))))
-            .map(|exit| explain(history, exit))
-            .collect()
-    }
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let mut services = FxHashSet::default();
+    unexplained(history)
+        .into_iter()
+        .filter(|&exit| is_judged(exit) && host::why_ended(history, exit).is_none())
+        .filter(|&exit| services.insert((text(exit, "service"), text(exit, "how"))))
+        .map(|exit| explain(history, exit))
+        .collect()
 }
 
 /// One sentence for each kind of exit that no fault brought about, but that is no violation.
@@ -208,10 +185,10 @@ fn explain(history: &History, exit: EventRef<'_>) -> Counterexample {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Crash.check(&script::history("register", text), &Budget::unlimited())
+        CRASH.check(&script::history("register", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"
@@ -396,7 +373,7 @@ mod tests {
             1 observer exit - {"service":"db","how":"signal 6"} @n1
             2 observer exit - {"service":"db","how":"signal 6"} @n2
             3 observer exit - {"service":"proxy","how":"signal 6"} @n2"#;
-        let all = Crash.violations(&script::history("register", text), &Budget::unlimited());
+        let all = CRASH.violations(&script::history("register", text), &Budget::unlimited());
         assert_eq!(all.len(), 2);
         assert!(all[1].summary.starts_with("Unexpected exit of proxy"));
     }

@@ -1,99 +1,68 @@
 //! `election-churn`: the rates of new terms and leader changes stay within their limits.
 
 use history::{EventRef, History};
+use verdict::params::{Param, Takes};
 
-use crate::host::{self, Host};
-use crate::leaders::{Leaders, View, views};
-use crate::params::{Param, Takes};
+use crate::shared::host::{self, Host};
+use crate::shared::leaders::{Leaders, View, views};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Scope,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Metric, Reason, Scope};
 
 const MINUTE: u64 = 60_000_000_000;
 
-/// Terms and leaders change seldom.
-pub struct ElectionChurn;
+pub(crate) static ELECTION_CHURN: Property = Property {
+    name: "election-churn",
+    aliases: &[],
+    promise: "New terms and leader changes per minute stay within their limits.",
+    method: "Tracks the highest term reported by any node. An increase counts by its size, since a \
+     term may begin and end between polls; the first term observed counts as one. A leader \
+     change is a different leader in a newer term, or one named by a majority of the observed \
+     nodes; a deposed leader that still names itself does not count. The largest totals in \
+     any 60 s window are compared with the limits. Elections that a host stall (`host` \
+     events) may have caused are excluded. O(n). Source: etcd issue 9241 and Consul issue \
+     4084.",
+    declaration: Declaration::reading(Functions::Any)
+        .in_scope(Scope::Configured)
+        .limited_by(&["max_terms", "max_leader_changes"]),
+    params: &[
+        Param {
+            name: "max_terms",
+            takes: Takes::Count,
+            default: "counted, not checked",
+            about: "maximum new terms per minute",
+        },
+        Param {
+            name: "max_leader_changes",
+            takes: Takes::Count,
+            default: "counted, not checked",
+            about: "maximum leader changes per minute",
+        },
+    ],
+    counts: &[
+        Metric::number("observations", "leader status observations"),
+        Metric::number("terms", "total new terms, including the first"),
+        Metric::number("terms_per_minute_max", "most new terms in any 60 s window"),
+        Metric::number("leader_changes", "total leader changes"),
+        Metric::number(
+            "leader_changes_per_minute_max",
+            "most leader changes in any 60 s window",
+        ),
+    ],
+    evidence: &[Evidence::of(&["observations"], 2)],
+    example: Example {
+        history: r#"param max_terms 2
+            0 observer leader - {"leader":"n1","term":5} @n1
+            1 observer leader - {"leader":"n2","term":6} @n1"#,
+        change: (r#""term":6"#, r#""term":7"#),
+    },
+    laws: &[],
+    check,
+    violations: None,
+};
 
-impl Checker for ElectionChurn {
-    fn name(&self) -> &'static str {
-        "election-churn"
-    }
-
-    fn promise(&self) -> &'static str {
-        "New terms and leader changes per minute stay within their limits."
-    }
-
-    fn method(&self) -> &'static str {
-        "Tracks the highest term reported by any node. An increase counts by its size, since a \
-         term may begin and end between polls; the first term observed counts as one. A leader \
-         change is a different leader in a newer term, or one named by a majority of the observed \
-         nodes; a deposed leader that still names itself does not count. The largest totals in \
-         any 60 s window are compared with the limits. Elections that a host stall (`host` \
-         events) may have caused are excluded. O(n). Source: etcd issue 9241 and Consul issue \
-         4084."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "max_terms",
-                takes: Takes::Count,
-                default: "counted, not checked",
-                about: "maximum new terms per minute",
-            },
-            Param {
-                name: "max_leader_changes",
-                takes: Takes::Count,
-                default: "counted, not checked",
-                about: "maximum leader changes per minute",
-            },
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Any)
-                .in_scope(Scope::Configured)
-                .limited_by(&["max_terms", "max_leader_changes"]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("observations", "leader status observations"),
-                Metric::number("terms", "total new terms, including the first"),
-                Metric::number("terms_per_minute_max", "most new terms in any 60 s window"),
-                Metric::number("leader_changes", "total leader changes"),
-                Metric::number(
-                    "leader_changes_per_minute_max",
-                    "most leader changes in any 60 s window",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["observations"], 2)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"param max_terms 2
-                0 observer leader - {"leader":"n1","term":5} @n1
-                1 observer leader - {"leader":"n2","term":6} @n1"#,
-            change: (r#""term":6"#, r#""term":7"#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        host::check(history, |host| check_with(history, host))
-    }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    host::check(history, |host| check_with(history, host))
 }
 
 fn check_with(history: &History, host: &Host) -> Checked {
@@ -218,7 +187,7 @@ fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
     use std::fmt::Write as _;
 
     fn check(params: &str, gap_ms: u64) -> Checked {
@@ -231,7 +200,7 @@ mod tests {
                 term + 3
             );
         }
-        ElectionChurn.check(&script::history("register", &text), &Budget::unlimited())
+        ELECTION_CHURN.check(&script::history("register", &text), &Budget::unlimited())
     }
 
     #[test]
@@ -252,7 +221,7 @@ mod tests {
             })
             .collect();
         let history = script::history("register", &format!("param max_terms 5{text}"));
-        let found = ElectionChurn.check(&history, &Budget::unlimited());
+        let found = ELECTION_CHURN.check(&history, &Budget::unlimited());
         assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(found.counted("terms"), Some(13));
         assert_eq!(found.counted("leader_changes"), Some(1));
@@ -278,7 +247,7 @@ mod tests {
                 let _ = write!(text, "\n{at} observer leader - {said} @{node}");
             }
             let history = script::history("register", &text);
-            let found = ElectionChurn.check(&history, &Budget::unlimited());
+            let found = ELECTION_CHURN.check(&history, &Budget::unlimited());
             assert_eq!(found.verdict, Verdict::Valid);
             assert_eq!(found.counted("leader_changes"), Some(1));
             assert_eq!(found.counted("terms"), Some(2));

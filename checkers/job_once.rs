@@ -4,96 +4,70 @@ use history::{History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-    Situation,
+    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
 };
 
-/// A job runs once for each time that it is due.
-pub struct JobOnce;
+pub(crate) static JOB_ONCE: Property = Property {
+    name: "job-once",
+    aliases: &[],
+    promise: "No job runs twice for the same firing time.",
+    method: "Indexes successful runs by job and firing time: O(n). Runs with an unknown outcome are \
+     counted, not checked. `job-skipped` finds missed firings. Source: ShedLock issue 231, Quartz \
+     issue 548.",
+    declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
+        .needing(&[Situation::Contention]),
+    params: &[],
+    counts: &[
+        Metric::number("runs", "successful runs"),
+        Metric::number("firings", "distinct pairs of job and firing time"),
+        Metric::number("repeated", "duplicate runs"),
+        Metric::number("unanswered", "runs whose outcome is unknown"),
+    ],
+    evidence: &[Evidence::of(&["runs"], 2)],
+    example: Example {
+        history: r#"0-1 n1 run j "12:00" -> "12:00"
+            2-3 n2 run j "12:01" -> "12:01""#,
+        change: ("12:01", "12:00"),
+    },
+    laws: &[Law::Longer, Law::Timeless, Law::Lasting],
+    check,
+    violations: None,
+};
 
-impl Checker for JobOnce {
-    fn name(&self) -> &'static str {
-        "job-once"
-    }
-
-    fn promise(&self) -> &'static str {
-        "No job runs twice for the same firing time."
-    }
-
-    fn method(&self) -> &'static str {
-        "Indexes successful runs by job and firing time: O(n). Runs with an unknown outcome are \
-         counted, not checked. `job-skipped` finds missed firings. Source: ShedLock issue 231, Quartz \
-         issue 548."
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
-                .needing(&[Situation::Contention]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("runs", "successful runs"),
-                Metric::number("firings", "distinct pairs of job and firing time"),
-                Metric::number("repeated", "duplicate runs"),
-                Metric::number("unanswered", "runs whose outcome is unknown"),
-            ]
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
+    let mut clash: Option<(Op<'_>, Op<'_>)> = None;
+    let (mut tried, mut runs, mut repeated, mut unanswered) = (0, 0, 0, 0);
+    for op in history.ops_of(&["run"]) {
+        tried += 1;
+        unanswered += u64::from(op.outcome() == Outcome::Info);
+        if !op.is_ok() {
+            continue;
+        }
+        runs += 1;
+        let Some(due) = due(op) else { continue };
+        let firing = (op.key_id().unwrap_or(NONE), Ident::of(due));
+        let first = *first_run.entry(firing).or_insert(op);
+        if first.invoke.index() != op.invoke.index() {
+            repeated += 1;
+            clash.get_or_insert((first, op));
         }
     }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["runs"], 2)] }
+    if tried == 0 {
+        return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
     }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 n1 run j "12:00" -> "12:00"
-                2-3 n2 run j "12:01" -> "12:01""#,
-            change: ("12:01", "12:00"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Timeless, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
-        let mut clash: Option<(Op<'_>, Op<'_>)> = None;
-        let (mut tried, mut runs, mut repeated, mut unanswered) = (0, 0, 0, 0);
-        for op in history.ops_of(&["run"]) {
-            tried += 1;
-            unanswered += u64::from(op.outcome() == Outcome::Info);
-            if !op.is_ok() {
-                continue;
-            }
-            runs += 1;
-            let Some(due) = due(op) else { continue };
-            let firing = (op.key_id().unwrap_or(NONE), Ident::of(due));
-            let first = *first_run.entry(firing).or_insert(op);
-            if first.invoke.index() != op.invoke.index() {
-                repeated += 1;
-                clash.get_or_insert((first, op));
-            }
-        }
-        if tried == 0 {
-            return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
-        }
-        let result = match clash {
-            None => Checked::valid(),
-            Some((first, second)) => explain(history, first, second),
-        };
-        result
-            .count("runs", runs)
-            .count("firings", first_run.len() as u64)
-            .count("repeated", repeated)
-            .count("unanswered", unanswered)
-    }
+    let result = match clash {
+        None => Checked::valid(),
+        Some((first, second)) => explain(history, first, second),
+    };
+    result
+        .count("runs", runs)
+        .count("firings", first_run.len() as u64)
+        .count("repeated", repeated)
+        .count("unanswered", unanswered)
 }
 
 /// The firing time, as asked, else as answered.
@@ -132,10 +106,11 @@ fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, oracle, script};
+    use crate::shared::oracle;
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        JobOnce.check(&script::history("job", text), &Budget::unlimited())
+        JOB_ONCE.check(&script::history("job", text), &Budget::unlimited())
     }
 
     #[test]
@@ -156,7 +131,7 @@ mod tests {
 
     #[test]
     fn no_two_runs_are_of_one_firing() {
-        oracle::agrees(&JobOnce, |history| {
+        oracle::agrees(&JOB_ONCE, |history| {
             let runs = history.ops_of(&["run"]).filter(|op| op.is_ok());
             let runs: Vec<_> = runs.map(|op| (op.key_id(), op.input().to_json())).collect();
             (0..runs.len()).any(|a| runs[..a].contains(&runs[a]))

@@ -5,109 +5,83 @@ use std::collections::BTreeMap;
 use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{due, job_name};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-    Situation,
+    Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason, Situation,
 };
 
-/// A job runs for every firing between its first and its last run.
-pub struct JobSkipped;
+pub(crate) static JOB_SKIPPED: Property = Property {
+    name: "job-skipped",
+    aliases: &[],
+    promise: "A job runs for every firing between its first and its last successful run.",
+    method: "The firings of a job must be numbered with consecutive integers. One is skipped if an \
+     earlier and a later one succeeded, and it has no run that succeeded or whose outcome is \
+     unknown. A late run counts. A job that stops for good is not detected; `lease-stuck` \
+     checks its lock. Sorts the firings: O(n log n).",
+    declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
+        .needing(&[Situation::Contention]),
+    params: &[],
+    counts: &[
+        Metric::number(
+            "intervals",
+            "pairs of successive successful firings of a job",
+        ),
+        Metric::number("skipped", "firings that did not run"),
+    ],
+    evidence: &[Evidence::of(&["intervals"], 1)],
+    example: Example {
+        history: "0-1 n1 run j 6 -> 6
+            2-3 n1 run j 7 -> 7
+            4-5 n2 run j 8 -> 8",
+        change: ("-> 7", "-> fail not-held"),
+    },
+    laws: &[Law::Longer, Law::Timeless],
+    check,
+    violations: None,
+};
 
-impl Checker for JobSkipped {
-    fn name(&self) -> &'static str {
-        "job-skipped"
+fn check(history: &History, _budget: &Budget) -> Checked {
+    // The firings that may have run, each with a successful run if it has one.
+    let mut firings: BTreeMap<(u32, i64), Option<Op<'_>>> = BTreeMap::new();
+    for op in history
+        .ops_of(&["run"])
+        .filter(|op| op.outcome() != Outcome::Fail)
+    {
+        let Some(firing) = due(op).and_then(|due| due.as_i64()) else {
+            return Checked::unknown(Reason::NotApplicable(
+                "a run has no firing number".to_owned(),
+            ));
+        };
+        let run = firings
+            .entry((op.key_id().unwrap_or(NONE), firing))
+            .or_default();
+        *run = run.or(op.is_ok().then_some(op));
     }
-
-    fn promise(&self) -> &'static str {
-        "A job runs for every firing between its first and its last successful run."
+    if firings.is_empty() {
+        return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
     }
-
-    fn method(&self) -> &'static str {
-        "The firings of a job must be numbered with consecutive integers. One is skipped if an \
-         earlier and a later one succeeded, and it has no run that succeeded or whose outcome is \
-         unknown. A late run counts. A job that stops for good is not detected; `lease-stuck` \
-         checks its lock. Sorts the firings: O(n log n)."
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
-                .needing(&[Situation::Contention]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number(
-                    "intervals",
-                    "pairs of successive successful firings of a job",
-                ),
-                Metric::number("skipped", "firings that did not run"),
-            ]
+    let runs: Vec<(u64, i64, Op<'_>)> = (0..)
+        .zip(firings)
+        .filter_map(|(rank, ((_, firing), run))| Some((rank, firing, run?)))
+        .collect();
+    let (mut intervals, mut skipped, mut result) = (0, 0_u64, None);
+    for pair in runs.windows(2) {
+        let ((rank, from, before), (next_rank, to, after)) = (pair[0], pair[1]);
+        if before.key_id() != after.key_id() {
+            continue;
+        }
+        let missing = to.abs_diff(from) - (next_rank - rank);
+        intervals += 1;
+        skipped = skipped.saturating_add(missing);
+        if missing > 0 && result.is_none() {
+            result = Some(explain(history, [(from, before), (to, after)], missing));
         }
     }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["intervals"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 n1 run j 6 -> 6
-                2-3 n1 run j 7 -> 7
-                4-5 n2 run j 8 -> 8",
-            change: ("-> 7", "-> fail not-held"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Timeless]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        // The firings that may have run, each with a successful run if it has one.
-        let mut firings: BTreeMap<(u32, i64), Option<Op<'_>>> = BTreeMap::new();
-        for op in history
-            .ops_of(&["run"])
-            .filter(|op| op.outcome() != Outcome::Fail)
-        {
-            let Some(firing) = due(op).and_then(|due| due.as_i64()) else {
-                return Checked::unknown(Reason::NotApplicable(
-                    "a run has no firing number".to_owned(),
-                ));
-            };
-            let run = firings
-                .entry((op.key_id().unwrap_or(NONE), firing))
-                .or_default();
-            *run = run.or(op.is_ok().then_some(op));
-        }
-        if firings.is_empty() {
-            return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
-        }
-        let runs: Vec<(u64, i64, Op<'_>)> = (0..)
-            .zip(firings)
-            .filter_map(|(rank, ((_, firing), run))| Some((rank, firing, run?)))
-            .collect();
-        let (mut intervals, mut skipped, mut result) = (0, 0_u64, None);
-        for pair in runs.windows(2) {
-            let ((rank, from, before), (next_rank, to, after)) = (pair[0], pair[1]);
-            if before.key_id() != after.key_id() {
-                continue;
-            }
-            let missing = to.abs_diff(from) - (next_rank - rank);
-            intervals += 1;
-            skipped = skipped.saturating_add(missing);
-            if missing > 0 && result.is_none() {
-                result = Some(explain(history, [(from, before), (to, after)], missing));
-            }
-        }
-        result
-            .unwrap_or_else(Checked::valid)
-            .count("intervals", intervals)
-            .count("skipped", skipped)
-    }
+    result
+        .unwrap_or_else(Checked::valid)
+        .count("intervals", intervals)
+        .count("skipped", skipped)
 }
 
 fn explain(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Checked {
@@ -127,11 +101,11 @@ fn explain(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Checked
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle;
+    use crate::shared::oracle;
 
     #[test]
     fn every_firing_between_two_runs_may_have_run() {
-        oracle::agrees(&JobSkipped, |history| {
+        oracle::agrees(&JOB_SKIPPED, |history| {
             let runs: Vec<Op<'_>> = history.ops_of(&["run"]).collect();
             let has = |firing: i64, outcome: Outcome| {
                 runs.iter()

@@ -7,160 +7,132 @@ use std::collections::BTreeSet;
 
 use history::{EventRef, History, Meaning};
 use rustc_hash::FxHashMap;
+use verdict::params::Param;
 
 use self::outages::{OutageResults, SURVIVES_OUTAGES};
-use crate::actors;
 use crate::gravity::{InForce, gravest};
-use crate::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
-use crate::params::Param;
+use crate::shared::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
+use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric,
+    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Law, Metric, actors,
 };
 
-/// A lease lasts as long as was promised.
-pub struct LeaseEarly;
+pub(crate) static LEASE_EARLY: Property = Property {
+    name: "lease-early",
+    aliases: &[],
+    promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
+     the lock to another client nor refuses a renewal as not held.",
+    method: "A lease must last for the holder's TTL minus drift from the invocation of its last \
+     acknowledged renewal (or acquire; if that waited longer than the TTL, from the end of \
+     the holds that certainly preceded it). A later request for a shorter TTL that may have \
+     taken effect shortens it. It expired early if, before that deadline, a renewal is \
+     refused as `not-held` or another client thread receives a conflicting grant: one \
+     requested during this lease, or whose own lease was active when this one was granted. \
+     Clock error is subtracted when comparing processes. The guarantee ends when the holder \
+     invokes a release or is killed, or when the host is suspended. A holder's own `lost` \
+     report is not a violation: later grants to others are still checked, but renewals \
+     invoked after it are not. If drift, clock error and response times consume every lease, \
+     the verdict is `unknown`. One sweep with an ordered set of deadlines per lock: O(n log \
+     n). With `survives_outages`, a deadline that falls into a loss of quorum is extended by \
+     its length, if the holder is not paused and never goes a TTL without a renewal in \
+     flight. A loss of quorum is at least 1 s in which verified kills, pauses or cuts leave no \
+     server connected to a majority, no lease is granted or renewed, and no majority names one \
+     leader. The verdict is then `unknown` if no lease was renewed after an outage that \
+     outlasted it (its TTL times `lease_expiry_factor`), or if one was found lost only after \
+     its extended deadline. Background renewals are not visible to this option. \
+     Source: etcd issues 15247, 12528, 6700 and 2660, Kubernetes issue 47671.",
+    declaration: Declaration::reading(Functions::Locks).optional(),
+    params: &[
+        Param {
+            default: "none; locks without a TTL are not checked",
+            ..holds::TTL
+        },
+        SURVIVES_OUTAGES,
+        Drift::PARAM,
+        CLOCK_ERROR,
+        actors::THREADS,
+        actors::CLIENTS,
+    ],
+    counts: &[
+        Metric::number("leases", "grants with a time to live"),
+        Metric::number("renewals", "acknowledged renewals"),
+        Metric::number(
+            "given_early",
+            "grants to another client before the lease's deadline",
+        ),
+        Metric::number(
+            "refused_early",
+            "renewals refused as not held before the lease's deadline",
+        ),
+        Metric::ms(
+            "early_by_max",
+            "longest time by which a lease expired early",
+        ),
+        Metric::number(
+            "survived_outage",
+            "with `survives_outages`: leases renewed after an outage that outlasted them",
+        ),
+        Metric::number(
+            "lost_in_outage",
+            "with `survives_outages`: leases lost before their extended deadline",
+        ),
+    ],
+    evidence: &[Evidence::of(&["leases"], 1)],
+    example: Example {
+        history: r#"param drift_ms 0
+            0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
+            2000-2200 A renew L {"ttl_ms":4000} -> null
+            5000-6000 B acquire L {"ttl_ms":4000} -> {"token":2}"#,
+        change: ("6000", "5999"),
+    },
+    laws: &[Law::LongerButAnswersToHolders, Law::ByKey],
+    check,
+    violations: None,
+};
 
-impl Checker for LeaseEarly {
-    fn name(&self) -> &'static str {
-        "lease-early"
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let holds = Holds::of(history);
+    let drift = Drift::of_header(history);
+    let leases = holds.holds.iter().filter(|hold| hold.ttl.is_some()).count();
+    if leases == 0 {
+        return holds::nothing_to_check(history, "no lease with a time to live was granted");
     }
-
-    fn promise(&self) -> &'static str {
-        "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
-         the lock to another client nor refuses a renewal as not held."
-    }
-
-    fn method(&self) -> &'static str {
-        "A lease must last for the holder's TTL minus drift from the invocation of its last \
-         acknowledged renewal (or acquire; if that waited longer than the TTL, from the end of \
-         the holds that certainly preceded it). A later request for a shorter TTL that may have \
-         taken effect shortens it. It expired early if, before that deadline, a renewal is \
-         refused as `not-held` or another client thread receives a conflicting grant: one \
-         requested during this lease, or whose own lease was active when this one was granted. \
-         Clock error is subtracted when comparing processes. The guarantee ends when the holder \
-         invokes a release or is killed, or when the host is suspended. A holder's own `lost` \
-         report is not a violation: later grants to others are still checked, but renewals \
-         invoked after it are not. If drift, clock error and response times consume every lease, \
-         the verdict is `unknown`. One sweep with an ordered set of deadlines per lock: O(n log \
-         n). With `survives_outages`, a deadline that falls into a loss of quorum is extended by \
-         its length, if the holder is not paused and never goes a TTL without a renewal in \
-         flight. A loss of quorum is at least 1 s in which verified kills, pauses or cuts leave no \
-         server connected to a majority, no lease is granted or renewed, and no majority names one \
-         leader. The verdict is then `unknown` if no lease was renewed after an outage that \
-         outlasted it (its TTL times `lease_expiry_factor`), or if one was found lost only after \
-         its extended deadline. Background renewals are not visible to this option. \
-         Source: etcd issues 15247, 12528, 6700 and 2660, Kubernetes issue 47671."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                default: "none; locks without a TTL are not checked",
-                ..holds::TTL
-            },
-            SURVIVES_OUTAGES,
-            Drift::PARAM,
-            CLOCK_ERROR,
-            actors::THREADS,
-            actors::CLIENTS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Locks).optional())
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("leases", "grants with a time to live"),
-                Metric::number("renewals", "acknowledged renewals"),
-                Metric::number(
-                    "given_early",
-                    "grants to another client before the lease's deadline",
-                ),
-                Metric::number(
-                    "refused_early",
-                    "renewals refused as not held before the lease's deadline",
-                ),
-                Metric::ms(
-                    "early_by_max",
-                    "longest time by which a lease expired early",
-                ),
-                Metric::number(
-                    "survived_outage",
-                    "with `survives_outages`: leases renewed after an outage that outlasted them",
-                ),
-                Metric::number(
-                    "lost_in_outage",
-                    "with `survives_outages`: leases lost before their extended deadline",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["leases"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"param drift_ms 0
-                0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
-                2000-2200 A renew L {"ttl_ms":4000} -> null
-                5000-6000 B acquire L {"ttl_ms":4000} -> {"token":2}"#,
-            change: ("6000", "5999"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::LongerButAnswersToHolders, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let holds = Holds::of(history);
-        let drift = Drift::of_header(history);
-        let leases = holds.holds.iter().filter(|hold| hold.ttl.is_some()).count();
-        if leases == 0 {
-            return holds::nothing_to_check(history, "no lease with a time to live was granted");
-        }
-        let clocks = ClockError::of_header(history);
-        let found = sweep(&holds, drift, clocks);
-        let given = found.iter().filter(|early| early.to.is_some()).count();
-        let early_max = found
-            .iter()
-            .map(|early| early.deadline - early.event.time())
-            .max();
-        let faults = InForce::of(history);
-        let worst = gravest(&found, |early| {
-            let since = holds.holds[early.hold].granted.time();
-            let by = early.deadline - early.event.time();
-            faults.gravity((since, early.event.time()), by)
-        });
-        let result = match worst {
-            None => holds.valid_if_checkable(drift, clocks),
-            Some(early) => explain(history, &holds, early),
-        };
-        let result = match OutageResults::of(history, &holds) {
-            Some(outages) => outages.apply(result),
-            None => result,
-        };
-        result
-            .count("leases", leases as u64)
-            .count(
-                "renewals",
-                holds
-                    .holds
-                    .iter()
-                    .map(|hold| hold.renewals.len() as u64)
-                    .sum(),
-            )
-            .count("given_early", given as u64)
-            .count("refused_early", (found.len() - given) as u64)
-            .with(Count::ms("early_by_max", words::ms(early_max.unwrap_or(0))))
-    }
+    let clocks = ClockError::of_header(history);
+    let found = sweep(&holds, drift, clocks);
+    let given = found.iter().filter(|early| early.to.is_some()).count();
+    let early_max = found
+        .iter()
+        .map(|early| early.deadline - early.event.time())
+        .max();
+    let faults = InForce::of(history);
+    let worst = gravest(&found, |early| {
+        let since = holds.holds[early.hold].granted.time();
+        let by = early.deadline - early.event.time();
+        faults.gravity((since, early.event.time()), by)
+    });
+    let result = match worst {
+        None => holds.valid_if_checkable(drift, clocks),
+        Some(early) => explain(history, &holds, early),
+    };
+    let result = match OutageResults::of(history, &holds) {
+        Some(outages) => outages.apply(result),
+        None => result,
+    };
+    result
+        .count("leases", leases as u64)
+        .count(
+            "renewals",
+            holds
+                .holds
+                .iter()
+                .map(|hold| hold.renewals.len() as u64)
+                .sum(),
+        )
+        .count("given_early", given as u64)
+        .count("refused_early", (found.len() - given) as u64)
+        .with(Count::ms("early_by_max", words::ms(early_max.unwrap_or(0))))
 }
 
 /// A lease that ended too early.

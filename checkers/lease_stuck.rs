@@ -7,18 +7,20 @@ use std::time::Duration;
 
 use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, is_grant};
 use rustc_hash::FxHashMap;
+use verdict::params::{Param, Takes};
 
 use crate::actors::{self, Actors};
-use crate::faults::{Spans, faults, join, outages};
 use crate::gravity::{Gravity, InForce};
-use crate::holds::{self, ClockError, RENEWS, says_held, ttl_of};
-use crate::host::{self, Host};
-use crate::leaders::Leaders;
-use crate::params::{Param, Takes};
+use crate::shared::faults::{faults, outages};
+use crate::shared::holds::{self, ClockError, RENEWS, says_held, ttl_of};
+use crate::shared::host::{self, Host};
+use crate::shared::leaders::Leaders;
+use crate::shared::property::Property;
+use crate::shared::spans::{Spans, join};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
 };
 
 const SLACK_DEFAULT: u64 = 10_000_000_000;
@@ -41,96 +43,68 @@ const LOCK_DELAY: Param = Param {
     about: "how long the service withholds a lock after its lease expired",
 };
 
-/// A lock whose holder stopped can be had again.
-pub struct LeaseStuck;
+pub(crate) static LEASE_STUCK: Property = Property {
+    name: "lease-stuck",
+    aliases: &[],
+    promise: "A lock becomes available within TTL plus slack after its holder releases it, dies or \
+     stops renewing.",
+    method: "A lease is counted from the latest grant or renewal of its lock that took effect or may \
+     have (an unanswered one until the faults during which it timed out are over). A service \
+     may restart the count, so it also restarts with a new leader, with the first response \
+     after an outage of the majority, after a fault that degrades the leader, and after a \
+     host stall. The lock is due after the \
+     granted TTL times `lease_expiry_factor`, plus `lock_delay_ms`. An acquire that is \
+     invoked more than slack and clock error after that, and is refused because the lock is \
+     held, is a violation. If the history ends within the default slack while a lock is still \
+     refused, a quarter of its TTL and at least 2 s after it was due, the verdict is \
+     `unknown`. One pass: O(n). Source: etcd issues 12291, 13019 and 12381.",
+    declaration: Declaration::reading(Functions::Locks).optional(),
+    params: &[
+        Param {
+            default: "no expiry; the lock is checked only after its release",
+            ..holds::TTL
+        },
+        Param {
+            name: "slack_ms",
+            takes: Takes::Ms,
+            default: "the lease's TTL, at least 1 s (10 s without a TTL)",
+            about: "how long a lease may outlast its TTL",
+        },
+        EXPIRY_FACTOR,
+        LOCK_DELAY,
+        RENEWS,
+        actors::THREADS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("grants", "locks granted"),
+        Metric::number("refused", "acquires refused because the lock was held"),
+        Metric::number(
+            "refused_too_late",
+            "acquires refused after the lock should have been free",
+        ),
+        Metric::ms(
+            "refused_after_max",
+            "longest time from the last grant or renewal of a lock to a refusal",
+        ),
+    ],
+    evidence: &[Evidence::of(&["grants"], 1)],
+    example: Example {
+        history: r#"param slack_ms 500
+            0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
+            1600-1700 B acquire L {"ttl_ms":1000} -> fail held"#,
+        change: ("1600", "1601"),
+    },
+    laws: &[Law::Longer, Law::ByKey],
+    check,
+    violations: None,
+};
 
-impl Checker for LeaseStuck {
-    fn name(&self) -> &'static str {
-        "lease-stuck"
-    }
-
-    fn promise(&self) -> &'static str {
-        "A lock becomes available within TTL plus slack after its holder releases it, dies or \
-         stops renewing."
-    }
-
-    fn method(&self) -> &'static str {
-        "A lease is counted from the latest grant or renewal of its lock that took effect or may \
-         have (an unanswered one until the faults during which it timed out are over). A service \
-         may restart the count, so it also restarts with a new leader, with the first response \
-         after an outage of the majority, after a fault that degrades the leader, and after a \
-         host stall. The lock is due after the \
-         granted TTL times `lease_expiry_factor`, plus `lock_delay_ms`. An acquire that is \
-         invoked more than slack and clock error after that, and is refused because the lock is \
-         held, is a violation. If the history ends within the default slack while a lock is still \
-         refused, a quarter of its TTL and at least 2 s after it was due, the verdict is \
-         `unknown`. One pass: O(n). Source: etcd issues 12291, 13019 and 12381."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                default: "no expiry; the lock is checked only after its release",
-                ..holds::TTL
-            },
-            Param {
-                name: "slack_ms",
-                takes: Takes::Ms,
-                default: "the lease's TTL, at least 1 s (10 s without a TTL)",
-                about: "how long a lease may outlast its TTL",
-            },
-            EXPIRY_FACTOR,
-            LOCK_DELAY,
-            RENEWS,
-            actors::THREADS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Locks).optional())
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("grants", "locks granted"),
-                Metric::number("refused", "acquires refused because the lock was held"),
-                Metric::number(
-                    "refused_too_late",
-                    "acquires refused after the lock should have been free",
-                ),
-                Metric::ms(
-                    "refused_after_max",
-                    "longest time from the last grant or renewal of a lock to a refusal",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["grants"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"param slack_ms 500
-                0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
-                1600-1700 B acquire L {"ttl_ms":1000} -> fail held"#,
-            change: ("1600", "1601"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        host::check(history, |host| {
-            ties::check(history, budget, |history| check_ordered(history, host))
-        })
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    host::check(history, |host| {
+        ties::check(history, budget, |history| check_ordered(history, host))
+    })
 }
 
 /// Checks by the order of events, and by times.

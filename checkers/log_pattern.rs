@@ -6,9 +6,9 @@
 use history::{EventRef, History, ValueRef};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
+use verdict::params::{Param, Takes};
 
-use crate::host;
-use crate::params::{Param, Takes};
+use crate::shared::host;
 use crate::words::Story;
 use crate::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,

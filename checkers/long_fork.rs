@@ -5,13 +5,12 @@
 
 use history::{EventRef, History, MopKind, MopValue, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
+use verdict::params::{self, Param, Takes};
 
-use crate::elements;
-use crate::params::{self, Param, Takes};
+use crate::shared::elements;
+use crate::shared::property::Property;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 use verdict::numbers::{NULL, Numbers};
 
 const FUNCTIONS: &[&str] = &["txn", "read", "write"];
@@ -19,131 +18,101 @@ const FUNCTIONS: &[&str] = &["txn", "read", "write"];
 /// More keys than this in one read are not checked: what was seen of them is a word of bits.
 const KEYS_MAX: usize = 64;
 
-/// All readers see two independent writes in one order.
-pub struct LongFork;
+pub(crate) static LONG_FORK: Property = Property {
+    name: "long-fork",
+    aliases: &[],
+    promise: "Of two reads of the same keys, one observes every write the other does: no two readers \
+     see independent writes in opposite orders.",
+    method: "Each key is written once. Groups reads of the same keys and sorts their sets of observed \
+     writes by size; each set must contain the previous one. Reading an unwritten value is \
+     also a violation. O(n), and n log n in the number of distinct sets. Source: Jepsen's long \
+     fork test; Sovran et al., Transactional storage for geo-replicated systems (2011).",
+    declaration: Declaration::reading(Functions::Named(&["txn", "read", "write"])),
+    params: &[
+        Param {
+            name: "group_size",
+            takes: Takes::Count,
+            default: "any number up to 64",
+            about: "how many keys a read must have to be checked",
+        },
+        params::FAILS,
+    ],
+    counts: &[
+        Metric::number("writes", "writes that may have taken effect"),
+        Metric::number("reads", "reads that were checked"),
+        Metric::number("groups", "groups of keys that were read more than once"),
+        Metric::number(
+            "other_reads",
+            "reads skipped for a different group size, a repeated key or more than 64 keys",
+        ),
+        Metric::number("early_reads", "reads that saw none of the writes"),
+        Metric::number("late_reads", "reads that saw all of the writes"),
+        Metric::number(
+            "forks",
+            "adjacent sets of observed writes where neither contains the other",
+        ),
+        Metric::number("unexpected", "values read but never written"),
+    ],
+    evidence: &[Evidence::of(&["reads"], 2)],
+    example: Example {
+        history: r#"0-9 A txn - [["w",1,1],["w",2,1]] -> [["w",1,1],["w",2,1]]
+            2-3 B txn - [["r",1,null],["r",2,null]] -> [["r",1,1],["r",2,null]]
+            2-3 C txn - [["r",1,null],["r",2,null]] -> [["r",1,null],["r",2,null]]"#,
+        change: (
+            r#"["r",1,null],["r",2,null]]"#,
+            r#"["r",1,null],["r",2,1]]"#,
+        ),
+    },
+    laws: &[Law::Longer, Law::Timeless],
+    check,
+    violations: None,
+};
 
-impl Checker for LongFork {
-    fn name(&self) -> &'static str {
-        "long-fork"
-    }
-
-    fn promise(&self) -> &'static str {
-        "Of two reads of the same keys, one observes every write the other does: no two readers \
-         see independent writes in opposite orders."
-    }
-
-    fn method(&self) -> &'static str {
-        "Each key is written once. Groups reads of the same keys and sorts their sets of observed \
-         writes by size; each set must contain the previous one. Reading an unwritten value is \
-         also a violation. O(n), and n log n in the number of distinct sets. Source: Jepsen's long \
-         fork test; Sovran et al., Transactional storage for geo-replicated systems (2011)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "group_size",
-                takes: Takes::Count,
-                default: "any number up to 64",
-                about: "how many keys a read must have to be checked",
-            },
-            params::FAILS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "txn", "read", "write",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("writes", "writes that may have taken effect"),
-                Metric::number("reads", "reads that were checked"),
-                Metric::number("groups", "groups of keys that were read more than once"),
-                Metric::number(
-                    "other_reads",
-                    "reads skipped for a different group size, a repeated key or more than 64 keys",
-                ),
-                Metric::number("early_reads", "reads that saw none of the writes"),
-                Metric::number("late_reads", "reads that saw all of the writes"),
-                Metric::number(
-                    "forks",
-                    "adjacent sets of observed writes where neither contains the other",
-                ),
-                Metric::number("unexpected", "values read but never written"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["reads"], 2)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-9 A txn - [["w",1,1],["w",2,1]] -> [["w",1,1],["w",2,1]]
-                2-3 B txn - [["r",1,null],["r",2,null]] -> [["r",1,1],["r",2,null]]
-                2-3 C txn - [["r",1,null],["r",2,null]] -> [["r",1,null],["r",2,null]]"#,
-            change: (
-                r#"["r",1,null],["r",2,null]]"#,
-                r#"["r",1,null],["r",2,1]]"#,
-            ),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Timeless]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let mut found = Analysis::default();
-        let mut mops: Vec<Micro<'_>> = Vec::new();
-        let mut ops = 0u64;
-        let fail_is_certain = params::FAILS.word(&history.header) == "certain";
-        for op in history.ops_of(FUNCTIONS) {
-            if micros(op, &mut mops) {
-                ops += 1;
-                if op.outcome() != Outcome::Fail || !fail_is_certain {
-                    found.add_writes(&mops);
-                }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let mut found = Analysis::default();
+    let mut mops: Vec<Micro<'_>> = Vec::new();
+    let mut ops = 0u64;
+    let fail_is_certain = params::FAILS.word(&history.header) == "certain";
+    for op in history.ops_of(FUNCTIONS) {
+        if micros(op, &mut mops) {
+            ops += 1;
+            if op.outcome() != Outcome::Fail || !fail_is_certain {
+                found.add_writes(&mops);
             }
         }
-        for op in history.ops_of(FUNCTIONS).filter(|op| op.is_ok()) {
-            if micros(op, &mut mops) && mops.iter().all(|micro| micro.kind == MopKind::Read) {
-                found.add_read(history, op, &mut mops);
-            }
-        }
-        let fork = found.fork();
-        let result = if let Some(fork) = &fork {
-            explain_fork(history, fork)
-        } else if let Some(strange) = &found.strange {
-            strange.explain()
-        } else if ops == 0 {
-            Checked::unknown(Reason::NotApplicable(
-                "there are no transactions of reads and writes".to_owned(),
-            ))
-        } else if let Some(key) = &found.rewritten {
-            let why = format!("key {key} is written more than once");
-            Checked::unknown(Reason::NotApplicable(why))
-        } else if found.groups_read_again() == 0 {
-            let why = "no keys were read together more than once";
-            Checked::unknown(Reason::Coverage(why.to_owned()))
-        } else {
-            Checked::valid()
-        };
-        result
-            .count("writes", found.writes)
-            .count("reads", found.reads)
-            .count("groups", found.groups_read_again())
-            .count("other_reads", found.other_reads)
-            .count("early_reads", found.early_reads)
-            .count("late_reads", found.late_reads)
-            .count("forks", found.forks)
-            .count("unexpected", found.unexpected)
     }
+    for op in history.ops_of(FUNCTIONS).filter(|op| op.is_ok()) {
+        if micros(op, &mut mops) && mops.iter().all(|micro| micro.kind == MopKind::Read) {
+            found.add_read(history, op, &mut mops);
+        }
+    }
+    let fork = found.fork();
+    let result = if let Some(fork) = &fork {
+        explain_fork(history, fork)
+    } else if let Some(strange) = &found.strange {
+        strange.explain()
+    } else if ops == 0 {
+        Checked::unknown(Reason::NotApplicable(
+            "there are no transactions of reads and writes".to_owned(),
+        ))
+    } else if let Some(key) = &found.rewritten {
+        let why = format!("key {key} is written more than once");
+        Checked::unknown(Reason::NotApplicable(why))
+    } else if found.groups_read_again() == 0 {
+        let why = "no keys were read together more than once";
+        Checked::unknown(Reason::Coverage(why.to_owned()))
+    } else {
+        Checked::valid()
+    };
+    result
+        .count("writes", found.writes)
+        .count("reads", found.reads)
+        .count("groups", found.groups_read_again())
+        .count("other_reads", found.other_reads)
+        .count("early_reads", found.early_reads)
+        .count("late_reads", found.late_reads)
+        .count("forks", found.forks)
+        .count("unexpected", found.unexpected)
 }
 
 /// One micro-operation, wherever it stood.
@@ -420,10 +389,10 @@ impl UnwrittenRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        LongFork.check(&script::history("txn", text), &Budget::unlimited())
+        LONG_FORK.check(&script::history("txn", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"

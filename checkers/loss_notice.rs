@@ -4,109 +4,81 @@
 //! holder does immediately after it resumes.
 
 use history::{EventRef, History, Kind};
+use verdict::params::{Param, Takes};
 
-use crate::actors;
 use crate::gravity::{InForce, gravest};
-use crate::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::host::{self, Host};
-use crate::params::{Param, Takes};
+use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
+use crate::shared::host::{self, Host};
+use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason, actors,
 };
 
 const BOUND_DEFAULT: u64 = 10_000_000_000;
 
-/// A holder notices in time that it lost its lock.
-pub struct LossNotice;
+pub(crate) static LOSS_NOTICE: Property = Property {
+    name: "loss-notice",
+    aliases: &[],
+    promise: "A holder stops claiming and using a lock within a bound after it expires or is granted to \
+     another client.",
+    method: "A lock is lost when another client, whose acquire was invoked after the holder's grant, \
+     is granted it, or TTL plus drift after the holder's last renewal that may have taken \
+     effect. The holder counts as still using the lock when it invokes a guarded operation \
+     that does not fail or that the resource refuses as stale, when it invokes a renewal that \
+     is refused as not held, or until it reports `lost` on its own. An operation that the \
+     holder itself refuses does not count, nor does waiting for a response. Using it for \
+     longer than the bound is a violation, even if the holder later releases or reacquires \
+     the lock; pauses of the holder and host stalls are subtracted. In schism's own workloads \
+     (the header names a `holder`) the harness decides what is invoked, so only operations \
+     that reached the resource count, and an unanswered one is `unknown`. A `fenced` holder \
+     promises no bound. O(n). Source: Consul issues 18271 and 1843.",
+    declaration: Declaration::reading(Functions::Locks).optional(),
+    params: &[
+        Param {
+            name: "loss_bound_ms",
+            takes: Takes::Ms,
+            default: "`bound_ms`, else the ttl of the lease, else 10 s",
+            about: "time allowed to notice the loss",
+        },
+        Param {
+            name: "bound_ms",
+            takes: Takes::Ms,
+            default: "none",
+            about: "see `loss_bound_ms`",
+        },
+        holds::TTL,
+        holds::RENEWS,
+        Drift::PARAM,
+        CLOCK_ERROR,
+        actors::THREADS,
+        actors::CLIENTS,
+    ],
+    counts: &[
+        Metric::number("grants", "locks granted"),
+        Metric::number("lost", "locks still used after they were lost"),
+        Metric::number("noticed_late", "lost locks used for longer than the bound"),
+        Metric::ms(
+            "noticed_after_max",
+            "longest use of a lost lock, excluding pauses and host stalls",
+        ),
+    ],
+    evidence: &[Evidence::of(&["grants"], 1)],
+    example: Example {
+        history: r#"param loss_bound_ms 1000
+            param drift_ms 0
+            0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
+            2100-2200 A act L null -> null"#,
+        change: ("2100-2200", "2101-2200"),
+    },
+    laws: &[],
+    check,
+    violations: None,
+};
 
-impl Checker for LossNotice {
-    fn name(&self) -> &'static str {
-        "loss-notice"
-    }
-
-    fn promise(&self) -> &'static str {
-        "A holder stops claiming and using a lock within a bound after it expires or is granted to \
-         another client."
-    }
-
-    fn method(&self) -> &'static str {
-        "A lock is lost when another client, whose acquire was invoked after the holder's grant, \
-         is granted it, or TTL plus drift after the holder's last renewal that may have taken \
-         effect. The holder counts as still using the lock when it invokes a guarded operation \
-         that does not fail or that the resource refuses as stale, when it invokes a renewal that \
-         is refused as not held, or until it reports `lost` on its own. An operation that the \
-         holder itself refuses does not count, nor does waiting for a response. Using it for \
-         longer than the bound is a violation, even if the holder later releases or reacquires \
-         the lock; pauses of the holder and host stalls are subtracted. In schism's own workloads \
-         (the header names a `holder`) the harness decides what is invoked, so only operations \
-         that reached the resource count, and an unanswered one is `unknown`. A `fenced` holder \
-         promises no bound. O(n). Source: Consul issues 18271 and 1843."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "loss_bound_ms",
-                takes: Takes::Ms,
-                default: "`bound_ms`, else the ttl of the lease, else 10 s",
-                about: "time allowed to notice the loss",
-            },
-            Param {
-                name: "bound_ms",
-                takes: Takes::Ms,
-                default: "none",
-                about: "see `loss_bound_ms`",
-            },
-            holds::TTL,
-            holds::RENEWS,
-            Drift::PARAM,
-            CLOCK_ERROR,
-            actors::THREADS,
-            actors::CLIENTS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Locks).optional())
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("grants", "locks granted"),
-                Metric::number("lost", "locks still used after they were lost"),
-                Metric::number("noticed_late", "lost locks used for longer than the bound"),
-                Metric::ms(
-                    "noticed_after_max",
-                    "longest use of a lost lock, excluding pauses and host stalls",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["grants"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"param loss_bound_ms 1000
-                param drift_ms 0
-                0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
-                2100-2200 A act L null -> null"#,
-            change: ("2100-2200", "2101-2200"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        host::check(history, |host| check_with(history, host))
-    }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    host::check(history, |host| check_with(history, host))
 }
 
 fn check_with(history: &History, host: &Host) -> Checked {
@@ -294,10 +266,10 @@ fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        LossNotice.check(&script::history("lock", text), &Budget::unlimited())
+        LOSS_NOTICE.check(&script::history("lock", text), &Budget::unlimited())
     }
 
     const LATE: &str = r#"

@@ -7,134 +7,102 @@ use std::collections::hash_map::Entry;
 
 use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
+use verdict::params;
 
-use crate::elements;
-use crate::host;
 use crate::ident::Ident;
-use crate::membership::undisturbed_reads;
-use crate::params::{self, Param};
-use crate::sets::{Removals, Sets, last_of_nodes};
+use crate::shared::membership::undisturbed_reads;
+use crate::shared::property::Property;
+use crate::shared::sets::{Removals, Sets, last_of_nodes};
+use crate::shared::{elements, host};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason, Situation,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Situation,
 };
 
-/// What was acknowledged is there at the end.
-pub struct LostWrites;
+pub(crate) static LOST_WRITES: Property = Property {
+    name: "lost-writes",
+    aliases: &["set"],
+    promise: "Each node's last final read contains every write acknowledged before it began, and no \
+     unwritten value.",
+    method: "Checks only the last `final-read` of each node, which may have been catching up until \
+     then. Sets: every acknowledged `add` must appear in every such read invoked later, unless \
+     it may have been removed, and every element read must come from an invoked `add`. Without \
+     any `final-read`, the set's last `read` is used. A server that is read before its removal must \
+     have what was acknowledged before its first such read. Registers: a `final-read` must return a \
+     write that was not definitely overwritten, that is, no successful write falls entirely \
+     between its completion and the read's invocation. O(n) per node for sets, O(n log n) for \
+     registers. Source: Jepsen's set test; SlateDB issue 352, Vault issue 23013.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "add",
+        "remove",
+        "delete",
+        "write",
+        "cas",
+        "read",
+        "final-read",
+        "contains",
+    ]))
+    .needing(&[Situation::CaughtUp]),
+    params: &[
+        params::INITIAL,
+        params::STARTS_EMPTY,
+        params::NIL_READS,
+        params::FAILS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("acknowledged", "writes that were acknowledged"),
+        Metric::number("final_reads", "successful final reads"),
+        Metric::number(
+            "lost",
+            "acknowledged writes missing from every later final read (for registers, from \
+             any)",
+        ),
+        Metric::number(
+            "lost_on_a_node",
+            "acknowledged set elements missing from only some final reads",
+        ),
+        Metric::number("unexpected", "values read but never written"),
+        Metric::number(
+            "recovered",
+            "elements found whose add was never acknowledged",
+        ),
+        Metric::number(
+            "failed_but_present",
+            "elements found whose add was reported as failed",
+        ),
+        Metric::number("duplicates", "elements found more than once in one read"),
+    ],
+    evidence: &[
+        Evidence::of(&["acknowledged"], 1),
+        Evidence::of(&["final_reads"], 1),
+    ],
+    example: Example {
+        history: "0-1 A add - 1 -> 1
+            2-3 B add - 2 -> 2
+            4-5 C final-read - null -> [1,2] @n1",
+        change: ("[1,2]", "[1]"),
+    },
+    laws: &[Law::LongerButReads],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for LostWrites {
-    fn name(&self) -> &'static str {
-        "lost-writes"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, |history| check_anomalies(history, None))
+}
 
-    fn aliases(&self) -> &'static [&'static str] {
-        &["set"]
-    }
-
-    fn promise(&self) -> &'static str {
-        "Each node's last final read contains every write acknowledged before it began, and no \
-         unwritten value."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks only the last `final-read` of each node, which may have been catching up until \
-         then. Sets: every acknowledged `add` must appear in every such read invoked later, unless \
-         it may have been removed, and every element read must come from an invoked `add`. Without \
-         any `final-read`, the set's last `read` is used. A server that is read before its removal must \
-         have what was acknowledged before its first such read. Registers: a `final-read` must return a \
-         write that was not definitely overwritten, that is, no successful write falls entirely \
-         between its completion and the read's invocation. O(n) per node for sets, O(n log n) for \
-         registers. Source: Jepsen's set test; SlateDB issue 352, Vault issue 23013."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            params::INITIAL,
-            params::STARTS_EMPTY,
-            params::NIL_READS,
-            params::FAILS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&[
-                "add",
-                "remove",
-                "delete",
-                "write",
-                "cas",
-                "read",
-                "final-read",
-                "contains",
-            ]))
-            .needing(&[Situation::CaughtUp]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("acknowledged", "writes that were acknowledged"),
-                Metric::number("final_reads", "successful final reads"),
-                Metric::number(
-                    "lost",
-                    "acknowledged writes missing from every later final read (for registers, from \
-                     any)",
-                ),
-                Metric::number(
-                    "lost_on_a_node",
-                    "acknowledged set elements missing from only some final reads",
-                ),
-                Metric::number("unexpected", "values read but never written"),
-                Metric::number(
-                    "recovered",
-                    "elements found whose add was never acknowledged",
-                ),
-                Metric::number(
-                    "failed_but_present",
-                    "elements found whose add was reported as failed",
-                ),
-                Metric::number("duplicates", "elements found more than once in one read"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const {
-            &[
-                Evidence::of(&["acknowledged"], 1),
-                Evidence::of(&["final_reads"], 1),
-            ]
-        }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A add - 1 -> 1
-                2-3 B add - 2 -> 2
-                4-5 C final-read - null -> [1,2] @n1",
-            change: ("[1,2]", "[1]"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::LongerButReads]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, |history| check(history, None))
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let find = |kind| ties::check(history, budget, |history| check(history, Some(kind)));
-        let kinds = [Anomaly::Lost, Anomaly::Unexpected].into_iter();
-        kinds.filter_map(|kind| find(kind).counterexample).collect()
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    let find = |kind| {
+        ties::check(history, budget, |history| {
+            check_anomalies(history, Some(kind))
+        })
+    };
+    let kinds = [Anomaly::Lost, Anomaly::Unexpected].into_iter();
+    kinds.filter_map(|kind| find(kind).counterexample).collect()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -144,7 +112,7 @@ enum Anomaly {
 }
 
 /// Checks by the order of events, for one kind of anomaly or for both.
-fn check(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let mut found = Findings {
         only,
         ..Findings::default()

@@ -8,174 +8,129 @@
 
 mod consumers;
 mod log;
+mod operations;
 mod replicas;
 mod story;
 
-use history::{History, Op, ValueRef};
+use history::History;
+use verdict::params;
 
-use crate::deliveries::DELIVERY;
-use crate::params::{self, Param, Takes};
+use crate::shared::deliveries::DELIVERY;
+use crate::shared::property::Property;
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason, Situation,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Situation,
 };
 
 use log::Logs;
+use operations::{FUNCTIONS, ISOLATION, parts};
 
-/// The functions that matter.
-const FUNCTIONS: &[&str] = &["send", "poll", "txn", "subscribe", "assign"];
-
-/// What a consumer may see of transactions.
-const ISOLATION: Param = Param {
-    name: "isolation",
-    takes: Takes::Word(&["read-committed", "read-uncommitted"]),
-    default: "read-committed",
-    about: "`read-committed`: messages of failed or open transactions are never delivered; \
-            `read-uncommitted`: they may be",
+pub(crate) static MESSAGE_LOG: Property = Property {
+    name: "message-log",
+    aliases: &["kafka"],
+    promise: "Every acknowledged message has one offset (unless delivery is `at-least-once`) and is \
+     not lost (unless delivery is `at-most-once`); each offset holds one message; a client's \
+     sends stay in order; consumers read each log in order without skipping; only sent \
+     messages are delivered.",
+    method: "Maps offsets to messages from all responses, and tracks each client's position in the \
+     logs it polls. An acknowledged message is lost if it was never consumed but a later one \
+     in its log was; it is `unknown` if an indeterminate poll may have consumed it and no \
+     consumer skipped it. A delivered message whose sends all failed is a violation; one with \
+     no recorded send is `unknown`. Subscribed consumers may be rebalanced between polls, so \
+     they are tracked only within a poll; assigned consumers must resume at their position. \
+     In a run, each server that answers polls must return every log from its first message to \
+     its end marker, and a departing member up to the latest acknowledged message. \
+     Offsets may have gaps. Dependency cycles between transactions are not checked. O(n log \
+     n). Source: Jepsen's Kafka and Redpanda tests.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "send",
+        "poll",
+        "txn",
+        "subscribe",
+        "assign",
+        "crash",
+        "debug-topic-partitions",
+    ]))
+    .needing(&[Situation::CaughtUp]),
+    params: &[DELIVERY, ISOLATION, params::FAILS],
+    counts: &[
+        Metric::number("acknowledged", "messages that were acknowledged"),
+        Metric::number("polled", "messages delivered to consumers"),
+        Metric::number(
+            "lost",
+            "acknowledged messages never delivered, although a later one was",
+        ),
+        Metric::number(
+            "conflicts",
+            "responses that report a different message at a known offset",
+        ),
+        Metric::number("aborted", "messages delivered although their sends failed"),
+        Metric::number("repeated", "messages with more offsets than sends"),
+        Metric::number(
+            "reordered",
+            "messages stored before the same client's previous message",
+        ),
+        Metric::number("skipped", "times a consumer skipped messages"),
+        Metric::number("went_back", "times a consumer's offset did not increase"),
+        Metric::number(
+            "uncommitted",
+            "messages delivered to the transaction that sent them",
+        ),
+        Metric::number(
+            "missing",
+            "missing messages that an indeterminate poll may have consumed",
+        ),
+        Metric::number("unexpected", "delivered messages with no recorded send"),
+    ],
+    evidence: &[
+        Evidence::of(&["acknowledged"], 1),
+        Evidence::of(&["polled"], 1),
+    ],
+    example: Example {
+        history: r#"0-1 A send - [["send","x",7]] -> [["send","x",[0,7]]]
+            2-3 A send - [["send","x",8]] -> [["send","x",[1,8]]]
+            4-5 B poll - [["poll"]] -> [["poll",{"x":[[0,7],[1,8]]}]]"#,
+        change: ("[[0,7],[1,8]]", "[[1,8]]"),
+    },
+    laws: &[Law::Longer],
+    check,
+    violations: Some(violations),
 };
 
-/// A message has one place in its log, and consumers get all of them in order.
-pub struct MessageLog;
-
-impl Checker for MessageLog {
-    fn name(&self) -> &'static str {
-        "message-log"
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let logs = analyze(history);
+    if logs.messages.is_empty() {
+        return Checked::unknown(Reason::NotApplicable(
+            "no messages were sent or polled".to_owned(),
+        ));
     }
+    let found = &logs.found;
+    let result = match found.anomalies().next() {
+        Some(wrong) => Checked::invalid(story::explain(history, &logs, wrong)),
+        None => incomplete_replica(history, &logs).unwrap_or_else(|| passed(history, &logs)),
+    };
+    result
+        .count("acknowledged", found.acknowledged)
+        .count("polled", found.polled)
+        .count("lost", found.lost.count)
+        .count("conflicts", found.conflicts.count)
+        .count("aborted", found.aborted.count)
+        .count("repeated", found.repeated.count)
+        .count("reordered", found.reordered.count)
+        .count("skipped", found.skipped.count)
+        .count("went_back", found.went_back.count)
+        .count("uncommitted", found.uncommitted.count)
+        .count("missing", found.missing)
+        .count("unexpected", found.unexpected)
+}
 
-    fn aliases(&self) -> &'static [&'static str] {
-        &["kafka"]
-    }
-
-    fn promise(&self) -> &'static str {
-        "Every acknowledged message has one offset (unless delivery is `at-least-once`) and is \
-         not lost (unless delivery is `at-most-once`); each offset holds one message; a client's \
-         sends stay in order; consumers read each log in order without skipping; only sent \
-         messages are delivered."
-    }
-
-    fn method(&self) -> &'static str {
-        "Maps offsets to messages from all responses, and tracks each client's position in the \
-         logs it polls. An acknowledged message is lost if it was never consumed but a later one \
-         in its log was; it is `unknown` if an indeterminate poll may have consumed it and no \
-         consumer skipped it. A delivered message whose sends all failed is a violation; one with \
-         no recorded send is `unknown`. Subscribed consumers may be rebalanced between polls, so \
-         they are tracked only within a poll; assigned consumers must resume at their position. \
-         In a run, each server that answers polls must return every log from its first message to \
-         its end marker, and a departing member up to the latest acknowledged message. \
-         Offsets may have gaps. Dependency cycles between transactions are not checked. O(n log \
-         n). Source: Jepsen's Kafka and Redpanda tests."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[DELIVERY, ISOLATION, params::FAILS]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::Named(&[
-                "send",
-                "poll",
-                "txn",
-                "subscribe",
-                "assign",
-                "crash",
-                "debug-topic-partitions",
-            ]))
-            .needing(&[Situation::CaughtUp]),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("acknowledged", "messages that were acknowledged"),
-                Metric::number("polled", "messages delivered to consumers"),
-                Metric::number(
-                    "lost",
-                    "acknowledged messages never delivered, although a later one was",
-                ),
-                Metric::number(
-                    "conflicts",
-                    "responses that report a different message at a known offset",
-                ),
-                Metric::number("aborted", "messages delivered although their sends failed"),
-                Metric::number("repeated", "messages with more offsets than sends"),
-                Metric::number(
-                    "reordered",
-                    "messages stored before the same client's previous message",
-                ),
-                Metric::number("skipped", "times a consumer skipped messages"),
-                Metric::number("went_back", "times a consumer's offset did not increase"),
-                Metric::number(
-                    "uncommitted",
-                    "messages delivered to the transaction that sent them",
-                ),
-                Metric::number(
-                    "missing",
-                    "missing messages that an indeterminate poll may have consumed",
-                ),
-                Metric::number("unexpected", "delivered messages with no recorded send"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const {
-            &[
-                Evidence::of(&["acknowledged"], 1),
-                Evidence::of(&["polled"], 1),
-            ]
-        }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 A send - [["send","x",7]] -> [["send","x",[0,7]]]
-                2-3 A send - [["send","x",8]] -> [["send","x",[1,8]]]
-                4-5 B poll - [["poll"]] -> [["poll",{"x":[[0,7],[1,8]]}]]"#,
-            change: ("[[0,7],[1,8]]", "[[1,8]]"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let logs = analyze(history);
-        if logs.messages.is_empty() {
-            return Checked::unknown(Reason::NotApplicable(
-                "no messages were sent or polled".to_owned(),
-            ));
-        }
-        let found = &logs.found;
-        let result = match found.anomalies().next() {
-            Some(wrong) => Checked::invalid(story::explain(history, &logs, wrong)),
-            None => incomplete_replica(history, &logs).unwrap_or_else(|| passed(history, &logs)),
-        };
-        result
-            .count("acknowledged", found.acknowledged)
-            .count("polled", found.polled)
-            .count("lost", found.lost.count)
-            .count("conflicts", found.conflicts.count)
-            .count("aborted", found.aborted.count)
-            .count("repeated", found.repeated.count)
-            .count("reordered", found.reordered.count)
-            .count("skipped", found.skipped.count)
-            .count("went_back", found.went_back.count)
-            .count("uncommitted", found.uncommitted.count)
-            .count("missing", found.missing)
-            .count("unexpected", found.unexpected)
-    }
-
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        let logs = analyze(history);
-        let (anomalies, replica) = (logs.found.anomalies(), incomplete_replica(history, &logs));
-        anomalies
-            .map(|wrong| story::explain(history, &logs, wrong))
-            .chain(replica.and_then(|checked| checked.counterexample))
-            .collect()
-    }
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let logs = analyze(history);
+    let (anomalies, replica) = (logs.found.anomalies(), incomplete_replica(history, &logs));
+    anomalies
+        .map(|wrong| story::explain(history, &logs, wrong))
+        .chain(replica.and_then(|checked| checked.counterexample))
+        .collect()
 }
 
 /// Only runs replay the logs through each server.
@@ -222,60 +177,6 @@ fn passed(history: &History, logs: &Logs<'_>) -> Checked {
     Checked::valid()
 }
 
-/// One part of an operation.
-enum Part<'h> {
-    Send {
-        log: ValueRef<'h>,
-        value: ValueRef<'h>,
-        offset: Option<u64>,
-    },
-    /// What came, as a map of logs, or null.
-    Poll(ValueRef<'h>),
-}
-
-/// The parts of an operation, as it was answered if it happened.
-fn parts(op: Op<'_>) -> impl Iterator<Item = Part<'_>> {
-    let is_ok = op.is_ok();
-    let value = op.output().unwrap_or(op.input());
-    let items = value.as_list().into_iter().flatten();
-    items.filter_map(move |item| part(item, is_ok))
-}
-
-fn part(item: ValueRef<'_>, is_ok: bool) -> Option<Part<'_>> {
-    let mut words = item.as_list()?;
-    match words.next()?.as_str()? {
-        "send" => {
-            let (log, value) = (words.next()?, words.next()?);
-            let placed = placed(value).filter(|_| is_ok);
-            let (offset, value) = placed.unwrap_or((None, value));
-            Some(Part::Send { log, value, offset })
-        }
-        "poll" => Some(Part::Poll(words.next().unwrap_or(item))),
-        _ => None,
-    }
-}
-
-/// A message with its offset, if that is known.
-fn placed(pair: ValueRef<'_>) -> Option<(Option<u64>, ValueRef<'_>)> {
-    let mut pair = pair.as_list().filter(|pair| pair.len() == 2)?;
-    let offset = pair.next()?;
-    let is_offset = offset.is_null() || offset.as_u64().is_some();
-    Some((offset.as_u64(), pair.next()?)).filter(|_| is_offset)
-}
-
-/// What came by a poll: by log the messages with their offsets.
-fn came<'h>(
-    answer: ValueRef<'h>,
-) -> impl Iterator<Item = (&'h str, impl Iterator<Item = (Option<u64>, ValueRef<'h>)>)> {
-    let logs = answer.as_map().into_iter().flatten();
-    logs.map(|(log, messages)| {
-        (
-            log,
-            messages.as_list().into_iter().flatten().filter_map(placed),
-        )
-    })
-}
-
 /// Whether operations are those of such logs.
 pub(crate) fn speaks_of_logs(history: &History) -> bool {
     history
@@ -288,12 +189,15 @@ mod tests {
     use history::Outcome;
     use serde_json::Value;
 
+    use history::Op;
+
     use super::*;
-    use crate::{Verdict, oracle, script};
+    use crate::shared::oracle;
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
         let history = script::history("log", text);
-        crate::run(&MessageLog, &history, &Budget::unlimited())
+        crate::run(&MESSAGE_LOG, &history, &Budget::unlimited())
     }
 
     const GOOD: &str = r#"
@@ -306,7 +210,7 @@ mod tests {
     #[test]
     fn a_run_must_read_each_log_to_its_end() {
         let mut history = script::history("log", &GOOD.replace(r#"[[3,"c"]]"#, "[]"));
-        let verdict = |history: &History| MessageLog.check(history, &Budget::unlimited()).verdict;
+        let verdict = |history: &History| MESSAGE_LOG.check(history, &Budget::unlimited()).verdict;
         assert_eq!(verdict(&history), Verdict::Valid);
         history.header = history.header.clone().with_end();
         assert!(matches!(verdict(&history), Verdict::Unknown(_)));
@@ -564,6 +468,6 @@ mod tests {
 
     #[test]
     fn all_pairs_of_answers_say_the_same() {
-        oracle::agrees_on(&MessageLog, &[MORE], is_broken);
+        oracle::agrees_on(&MESSAGE_LOG, &[MORE], is_broken);
     }
 }

@@ -10,14 +10,13 @@
 
 use history::{EventRef, History, Kind, Op};
 use rustc_hash::FxHashMap;
+use verdict::params::{Param, Takes};
 
-use crate::constraints::{Before, Constraints};
 use crate::ident::integer;
-use crate::params::{Param, Takes};
+use crate::shared::constraints::{Before, Constraints};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
 const READS: &[&str] = &["read", "final-read"];
 const FUNCTIONS: &[&str] = &["read", "final-read", "inc", "increment"];
@@ -30,91 +29,63 @@ const ORDER: Param = Param {
             are allowed",
 };
 
-/// Counters that only grow, grow in one order for everybody.
-pub struct MonotonicCounters;
+pub(crate) static MONOTONIC_COUNTERS: Property = Property {
+    name: "monotonic-counters",
+    aliases: &[],
+    promise: "Operations have a total order in which no counter decreases, consistent with real time \
+     unless `counter_order` is `any`.",
+    method: "Every map returned by `read` or `inc` is an observation of counter values. Each counter's \
+     values order the operations; the union of these orders and real-time order must be \
+     acyclic. O(n log n). Source: Jepsen's TiDB monotonic test; TiDB issue 48802.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "inc",
+        "increment",
+        "read",
+        "final-read",
+    ])),
+    params: &[ORDER],
+    counts: &[
+        Metric::number("counters", "counters with an observed value"),
+        Metric::number("increments", "successful increments"),
+        Metric::number("reads", "reads that returned a value"),
+    ],
+    evidence: &[Evidence::of(&["reads"], 2)],
+    example: Example {
+        history: r#"0-3 A read - null -> {"x":3,"y":6}
+            0-3 B read - null -> {"x":4,"y":6}
+            0-3 C inc - "y" -> {"y":7}"#,
+        change: (r#"{"x":3,"y":6}"#, r#"{"x":3,"y":7}"#),
+    },
+    laws: &[Law::Longer, Law::Lasting],
+    check,
+    violations: None,
+};
 
-impl Checker for MonotonicCounters {
-    fn name(&self) -> &'static str {
-        "monotonic-counters"
+fn check(history: &History, budget: &Budget) -> Checked {
+    let mut seen = Observations::of(history);
+    let increments = history
+        .ops_of(FUNCTIONS)
+        .filter(|op| !READS.contains(&op.f()));
+    let increments = increments.filter(|op| op.is_ok()).count() as u64;
+    if seen.values.is_empty() {
+        return Checked::unknown(Reason::NotApplicable(
+            "no operation returned a counter value".to_owned(),
+        ));
     }
-
-    fn promise(&self) -> &'static str {
-        "Operations have a total order in which no counter decreases, consistent with real time \
-         unless `counter_order` is `any`."
-    }
-
-    fn method(&self) -> &'static str {
-        "Every map returned by `read` or `inc` is an observation of counter values. Each counter's \
-         values order the operations; the union of these orders and real-time order must be \
-         acyclic. O(n log n). Source: Jepsen's TiDB monotonic test; TiDB issue 48802."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[ORDER]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "inc",
-            "increment",
-            "read",
-            "final-read",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("counters", "counters with an observed value"),
-                Metric::number("increments", "successful increments"),
-                Metric::number("reads", "reads that returned a value"),
-            ]
+    let reads = seen.ops.iter().filter(|op| READS.contains(&op.f())).count() as u64;
+    let constraints = seen.constraints(ORDER.word(&history.header) == "realtime");
+    let result = match constraints.cycle(budget) {
+        Ok(None) => Checked::valid(),
+        Ok(Some(cycle)) => seen.explain(history, &cycle),
+        Err(limit) => {
+            let text = format!("searching {} operations for a cycle", seen.ops.len());
+            Checked::unknown(Reason::exhausted(limit, text))
         }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["reads"], 2)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-3 A read - null -> {"x":3,"y":6}
-                0-3 B read - null -> {"x":4,"y":6}
-                0-3 C inc - "y" -> {"y":7}"#,
-            change: (r#"{"x":3,"y":6}"#, r#"{"x":3,"y":7}"#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let mut seen = Observations::of(history);
-        let increments = history
-            .ops_of(FUNCTIONS)
-            .filter(|op| !READS.contains(&op.f()));
-        let increments = increments.filter(|op| op.is_ok()).count() as u64;
-        if seen.values.is_empty() {
-            return Checked::unknown(Reason::NotApplicable(
-                "no operation returned a counter value".to_owned(),
-            ));
-        }
-        let reads = seen.ops.iter().filter(|op| READS.contains(&op.f())).count() as u64;
-        let constraints = seen.constraints(ORDER.word(&history.header) == "realtime");
-        let result = match constraints.cycle(budget) {
-            Ok(None) => Checked::valid(),
-            Ok(Some(cycle)) => seen.explain(history, &cycle),
-            Err(limit) => {
-                let text = format!("searching {} operations for a cycle", seen.ops.len());
-                Checked::unknown(Reason::exhausted(limit, text))
-            }
-        };
-        result
-            .count("counters", seen.names.len() as u64)
-            .count("increments", increments)
-            .count("reads", reads)
-    }
+    };
+    result
+        .count("counters", seen.names.len() as u64)
+        .count("increments", increments)
+        .count("reads", reads)
 }
 
 /// A value that an operation saw of a counter.
@@ -289,11 +260,12 @@ impl<'h> Observations<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, oracle, script};
+    use crate::shared::oracle;
+    use crate::{Verdict, script};
 
     fn check(text: &str) -> Checked {
         let history = script::history("counters", text);
-        crate::run(&MonotonicCounters, &history, &Budget::unlimited())
+        crate::run(&MONOTONIC_COUNTERS, &history, &Budget::unlimited())
     }
 
     #[test]
@@ -335,7 +307,7 @@ mod tests {
             0-1 C read - null -> {"y":8,"z":0}
             0-1 D inc - "z" -> {"z":1}
             0-1 E inc - "z" -> info timeout"#;
-        oracle::agrees_on(&MonotonicCounters, &[MORE], |history| {
+        oracle::agrees_on(&MONOTONIC_COUNTERS, &[MORE], |history| {
             let ops: Vec<Op<'_>> = history.ops().filter(|op| op.is_ok()).collect();
             let maps: Vec<_> = ops
                 .iter()

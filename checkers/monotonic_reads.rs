@@ -2,83 +2,58 @@
 
 use history::History;
 
-use crate::params::Param;
-use crate::sessions::{self, Guarantee};
-use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Situation,
+use crate::shared::property::Property;
+use crate::shared::sessions::{self, Guarantee};
+use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+
+pub(crate) static MONOTONIC_READS: Property = Property {
+    name: "monotonic-reads",
+    aliases: &[],
+    promise: "Once a session has read a value of a key, it never reads an earlier one in that key's \
+     write order.",
+    method: "Checks each key independently. A uniquely written value identifies the write that a read \
+     observed. Successive reads in a session order the distinct writes they observed. The \
+     guarantee holds if and only if these edges and the known write order (`write_order`) form \
+     no cycle: O(n), or O(n log n) if `write_order` is `realtime`. Reading an unwritten value \
+     is a violation. Reads of values written twice are skipped, and the verdict is `unknown` \
+     unless another violation is found. Source: Terry et al., Session Guarantees for Weakly \
+     Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in Non-Transactional \
+     Distributed Storage Systems (2016).",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: sessions::PARAMS_WITH_ORDER,
+    counts: sessions::COUNTS,
+    evidence: sessions::EVIDENCE,
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            2-3 A write x 2 -> 2
+            4-5 B read x null -> 1
+            6-7 B read x null -> 2",
+        change: ("4-5", "8-9"),
+    },
+    laws: &[Law::Longer, Law::ByKey],
+    check,
+    violations: Some(violations),
 };
 
-/// A session never reads an older value of a key than it has read.
-pub struct MonotonicReads;
+fn check(history: &History, budget: &Budget) -> Checked {
+    sessions::check(history, budget, Guarantee::MonotonicReads)
+}
 
-impl Checker for MonotonicReads {
-    fn name(&self) -> &'static str {
-        "monotonic-reads"
-    }
-
-    fn promise(&self) -> &'static str {
-        "Once a session has read a value of a key, it never reads an earlier one in that key's \
-         write order."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks each key independently. A uniquely written value identifies the write that a read \
-         observed. Successive reads in a session order the distinct writes they observed. The \
-         guarantee holds if and only if these edges and the known write order (`write_order`) form \
-         no cycle: O(n), or O(n log n) if `write_order` is `realtime`. Reading an unwritten value \
-         is a violation. Reads of values written twice are skipped, and the verdict is `unknown` \
-         unless another violation is found. Source: Terry et al., Session Guarantees for Weakly \
-         Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in Non-Transactional \
-         Distributed Storage Systems (2016)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        sessions::PARAMS_WITH_ORDER
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        sessions::COUNTS
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        sessions::EVIDENCE
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                2-3 A write x 2 -> 2
-                4-5 B read x null -> 1
-                6-7 B read x null -> 2",
-            change: ("4-5", "8-9"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        sessions::check(history, budget, Guarantee::MonotonicReads)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(
+        &MONOTONIC_READS,
+        history,
+        budget,
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        MonotonicReads.check(&script::history("register", text), &Budget::unlimited())
+        MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
     const TWIN: &str = r#"

@@ -2,84 +2,59 @@
 
 use history::History;
 
-use crate::params::Param;
-use crate::registers;
-use crate::sessions::{self, Guarantee};
-use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Situation,
+use crate::shared::property::Property;
+use crate::shared::registers;
+use crate::shared::sessions::{self, Guarantee};
+use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+
+pub(crate) static MONOTONIC_WRITES: Property = Property {
+    name: "monotonic-writes",
+    aliases: &[],
+    promise: "A session's writes to a key take effect in session order: no session reads a later one \
+     and then an earlier one.",
+    method: "Checks each key independently. An acknowledged write precedes its session's later writes. \
+     Successive reads in a session order the writes they observed. The guarantee holds if and \
+     only if these edges form no cycle: O(n). A cycle among the reads alone violates \
+     `monotonic-reads` and makes this verdict `unknown` for that key. Reading an unwritten \
+     value is a violation. Reads of values written twice are skipped, and the verdict is \
+     `unknown` unless another violation is found. Source: Terry et al., Session Guarantees for \
+     Weakly Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in \
+     Non-Transactional Distributed Storage Systems (2016).",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: registers::PARAMS,
+    counts: sessions::COUNTS,
+    evidence: sessions::EVIDENCE,
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            2-3 A write x 2 -> 2
+            4-5 B read x null -> 1
+            6-7 B read x null -> 2",
+        change: ("6-7", "2-3"),
+    },
+    laws: &[Law::ByKey],
+    check,
+    violations: Some(violations),
 };
 
-/// All sessions see the writes of one session in its order.
-pub struct MonotonicWrites;
+fn check(history: &History, budget: &Budget) -> Checked {
+    sessions::check(history, budget, Guarantee::MonotonicWrites)
+}
 
-impl Checker for MonotonicWrites {
-    fn name(&self) -> &'static str {
-        "monotonic-writes"
-    }
-
-    fn promise(&self) -> &'static str {
-        "A session's writes to a key take effect in session order: no session reads a later one \
-         and then an earlier one."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks each key independently. An acknowledged write precedes its session's later writes. \
-         Successive reads in a session order the writes they observed. The guarantee holds if and \
-         only if these edges form no cycle: O(n). A cycle among the reads alone violates \
-         `monotonic-reads` and makes this verdict `unknown` for that key. Reading an unwritten \
-         value is a violation. Reads of values written twice are skipped, and the verdict is \
-         `unknown` unless another violation is found. Source: Terry et al., Session Guarantees for \
-         Weakly Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in \
-         Non-Transactional Distributed Storage Systems (2016)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        registers::PARAMS
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        sessions::COUNTS
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        sessions::EVIDENCE
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                2-3 A write x 2 -> 2
-                4-5 B read x null -> 1
-                6-7 B read x null -> 2",
-            change: ("6-7", "2-3"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::ByKey]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        sessions::check(history, budget, Guarantee::MonotonicWrites)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(
+        &MONOTONIC_WRITES,
+        history,
+        budget,
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        MonotonicWrites.check(&script::history("register", text), &Budget::unlimited())
+        MONOTONIC_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
     const TWIN: &str = r#"

@@ -9,111 +9,82 @@ use std::cmp::Reverse;
 use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 
-use crate::actors;
 use crate::gravity::{Gravity, InForce};
-use crate::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::intervals::{Furthest, Interval, clashes, overlap};
-use crate::params::Param;
+use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
+use crate::shared::intervals::{Furthest, Interval, clashes, overlap};
+use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Reason, Situation,
+    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Situation, actors,
 };
 
-/// A lock has one holder at a time.
-pub struct MutualExclusion;
+pub(crate) static MUTUAL_EXCLUSION: Property = Property {
+    name: "mutual-exclusion",
+    aliases: &[],
+    promise: "No two processes definitely hold a lock at once, and none acts under a lock that another \
+     definitely holds.",
+    method: "A definite hold lasts from the completion of the acquire until a release is invoked, the \
+     holder learns of the loss, or TTL minus drift after the last acknowledged renewal (or \
+     acquire) was invoked. If an acquire waited over TTL plus drift, its lease starts no \
+     earlier than the end of other processes' definite holds that it cannot have preceded. \
+     Definite holds of one lock by different processes must not overlap by more than the clock \
+     error, and no `act` may fall entirely within another process's definite hold. An \
+     indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
+     invocation. If drift consumes every lease, or it depends on when exactly an observed hold \
+     ended, the verdict is `unknown`. Sort and sweep: O(n \
+     log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
+     Gray and Cheriton, Leases (1989).",
+    declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
+    params: &[
+        holds::TTL,
+        Drift::PARAM,
+        CLOCK_ERROR,
+        actors::THREADS,
+        actors::CLIENTS,
+    ],
+    counts: &[
+        Metric::number("grants", "locks granted"),
+        Metric::number("acts", "successful `act` operations"),
+        Metric::ms(
+            "two_holders",
+            "time during which a lock had two definite holders",
+        ),
+        Metric::number("two_holders_episodes", "periods with two definite holders"),
+        Metric::number(
+            "acts_in_anothers_hold",
+            "`act` operations during another process's definite hold",
+        ),
+        Metric::number(
+            "releases_not_owned",
+            "releases acknowledged to a process that held nothing",
+        ),
+    ],
+    evidence: &[Evidence::of(&["grants"], 1)],
+    example: Example {
+        history: r#"0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
+            1000-1100 B acquire L {"ttl_ms":1000} -> {"token":2}"#,
+        change: ("1000-1100", "500-600"),
+    },
+    laws: &[Law::LongerButAnswersToHolders, Law::ByKey],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for MutualExclusion {
-    fn name(&self) -> &'static str {
-        "mutual-exclusion"
-    }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    check_for(history, |_| true)
+}
 
-    fn promise(&self) -> &'static str {
-        "No two processes definitely hold a lock at once, and none acts under a lock that another \
-         definitely holds."
-    }
-
-    fn method(&self) -> &'static str {
-        "A definite hold lasts from the completion of the acquire until a release is invoked, the \
-         holder learns of the loss, or TTL minus drift after the last acknowledged renewal (or \
-         acquire) was invoked. If an acquire waited over TTL plus drift, its lease starts no \
-         earlier than the end of other processes' definite holds that it cannot have preceded. \
-         Definite holds of one lock by different processes must not overlap by more than the clock \
-         error, and no `act` may fall entirely within another process's definite hold. An \
-         indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
-         invocation. If drift consumes every lease, or it depends on when exactly an observed hold \
-         ended, the verdict is `unknown`. Sort and sweep: O(n \
-         log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
-         Gray and Cheriton, Leases (1989)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            holds::TTL,
-            Drift::PARAM,
-            CLOCK_ERROR,
-            actors::THREADS,
-            actors::CLIENTS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Locks).needing(&[Situation::Contention]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("grants", "locks granted"),
-                Metric::number("acts", "successful `act` operations"),
-                Metric::ms(
-                    "two_holders",
-                    "time during which a lock had two definite holders",
-                ),
-                Metric::number("two_holders_episodes", "periods with two definite holders"),
-                Metric::number(
-                    "acts_in_anothers_hold",
-                    "`act` operations during another process's definite hold",
-                ),
-                Metric::number(
-                    "releases_not_owned",
-                    "releases acknowledged to a process that held nothing",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["grants"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-100 A acquire L {"ttl_ms":1000} -> {"token":1}
-                1000-1100 B acquire L {"ttl_ms":1000} -> {"token":2}"#,
-            change: ("1000-1100", "500-600"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::LongerButAnswersToHolders, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        check_for(history, |_| true)
-    }
-
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        let kinds = [
-            check_for(history, |found| matches!(found, Violation::Holds(..))),
-            check_for(history, |found| matches!(found, Violation::Act(..))),
-        ];
-        kinds
-            .into_iter()
-            .filter_map(|checked| checked.counterexample)
-            .collect()
-    }
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let kinds = [
+        check_for(history, |found| matches!(found, Violation::Holds(..))),
+        check_for(history, |found| matches!(found, Violation::Act(..))),
+    ];
+    kinds
+        .into_iter()
+        .filter_map(|checked| checked.counterexample)
+        .collect()
 }
 
 /// Checks a history, and reports the gravest of the wanted violations.
@@ -416,10 +387,10 @@ fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        MutualExclusion.check(&script::history("lock", text), &Budget::unlimited())
+        MUTUAL_EXCLUSION.check(&script::history("lock", text), &Budget::unlimited())
     }
 
     #[test]
@@ -571,7 +542,7 @@ mod tests {
         let text =
             "0-1 A acquire L null -> null\n2-3 B acquire L null -> null\n4-5 A act L null -> null";
         let found =
-            MutualExclusion.violations(&script::history("lock", text), &Budget::unlimited());
+            MUTUAL_EXCLUSION.violations(&script::history("lock", text), &Budget::unlimited());
         assert_eq!(found.len(), 2);
         assert!(found[0].summary.starts_with("Two holders"));
         assert!(found[1].summary.starts_with("A acted"));

@@ -4,98 +4,68 @@
 //! delivery order.
 
 use history::{History, Kind, NONE};
+use verdict::params;
 
-use crate::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
-use crate::elements::{self, Elements};
-use crate::params::{self, Param};
+use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::shared::elements::{self, Elements};
+use crate::shared::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
 };
 
-/// What comes out of a queue was put in before.
-pub struct Queue;
+pub(crate) static QUEUE: Property = Property {
+    name: "queue",
+    aliases: &[],
+    promise: "No element is delivered before its enqueue is invoked or, unless delivery is \
+     `at-least-once`, more often than it was enqueued.",
+    method: "One pass over the history. Each element returned by `dequeue` or `drain` must have more \
+     `enqueue` invocations so far than earlier deliveries, or at least one if delivery is \
+     `at-least-once`. Indeterminate enqueues count; failed ones count only if `fails` is \
+     `uncertain`. A `dequeue` of null means the queue was empty. O(n). Source: Jepsen's \
+     `queue` checker with its unordered queue model.",
+    declaration: Declaration::reading(Functions::Named(crate::shared::deliveries::FUNCTIONS)),
+    params: &[
+        DELIVERY,
+        params::STARTS_EMPTY,
+        params::FAILS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("enqueues", "enqueues that may have taken effect"),
+        Metric::number("delivered", "elements delivered"),
+        Metric::number(
+            "unexpected",
+            "elements delivered without an earlier enqueue",
+        ),
+        Metric::number(
+            "repeated",
+            "elements delivered more often than enqueued so far",
+        ),
+    ],
+    evidence: &[Evidence::of(&["delivered"], 1)],
+    example: Example {
+        history: "0-1 A enqueue - 1 -> 1
+            2-3 B dequeue - null -> 1",
+        change: ("null -> 1", "null -> 2"),
+    },
+    laws: &[Law::Longer, Law::ByKey, Law::Lasting],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for Queue {
-    fn name(&self) -> &'static str {
-        "queue"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, |history| check_anomalies(history, None))
+}
 
-    fn promise(&self) -> &'static str {
-        "No element is delivered before its enqueue is invoked or, unless delivery is \
-         `at-least-once`, more often than it was enqueued."
-    }
-
-    fn method(&self) -> &'static str {
-        "One pass over the history. Each element returned by `dequeue` or `drain` must have more \
-         `enqueue` invocations so far than earlier deliveries, or at least one if delivery is \
-         `at-least-once`. Indeterminate enqueues count; failed ones count only if `fails` is \
-         `uncertain`. A `dequeue` of null means the queue was empty. O(n). Source: Jepsen's \
-         `queue` checker with its unordered queue model."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            DELIVERY,
-            params::STARTS_EMPTY,
-            params::FAILS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(
-            crate::deliveries::FUNCTIONS,
-        )))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("enqueues", "enqueues that may have taken effect"),
-                Metric::number("delivered", "elements delivered"),
-                Metric::number(
-                    "unexpected",
-                    "elements delivered without an earlier enqueue",
-                ),
-                Metric::number(
-                    "repeated",
-                    "elements delivered more often than enqueued so far",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["delivered"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A enqueue - 1 -> 1
-                2-3 B dequeue - null -> 1",
-            change: ("null -> 1", "null -> 2"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, |history| check(history, None))
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        deliveries::each_kind(history, budget, check)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    deliveries::each_kind(history, budget, check_anomalies)
 }
 
 /// Checks by the order of events, for one kind of anomaly or for all.
-fn check(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let promised = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
     let mut inside: Vec<(u32, u32)> = Vec::new();
@@ -209,10 +179,10 @@ fn times(number: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        Queue.check(&script::history("queue", text), &Budget::unlimited())
+        QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"

@@ -2,82 +2,57 @@
 
 use history::History;
 
-use crate::params::Param;
-use crate::sessions::{self, Guarantee};
-use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Situation,
+use crate::shared::property::Property;
+use crate::shared::sessions::{self, Guarantee};
+use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+
+pub(crate) static READ_YOUR_WRITES: Property = Property {
+    name: "read-your-writes",
+    aliases: &[],
+    promise: "After writing a key, a session reads that value or a later one in the key's write order.",
+    method: "Checks each key independently. A uniquely written value identifies the write that a read \
+     observed. A session's acknowledged write precedes any other write that its later reads \
+     observe. The guarantee holds if and only if these edges and the known write order \
+     (`write_order`) form no cycle: O(n); O(n log n) if `write_order` is `realtime`, and \
+     quadratic in a session's operations on one key if it is `any`. Reading an unwritten value \
+     is a violation. Reads of values written twice are skipped, and the verdict is `unknown` \
+     unless another violation is found. Source: Terry et al., Session Guarantees for Weakly \
+     Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in Non-Transactional \
+     Distributed Storage Systems (2016).",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: sessions::PARAMS_WITH_ORDER,
+    counts: sessions::COUNTS,
+    evidence: sessions::EVIDENCE,
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            2-3 A write x 2 -> 2
+            4-5 A read x null -> 2",
+        change: ("null -> 2", "null -> 1"),
+    },
+    laws: &[Law::Longer, Law::ByKey],
+    check,
+    violations: Some(violations),
 };
 
-/// A session that wrote a key never reads an older value of it.
-pub struct ReadYourWrites;
+fn check(history: &History, budget: &Budget) -> Checked {
+    sessions::check(history, budget, Guarantee::ReadYourWrites)
+}
 
-impl Checker for ReadYourWrites {
-    fn name(&self) -> &'static str {
-        "read-your-writes"
-    }
-
-    fn promise(&self) -> &'static str {
-        "After writing a key, a session reads that value or a later one in the key's write order."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks each key independently. A uniquely written value identifies the write that a read \
-         observed. A session's acknowledged write precedes any other write that its later reads \
-         observe. The guarantee holds if and only if these edges and the known write order \
-         (`write_order`) form no cycle: O(n); O(n log n) if `write_order` is `realtime`, and \
-         quadratic in a session's operations on one key if it is `any`. Reading an unwritten value \
-         is a violation. Reads of values written twice are skipped, and the verdict is `unknown` \
-         unless another violation is found. Source: Terry et al., Session Guarantees for Weakly \
-         Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in Non-Transactional \
-         Distributed Storage Systems (2016)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        sessions::PARAMS_WITH_ORDER
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        sessions::COUNTS
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        sessions::EVIDENCE
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                2-3 A write x 2 -> 2
-                4-5 A read x null -> 2",
-            change: ("null -> 2", "null -> 1"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        sessions::check(history, budget, Guarantee::ReadYourWrites)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(
+        &READ_YOUR_WRITES,
+        history,
+        budget,
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        ReadYourWrites.check(&script::history("register", text), &Budget::unlimited())
+        READ_YOUR_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
     const TWIN: &str = r#"

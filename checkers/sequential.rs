@@ -6,20 +6,19 @@
 mod search;
 
 use history::History;
+use verdict::params::{Param, Takes};
 
-use crate::causality::{self, Level, Sessions};
 use crate::linearizable::Linearizable;
-use crate::params::{Param, Takes};
-use crate::registers::{self, Registers};
+use crate::shared::causality::{self, Level, Sessions};
+use crate::shared::property::Property;
+use crate::shared::registers::{self, Registers};
+use crate::shared::sessions;
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Functions,
-    Law, Metric, Reason, Situation, Verdict, sessions,
+    Metric, Reason, Situation, Verdict,
 };
-
-/// Some order explains every answer and keeps that of each session.
-pub struct Sequential;
 
 const SCOPE: Param = Param {
     name: "scope",
@@ -38,127 +37,95 @@ const WINDOW_FIRST: usize = 8;
 /// A longer part than this is not made smaller.
 const SMALL: usize = 256;
 
-impl Checker for Sequential {
-    fn name(&self) -> &'static str {
-        "sequential"
-    }
+pub(crate) static SEQUENTIAL: Property = Property {
+    name: "sequential",
+    aliases: &["sequential-consistency"],
+    promise: "Operations have a total order, consistent with session order, in which every read \
+     returns the latest write to its key. Real time is ignored. If `scope` is `key`, each key \
+     has its own order.",
+    method: "A linearizable history is sequentially consistent, so register workloads without a \
+     `model` are first checked for linearizability, for up to 4 million steps (near-linear \
+     with distinct writes). Reading an unwritten value is a violation. If the history is not \
+     shown to be linearizable, reads of values written twice are skipped, and the verdict is \
+     `unknown` unless another violation is found. A violation of causal convergence (see \
+     `causal`) is also one here: O(n s) for s sessions. If there is none, the checker searches \
+     for an order. Reads of the current value go first; a write waits for all reads of the \
+     value it overwrites; a write whose readers can all follow immediately is chosen greedily. \
+     Other choices are explored depth-first, memoizing failed states by 128-bit hash. One key \
+     without cas needs no backtracking; across keys the problem is NP-complete (Gibbons and \
+     Korach, Testing Shared Memories, 1997), and exceeding the budget is `unknown`. A \
+     successful cas reads and writes atomically; an indeterminate cas is treated as an \
+     unconditional write that may have taken effect. Source: Lamport, How to Make a \
+     Multiprocessor Computer That Correctly Executes Multiprocess Programs (1979).",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: &[
+        SCOPE,
+        registers::SESSIONS,
+        verdict::params::INITIAL,
+        verdict::params::STARTS_EMPTY,
+        verdict::params::READS,
+        verdict::params::NIL_READS,
+        verdict::params::FAILS,
+        crate::actors::THREADS,
+    ],
+    counts: &[
+        Metric::number("keys", "registers read or written"),
+        Metric::number("sessions", "sessions that read or wrote"),
+        Metric::number("reads", "reads checked"),
+        Metric::number("values_read", "reads that returned a written value"),
+        Metric::number("writes", "successful writes"),
+        Metric::number("unanswered", "writes whose outcome is unknown"),
+        Metric::number(
+            "seen_of_others",
+            "reads that saw a write of another session",
+        ),
+        Metric::number(
+            "by_linearizability",
+            "1 if the history was shown to be linearizable",
+        ),
+        Metric::number("choices", "branches explored by the search"),
+    ],
+    evidence: &[Evidence::of(&["values_read"], 1)],
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            0-1 B write y 2 -> 2
+            2-3 A read y null -> null
+            2-3 B read x null -> 1",
+        change: ("x null -> 1", "x null -> null"),
+    },
+    laws: &[],
+    check,
+    violations: Some(violations),
+};
 
-    fn aliases(&self) -> &'static [&'static str] {
-        &["sequential-consistency"]
-    }
-
-    fn promise(&self) -> &'static str {
-        "Operations have a total order, consistent with session order, in which every read \
-         returns the latest write to its key. Real time is ignored. If `scope` is `key`, each key \
-         has its own order."
-    }
-
-    fn method(&self) -> &'static str {
-        "A linearizable history is sequentially consistent, so register workloads without a \
-         `model` are first checked for linearizability, for up to 4 million steps (near-linear \
-         with distinct writes). Reading an unwritten value is a violation. If the history is not \
-         shown to be linearizable, reads of values written twice are skipped, and the verdict is \
-         `unknown` unless another violation is found. A violation of causal convergence (see \
-         `causal`) is also one here: O(n s) for s sessions. If there is none, the checker searches \
-         for an order. Reads of the current value go first; a write waits for all reads of the \
-         value it overwrites; a write whose readers can all follow immediately is chosen greedily. \
-         Other choices are explored depth-first, memoizing failed states by 128-bit hash. One key \
-         without cas needs no backtracking; across keys the problem is NP-complete (Gibbons and \
-         Korach, Testing Shared Memories, 1997), and exceeding the budget is `unknown`. A \
-         successful cas reads and writes atomically; an indeterminate cas is treated as an \
-         unconditional write that may have taken effect. Source: Lamport, How to Make a \
-         Multiprocessor Computer That Correctly Executes Multiprocess Programs (1979)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            SCOPE,
-            registers::SESSIONS,
-            crate::params::INITIAL,
-            crate::params::STARTS_EMPTY,
-            crate::params::READS,
-            crate::params::NIL_READS,
-            crate::params::FAILS,
-            crate::actors::THREADS,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("keys", "registers read or written"),
-                Metric::number("sessions", "sessions that read or wrote"),
-                Metric::number("reads", "reads checked"),
-                Metric::number("values_read", "reads that returned a written value"),
-                Metric::number("writes", "successful writes"),
-                Metric::number("unanswered", "writes whose outcome is unknown"),
-                Metric::number(
-                    "seen_of_others",
-                    "reads that saw a write of another session",
-                ),
-                Metric::number(
-                    "by_linearizability",
-                    "1 if the history was shown to be linearizable",
-                ),
-                Metric::number("choices", "branches explored by the search"),
-            ]
+fn check(history: &History, budget: &Budget) -> Checked {
+    let registers = match Registers::of(history, budget) {
+        Ok(registers) => registers,
+        Err(limit) => {
+            return Checked::unknown(Reason::exhausted(limit, "reading the history".to_owned()));
         }
-    }
+    };
+    let mut choices = 0;
+    let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
+    let result = if let Some(read) = &registers.unwritten {
+        sessions::unwritten(history, &registers, read)
+    } else if registers.is_empty() {
+        return Checked::unknown(Reason::NotApplicable(
+            "no register was read or written".to_owned(),
+        ));
+    } else if is_linearizable {
+        Checked::valid()
+    } else {
+        check_registers(history, &registers, budget, &mut choices)
+    };
+    registers
+        .count(result)
+        .count("by_linearizability", u64::from(is_linearizable))
+        .count("choices", choices)
+}
 
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["values_read"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                0-1 B write y 2 -> 2
-                2-3 A read y null -> null
-                2-3 B read x null -> 1",
-            change: ("x null -> 1", "x null -> null"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let registers = match Registers::of(history, budget) {
-            Ok(registers) => registers,
-            Err(limit) => {
-                return Checked::unknown(Reason::exhausted(
-                    limit,
-                    "reading the history".to_owned(),
-                ));
-            }
-        };
-        let mut choices = 0;
-        let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
-        let result = if let Some(read) = &registers.unwritten {
-            sessions::unwritten(history, &registers, read)
-        } else if registers.is_empty() {
-            return Checked::unknown(Reason::NotApplicable(
-                "no register was read or written".to_owned(),
-            ));
-        } else if is_linearizable {
-            Checked::valid()
-        } else {
-            check(history, &registers, budget, &mut choices)
-        };
-        registers
-            .count(result)
-            .count("by_linearizability", u64::from(is_linearizable))
-            .count("choices", choices)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(&SEQUENTIAL, history, budget))
 }
 
 /// Whether it can be shown at little cost that there is an order even in real time, where it is
@@ -209,7 +176,12 @@ fn decide(
     })
 }
 
-fn check(history: &History, registers: &Registers, budget: &Budget, choices: &mut u64) -> Checked {
+fn check_registers(
+    history: &History,
+    registers: &Registers,
+    budget: &Budget,
+    choices: &mut u64,
+) -> Checked {
     let by_key = SCOPE.word(&history.header) == "key";
     let parts: Vec<Registers> = if by_key {
         let places = registers.by_key();
@@ -344,7 +316,7 @@ mod tests {
     use crate::script;
 
     fn check(text: &str) -> Checked {
-        Sequential.check(&script::history("register", text), &Budget::unlimited())
+        SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
     /// Each of two sessions writes and then does not see the write of the other.
@@ -406,7 +378,7 @@ mod tests {
     #[test]
     fn another_model_proves_nothing() {
         for workload in ["mutex", "lock", "set", "register"] {
-            let found = Sequential.check(&script::history(workload, MUTANT), &Budget::unlimited());
+            let found = SEQUENTIAL.check(&script::history(workload, MUTANT), &Budget::unlimited());
             assert_eq!(found.verdict, Verdict::Invalid, "{workload}");
         }
     }
@@ -414,7 +386,7 @@ mod tests {
     #[test]
     fn what_is_too_much_is_unknown() {
         let history = script::history("register", MUTANT);
-        let found = Sequential.check(&history, &Budget::new(4_100, Budget::DEFAULT_BYTES));
+        let found = SEQUENTIAL.check(&history, &Budget::new(4_100, Budget::DEFAULT_BYTES));
         assert!(
             matches!(found.verdict, Verdict::Unknown(Reason::Budget(_))),
             "{found:?}"

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::params::{self, Param, Takes};
 
-use crate::elements::at;
-use crate::params::{self, Param, Takes};
-use crate::sets::{Removals, Sets, last_of_nodes};
+use crate::shared::elements::at;
+use crate::shared::property::Property;
+use crate::shared::sets::{Removals, Sets, last_of_nodes};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Reason,
+    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason,
 };
 
 const READS: &[&str] = &["read", "final-read"];
@@ -27,122 +28,91 @@ const STALE_READS: Param = Param {
     about: "whether a read may omit an element that is read later",
 };
 
-/// What was once in a set stays in it.
-pub struct SetFull;
+pub(crate) static SET_FULL: Property = Property {
+    name: "set-full",
+    aliases: &[],
+    promise: "An element, once acknowledged or read, never disappears permanently (or temporarily, if \
+     `stale_reads` is `violation`), and every node's final read has all acknowledged elements. \
+     No read has a duplicate or an element that no client tried to add.",
+    method: "An element is known once its add is acknowledged or a read returns it. It is lost if a \
+     later read omits it and every read containing it completed before that read began; stale \
+     if a later read omits it but it is not lost; stable if it was read and is not lost; never \
+     read if no read invoked after it became known completed. For the last `final-read` of \
+     each node (or process, if no node is named), missing acknowledged elements are classified \
+     in acknowledgement order: before all elements present (prefix), after them (postfix; all, \
+     if none is present) or between them (middle). Histories with removals are not checked. \
+     O(n) in the size of the reads, O(n log n) per node. Source: Jepsen's `set-full` checker; \
+     its NATS JetStream test for prefix, middle and postfix.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "add",
+        "remove",
+        "delete",
+        "read",
+        "final-read",
+    ])),
+    params: &[
+        STALE_READS,
+        params::STARTS_EMPTY,
+        params::FAILS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("acknowledged", "elements whose add was acknowledged"),
+        Metric::number("reads", "successful reads"),
+        Metric::number("stable", "elements that were read and not lost"),
+        Metric::number("stale", "stable elements that a read omitted"),
+        Metric::number("lost", "elements that disappeared"),
+        Metric::number(
+            "lost_on_a_node",
+            "elements missing from a final read, but present in a concurrent or later read",
+        ),
+        Metric::number(
+            "never_read",
+            "acknowledged elements with no subsequent read",
+        ),
+        Metric::number(
+            "recovered",
+            "elements read whose add was never acknowledged",
+        ),
+        Metric::number("duplicated", "elements found more than once in one read"),
+        Metric::number("unexpected", "elements read that had not been added"),
+        Metric::ms(
+            "stale_for_max",
+            "longest time from a stale element becoming known to the invocation of a read \
+             that omits it",
+        ),
+        Metric::number("lost_prefix", "missing elements older than all present").each("node"),
+        Metric::number("lost_middle", "missing elements between those present").each("node"),
+        Metric::number("lost_postfix", "missing elements newer than all present").each("node"),
+    ],
+    evidence: &[Evidence::of(&["stable"], 1)],
+    example: Example {
+        history: "0-1 A add - 1 -> 1
+            2-3 B read - null -> [1]
+            4-5 B read - null -> [1]
+            6-7 A add - 2 -> 2",
+        change: ("5 B read - null -> [1]", "5 B read - null -> []"),
+    },
+    laws: &[Law::LongerButReads, Law::ByKey],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for SetFull {
-    fn name(&self) -> &'static str {
-        "set-full"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, check_sets)
+}
 
-    fn promise(&self) -> &'static str {
-        "An element, once acknowledged or read, never disappears permanently (or temporarily, if \
-         `stale_reads` is `violation`), and every node's final read has all acknowledged elements. \
-         No read has a duplicate or an element that no client tried to add."
-    }
-
-    fn method(&self) -> &'static str {
-        "An element is known once its add is acknowledged or a read returns it. It is lost if a \
-         later read omits it and every read containing it completed before that read began; stale \
-         if a later read omits it but it is not lost; stable if it was read and is not lost; never \
-         read if no read invoked after it became known completed. For the last `final-read` of \
-         each node (or process, if no node is named), missing acknowledged elements are classified \
-         in acknowledgement order: before all elements present (prefix), after them (postfix; all, \
-         if none is present) or between them (middle). Histories with removals are not checked. \
-         O(n) in the size of the reads, O(n log n) per node. Source: Jepsen's `set-full` checker; \
-         its NATS JetStream test for prefix, middle and postfix."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            STALE_READS,
-            params::STARTS_EMPTY,
-            params::FAILS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "add",
-            "remove",
-            "delete",
-            "read",
-            "final-read",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("acknowledged", "elements whose add was acknowledged"),
-                Metric::number("reads", "successful reads"),
-                Metric::number("stable", "elements that were read and not lost"),
-                Metric::number("stale", "stable elements that a read omitted"),
-                Metric::number("lost", "elements that disappeared"),
-                Metric::number(
-                    "lost_on_a_node",
-                    "elements missing from a final read, but present in a concurrent or later read",
-                ),
-                Metric::number(
-                    "never_read",
-                    "acknowledged elements with no subsequent read",
-                ),
-                Metric::number(
-                    "recovered",
-                    "elements read whose add was never acknowledged",
-                ),
-                Metric::number("duplicated", "elements found more than once in one read"),
-                Metric::number("unexpected", "elements read that had not been added"),
-                Metric::ms(
-                    "stale_for_max",
-                    "longest time from a stale element becoming known to the invocation of a read \
-                     that omits it",
-                ),
-                Metric::number("lost_prefix", "missing elements older than all present")
-                    .each("node"),
-                Metric::number("lost_middle", "missing elements between those present")
-                    .each("node"),
-                Metric::number("lost_postfix", "missing elements newer than all present")
-                    .each("node"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["stable"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A add - 1 -> 1
-                2-3 B read - null -> [1]
-                4-5 B read - null -> [1]
-                6-7 A add - 2 -> 2",
-            change: ("5 B read - null -> [1]", "5 B read - null -> []"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::LongerButReads, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, check)
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let of_kind = |kind: usize| {
-            ties::check(history, budget, |history| {
-                let found = by_kind(history).into_iter().nth(kind).flatten();
-                found.unwrap_or_else(Checked::valid)
-            })
-        };
-        (0..KINDS)
-            .filter_map(|kind| of_kind(kind).counterexample)
-            .collect()
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    let of_kind = |kind: usize| {
+        ties::check(history, budget, |history| {
+            let found = by_kind(history).into_iter().nth(kind).flatten();
+            found.unwrap_or_else(Checked::valid)
+        })
+    };
+    (0..KINDS)
+        .filter_map(|kind| of_kind(kind).counterexample)
+        .collect()
 }
 
 const KINDS: usize = 4;
@@ -170,7 +140,7 @@ fn by_kind(history: &History) -> [Option<Checked>; KINDS] {
 }
 
 /// Checks by the order of events.
-fn check(history: &History) -> Checked {
+fn check_sets(history: &History) -> Checked {
     if !Removals::of(history).are_none() {
         let why = "the history removes elements; use `lost-writes`".to_owned();
         return Checked::unknown(Reason::NotApplicable(why));
@@ -592,10 +562,10 @@ impl MissingElement<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        SetFull.check(&script::history("set", text), &Budget::unlimited())
+        SET_FULL.check(&script::history("set", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"

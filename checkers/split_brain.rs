@@ -15,170 +15,138 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History, NONE};
 use rustc_hash::{FxHashMap, FxHashSet};
+use verdict::params::{Param, Takes};
 
 use self::rivals::Rivals;
 use self::term_regression::TermRegression;
-use crate::actors;
-use crate::availability::ELECTION_TIMEOUT;
-use crate::damaged_nodes::DamagedNodes;
-use crate::holds::{Hold, Holds};
 use crate::ident::Ident;
-use crate::intervals::{Interval, Overlap, overlap};
-use crate::leaders::{Claim, TermProof, View, claims, views};
-use crate::params::{Param, Takes};
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::faults::ELECTION_TIMEOUT;
+use crate::shared::holds::{Hold, Holds};
+use crate::shared::intervals::{Interval, Overlap, overlap};
+use crate::shared::leaders::{Claim, TermProof, View, claims, views};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Reason, Scope,
+    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Scope, actors,
 };
 
 const LEADERS_BOUND: &str = "overlapping_leaders_bound_ms";
 
-/// One term has one leader.
-pub struct SplitBrain;
+pub(crate) static SPLIT_BRAIN: Property = Property {
+    name: "split-brain",
+    aliases: &[],
+    promise: "Each term has at most one leader (node or process); no node is elected in an old term \
+     after a restart.",
+    method: "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` \
+     workload the grants by key and term (or token). Each consensus group is checked \
+     separately. Two leaders in one term are a violation. \
+     So is a node that leads after a restart in a term older than one that already had a \
+     leader. If it led that older term before, a majority must follow it there. After a fault damaged a node's data, \
+     earlier terms may be used again, but not by two leaders at once. \
+     A follower may pair a new term with the old \
+     leader, so its report is proof only for a leader that is not polled, and only for the \
+     first term in which it is named. Overlapping claims are measured from the later first \
+     response to the earlier last request, and are a violation if they exceed the given \
+     bound. With no bound and no terms to order them, they are a violation if both persist for \
+     30 s (or four election timeouts, if longer) while no fault is active; a run waits for \
+     that. Otherwise such an overlap cannot be decided, except for one election timeout after \
+     a fault: a default assertion is then not checked. The result is `unknown` if it lasts \
+     until the history ends, if followers disagree in a way that no \
+     other term explains, if leaders are named but none is proven or claims to lead, or if a \
+     node's status is unreadable for 2 s or half the run and no fault or host stall explains \
+     it; damaged nodes and non-members may be silent. \
+     The time in which two processes believe that they hold one lock is counted and is not \
+     a violation. O(n log n). Source: Ongaro and Ousterhout, In Search of an Understandable \
+     Consensus Algorithm (2014), Election Safety.",
+    declaration: Declaration::reading(Functions::ByMeaning)
+        .in_scope(Scope::Configured)
+        .optional(),
+    params: &[
+        Param {
+            name: LEADERS_BOUND,
+            takes: Takes::Ms,
+            default: "counted, not checked",
+            about: "how long two nodes may both claim leadership, regardless of term",
+        },
+        Param {
+            name: ELECTION_TIMEOUT,
+            takes: Takes::Ms,
+            default: "1000",
+            about: "how long leaders without terms may overlap after a fault",
+        },
+        actors::THREADS,
+        actors::CLIENTS,
+    ],
+    counts: &[
+        Metric::number("observations", "status responses that named a leader"),
+        Metric::number("terms", "terms with a leader"),
+        Metric::number("grants", "locks or leaderships granted"),
+        Metric::number("terms_with_two_leaders", "terms with two leaders"),
+        Metric::ms(
+            "overlapping_leaders",
+            "time during which two nodes claimed leadership",
+        ),
+        Metric::number("overlapping_leaders_episodes", "number of such periods"),
+        Metric::ms(
+            "overlapping_holders",
+            "time during which two processes believed they held the same lock",
+        ),
+        Metric::number("overlapping_holders_episodes", "number of such periods"),
+    ],
+    evidence: &[Evidence::of(&["observations", "grants"], 1)],
+    example: Example {
+        history: r#"0 observer leader - {"leader":"n1","term":5} @n1
+            1 observer leader - {"leader":"n2","term":6} @n2"#,
+        change: ("6", "5"),
+    },
+    laws: &[Law::Lasting],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for SplitBrain {
-    fn name(&self) -> &'static str {
-        "split-brain"
-    }
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let holds = Holds::of(history);
+    let terms = Terms::of(history, &holds);
+    let (observations, grants) = (terms.observations, holds.holds.len() as u64);
+    let claims = Claims::of(history);
+    let bound = history.header.param_ms(LEADERS_BOUND);
+    let rivals = Rivals::of(history, &claims.claims);
+    let found = find_violations(history, &terms, &claims, &rivals);
+    let result = if let Some(first) = found.into_iter().next() {
+        Checked::invalid(first)
+    } else if let Some(reason) = doubt(history, &terms, &claims, &rivals) {
+        Checked::unknown(reason)
+    } else if observations == 0 && terms.first.is_empty() {
+        Checked::unknown(Reason::NotApplicable(
+            "no node reported a leader, and no leadership was granted with a term".to_owned(),
+        ))
+    } else {
+        Checked::valid()
+    };
+    let believed = two_believed(history, &holds);
+    claims
+        .note(result, bound.is_some() || !terms.first.is_empty())
+        .count("observations", observations)
+        .count("terms", terms.first.len() as u64)
+        .count("grants", grants)
+        .count("terms_with_two_leaders", terms.split.len() as u64)
+        .with(Count::ms("overlapping_leaders", words::ms(claims.both.ns)))
+        .count("overlapping_leaders_episodes", claims.both.episodes)
+        .with(Count::ms("overlapping_holders", words::ms(believed.ns)))
+        .count("overlapping_holders_episodes", believed.episodes)
+}
 
-    fn promise(&self) -> &'static str {
-        "Each term has at most one leader (node or process); no node is elected in an old term \
-         after a restart."
-    }
-
-    fn method(&self) -> &'static str {
-        "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` \
-         workload the grants by key and term (or token). Each consensus group is checked \
-         separately. Two leaders in one term are a violation. \
-         So is a node that leads after a restart in a term older than one that already had a \
-         leader. If it led that older term before, a majority must follow it there. After a fault damaged a node's data, \
-         earlier terms may be used again, but not by two leaders at once. \
-         A follower may pair a new term with the old \
-         leader, so its report is proof only for a leader that is not polled, and only for the \
-         first term in which it is named. Overlapping claims are measured from the later first \
-         response to the earlier last request, and are a violation if they exceed the given \
-         bound. With no bound and no terms to order them, they are a violation if both persist for \
-         30 s (or four election timeouts, if longer) while no fault is active; a run waits for \
-         that. Otherwise such an overlap cannot be decided, except for one election timeout after \
-         a fault: a default assertion is then not checked. The result is `unknown` if it lasts \
-         until the history ends, if followers disagree in a way that no \
-         other term explains, if leaders are named but none is proven or claims to lead, or if a \
-         node's status is unreadable for 2 s or half the run and no fault or host stall explains \
-         it; damaged nodes and non-members may be silent. \
-         The time in which two processes believe that they hold one lock is counted and is not \
-         a violation. O(n log n). Source: Ongaro and Ousterhout, In Search of an Understandable \
-         Consensus Algorithm (2014), Election Safety."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        const {
-            &[
-                Param {
-                    name: LEADERS_BOUND,
-                    takes: Takes::Ms,
-                    default: "counted, not checked",
-                    about: "how long two nodes may both claim leadership, regardless of term",
-                },
-                Param {
-                    name: ELECTION_TIMEOUT,
-                    takes: Takes::Ms,
-                    default: "1000",
-                    about: "how long leaders without terms may overlap after a fault",
-                },
-                actors::THREADS,
-                actors::CLIENTS,
-            ]
-        }
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(
-            Declaration::reading(Functions::ByMeaning)
-                .in_scope(Scope::Configured)
-                .optional(),
-        )
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("observations", "status responses that named a leader"),
-                Metric::number("terms", "terms with a leader"),
-                Metric::number("grants", "locks or leaderships granted"),
-                Metric::number("terms_with_two_leaders", "terms with two leaders"),
-                Metric::ms(
-                    "overlapping_leaders",
-                    "time during which two nodes claimed leadership",
-                ),
-                Metric::number("overlapping_leaders_episodes", "number of such periods"),
-                Metric::ms(
-                    "overlapping_holders",
-                    "time during which two processes believed they held the same lock",
-                ),
-                Metric::number("overlapping_holders_episodes", "number of such periods"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["observations", "grants"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0 observer leader - {"leader":"n1","term":5} @n1
-                1 observer leader - {"leader":"n2","term":6} @n2"#,
-            change: ("6", "5"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Lasting]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let holds = Holds::of(history);
-        let terms = Terms::of(history, &holds);
-        let (observations, grants) = (terms.observations, holds.holds.len() as u64);
-        let claims = Claims::of(history);
-        let bound = history.header.param_ms(LEADERS_BOUND);
-        let rivals = Rivals::of(history, &claims.claims);
-        let found = violations(history, &terms, &claims, &rivals);
-        let result = if let Some(first) = found.into_iter().next() {
-            Checked::invalid(first)
-        } else if let Some(reason) = doubt(history, &terms, &claims, &rivals) {
-            Checked::unknown(reason)
-        } else if observations == 0 && terms.first.is_empty() {
-            Checked::unknown(Reason::NotApplicable(
-                "no node reported a leader, and no leadership was granted with a term".to_owned(),
-            ))
-        } else {
-            Checked::valid()
-        };
-        let believed = two_believed(history, &holds);
-        claims
-            .note(result, bound.is_some() || !terms.first.is_empty())
-            .count("observations", observations)
-            .count("terms", terms.first.len() as u64)
-            .count("grants", grants)
-            .count("terms_with_two_leaders", terms.split.len() as u64)
-            .with(Count::ms("overlapping_leaders", words::ms(claims.both.ns)))
-            .count("overlapping_leaders_episodes", claims.both.episodes)
-            .with(Count::ms("overlapping_holders", words::ms(believed.ns)))
-            .count("overlapping_holders_episodes", believed.episodes)
-    }
-
-    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        let terms = Terms::of(history, &Holds::of(history));
-        let claims = Claims::of(history);
-        let rivals = Rivals::of(history, &claims.claims);
-        violations(history, &terms, &claims, &rivals)
-    }
+fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    let terms = Terms::of(history, &Holds::of(history));
+    let claims = Claims::of(history);
+    let rivals = Rivals::of(history, &claims.claims);
+    find_violations(history, &terms, &claims, &rivals)
 }
 
 /// One counterexample for each kind of violation.
-fn violations(
+fn find_violations(
     history: &History,
     terms: &Terms<'_>,
     claims: &Claims<'_>,

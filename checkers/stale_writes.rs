@@ -4,6 +4,7 @@
 //! Overlapping holds are checked by `mutual-exclusion`. With fencing, two processes can safely both
 //! believe that they hold the lock.
 
+mod fencing;
 mod sequence;
 mod undecided;
 mod ungranted;
@@ -14,131 +15,98 @@ use std::collections::BTreeSet;
 use history::{History, Meaning, NONE, NUMBERED};
 use rustc_hash::FxHashMap;
 
+use self::fencing::{FENCING, Ids};
 use self::sequence::Sequences;
 use self::writes::{Stale, Writes};
-use crate::actors;
-use crate::fencing::{self, FENCING, Ids};
 use crate::gravity::{InForce, gravest};
-use crate::holds::{self, Hold, Holds};
-use crate::params::Param;
+use crate::shared::holds::{self, Hold, Holds};
+use crate::shared::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Count, Counterexample, Declaration, Evidence, Example, Functions,
-    Law, Metric, Reason, Situation,
+    Budget, Checked, Count, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric,
+    Reason, Situation, actors,
 };
 
-/// No write of a former holder is accepted after one of its successor.
-pub struct StaleWrites;
+pub(crate) static STALE_WRITES: Property = Property {
+    name: "stale-writes",
+    aliases: &["fencing"],
+    promise: "A protected resource never accepts a fencing token after a larger one, and successive \
+     grants of a lock have increasing tokens; only the same client may be granted a token \
+     again.",
+    method: "A guarded operation (`put`, `delete`, `act`, `fence` with a token) was accepted if it \
+     succeeded or a `get` returned its value. It is stale if a larger token of the same key \
+     was known to be accepted before it was invoked, if a larger token precedes it in `seq` \
+     (the resource's own order, per key or over all keys), or if a `get` returns it after a \
+     concurrent write with a larger token completed. A gap in `seq` that only unanswered \
+     writes with superseded tokens can fill is a stale write too, provided that unanswered \
+     writes can account for all gaps. An unanswered write for which `seq` leaves no number was \
+     not accepted. If real time, reads and `seq` leave open whether a write was accepted after \
+     a larger token, the verdict is `unknown`. A grant must not have a smaller token than any \
+     grant of the same lock that completed before it was invoked, or a token that another \
+     client was granted. Sorting and prefix maxima: O(n log n). Only fencing tokens must be \
+     ordered, not owner ids. Unless `fencing` is set, tokens are taken for ids if each owner \
+     always gets its own, if a quarter of many grants have a smaller one than the grant \
+     before, or if those of few grants are more than 1000 apart on average; disorder among ids \
+     is `unknown`. In an observed run that reports grants, any accepted write by a node that \
+     never had one is a violation. Source: Kleppmann, How to do distributed locking (2016).",
+    declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
+    params: &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR],
+    counts: &[
+        Metric::number("guarded_ok", "guarded operations that were accepted"),
+        Metric::number(
+            "stale_accepted",
+            "accepted with a token older than one already accepted",
+        ),
+        Metric::number("stale_refused", "refused because their token was stale"),
+        Metric::number("grants", "grants that returned a token"),
+        Metric::number(
+            "tokens_out_of_order",
+            "grants whose token is not larger than one granted before",
+        ),
+        Metric::ms(
+            "damage_window",
+            "longest time from the first acceptance of a newer token to the last stale one",
+        ),
+    ],
+    evidence: &[Evidence::of(&["grants", "guarded_ok", "stale_refused"], 1)],
+    example: Example {
+        history: r#"0-1 A put r {"v":1,"token":33} -> {"v":1}
+            2-3 B put r {"v":2,"token":34} -> {"v":2}
+            4-5 A put r {"v":3,"token":33} -> fail stale-token"#,
+        change: ("fail stale-token", r#"{"v":3}"#),
+    },
+    laws: // Not `ByKey`: keys may share one `seq`. Not `Longer`: a read of an old value convicts only
+    // a write that overlaps the newer one.
+    &[Law::Lasting],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for StaleWrites {
-    fn name(&self) -> &'static str {
-        "stale-writes"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, |history| check_ordered(history, None))
+}
 
-    fn aliases(&self) -> &'static [&'static str] {
-        &["fencing"]
-    }
-
-    fn promise(&self) -> &'static str {
-        "A protected resource never accepts a fencing token after a larger one, and successive \
-         grants of a lock have increasing tokens; only the same client may be granted a token \
-         again."
-    }
-
-    fn method(&self) -> &'static str {
-        "A guarded operation (`put`, `delete`, `act`, `fence` with a token) was accepted if it \
-         succeeded or a `get` returned its value. It is stale if a larger token of the same key \
-         was known to be accepted before it was invoked, if a larger token precedes it in `seq` \
-         (the resource's own order, per key or over all keys), or if a `get` returns it after a \
-         concurrent write with a larger token completed. A gap in `seq` that only unanswered \
-         writes with superseded tokens can fill is a stale write too, provided that unanswered \
-         writes can account for all gaps. An unanswered write for which `seq` leaves no number was \
-         not accepted. If real time, reads and `seq` leave open whether a write was accepted after \
-         a larger token, the verdict is `unknown`. A grant must not have a smaller token than any \
-         grant of the same lock that completed before it was invoked, or a token that another \
-         client was granted. Sorting and prefix maxima: O(n log n). Only fencing tokens must be \
-         ordered, not owner ids. Unless `fencing` is set, tokens are taken for ids if each owner \
-         always gets its own, if a quarter of many grants have a smaller one than the grant \
-         before, or if those of few grants are more than 1000 apart on average; disorder among ids \
-         is `unknown`. In an observed run that reports grants, any accepted write by a node that \
-         never had one is a violation. Source: Kleppmann, How to do distributed locking (2016)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Locks).needing(&[Situation::Contention]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("guarded_ok", "guarded operations that were accepted"),
-                Metric::number(
-                    "stale_accepted",
-                    "accepted with a token older than one already accepted",
-                ),
-                Metric::number("stale_refused", "refused because their token was stale"),
-                Metric::number("grants", "grants that returned a token"),
-                Metric::number(
-                    "tokens_out_of_order",
-                    "grants whose token is not larger than one granted before",
-                ),
-                Metric::ms(
-                    "damage_window",
-                    "longest time from the first acceptance of a newer token to the last stale one",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["grants", "guarded_ok", "stale_refused"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 A put r {"v":1,"token":33} -> {"v":1}
-                2-3 B put r {"v":2,"token":34} -> {"v":2}
-                4-5 A put r {"v":3,"token":33} -> fail stale-token"#,
-            change: ("fail stale-token", r#"{"v":3}"#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        // Not `ByKey`: keys may share one `seq`. Not `Longer`: a read of an old value convicts only
-        // a write that overlaps the newer one.
-        &[Law::Lasting]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, |history| check_ordered(history, None))
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let meanings = history.meanings();
-        let guarded = history
-            .ops()
-            .filter(|op| meanings[op.invoke.f_id() as usize] == Meaning::Guarded);
-        let functions: BTreeSet<&str> = guarded.map(|op| op.f()).collect();
-        let stale = functions.into_iter().map(Violation::Stale);
-        stale
-            .chain([
-                Violation::TokenRepeated,
-                Violation::TokenDecreased,
-                Violation::Ungranted,
-            ])
-            .map(|kind| {
-                ties::check(history, budget, |history| {
-                    check_ordered(history, Some(kind))
-                })
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    let meanings = history.meanings();
+    let guarded = history
+        .ops()
+        .filter(|op| meanings[op.invoke.f_id() as usize] == Meaning::Guarded);
+    let functions: BTreeSet<&str> = guarded.map(|op| op.f()).collect();
+    let stale = functions.into_iter().map(Violation::Stale);
+    stale
+        .chain([
+            Violation::TokenRepeated,
+            Violation::TokenDecreased,
+            Violation::Ungranted,
+        ])
+        .map(|kind| {
+            ties::check(history, budget, |history| {
+                check_ordered(history, Some(kind))
             })
-            .filter_map(|checked| checked.counterexample)
-            .collect()
-    }
+        })
+        .filter_map(|checked| checked.counterexample)
+        .collect()
 }
 
 /// The kinds of violation; each has its own fingerprint.

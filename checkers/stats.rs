@@ -4,120 +4,92 @@
 //! property. `coverage` checks faults and phases; this checks each function.
 
 use history::{History, Outcome};
+use verdict::params::{Param, Takes};
 
-use crate::params::{Param, Takes};
+use crate::shared::property::Property;
 use crate::{
-    Budget, Checked, Checker, Count, Declaration, Evidence, Example, Functions, Law, Metric,
-    Reason, Scope,
+    Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason, Scope,
 };
-
-/// Enough of every function worked.
-pub struct Stats;
 
 const MIN_OK: &str = "min_ok_per_function";
 const MIN_SHARE: &str = "min_ok_percent";
 
-impl Checker for Stats {
-    fn name(&self) -> &'static str {
-        "stats"
-    }
+pub(crate) static STATS: Property = Property {
+    name: "stats",
+    aliases: &[],
+    promise: "Every invoked function has enough successful operations.",
+    method: "Counts operation outcomes per function and compares the successes with the parameters. \
+     Too few make the verdict `unknown`, never `valid`. O(n). Source: Jepsen's `stats` \
+     checker; scalar-jepsen issue 222.",
+    declaration: Declaration::reading(Functions::Any).in_scope(Scope::Configured),
+    params: &[
+        Param {
+            name: MIN_OK,
+            takes: Takes::Count,
+            default: "1",
+            about: "minimum successful operations per function",
+        },
+        Param {
+            name: MIN_SHARE,
+            takes: Takes::Count,
+            default: "0",
+            about: "minimum success rate per function, in percent",
+        },
+    ],
+    counts: &[
+        Metric::number("ok", "successful operations"),
+        Metric::number("fail", "failed operations"),
+        Metric::number("info", "operations whose outcome is unknown"),
+        Metric::number("ok", "`ok` of one function").each("function"),
+        Metric::number("fail", "`fail` of one function").each("function"),
+        Metric::number("info", "`info` of one function").each("function"),
+    ],
+    evidence: &[Evidence::of(&["ok"], 1)],
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            2-3 B read x null -> 1",
+        change: ("null -> 1", "null -> fail refused"),
+    },
+    laws: &[],
+    check,
+    violations: None,
+};
 
-    fn promise(&self) -> &'static str {
-        "Every invoked function has enough successful operations."
-    }
-
-    fn method(&self) -> &'static str {
-        "Counts operation outcomes per function and compares the successes with the parameters. \
-         Too few make the verdict `unknown`, never `valid`. O(n). Source: Jepsen's `stats` \
-         checker; scalar-jepsen issue 222."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: MIN_OK,
-                takes: Takes::Count,
-                default: "1",
-                about: "minimum successful operations per function",
-            },
-            Param {
-                name: MIN_SHARE,
-                takes: Takes::Count,
-                default: "0",
-                about: "minimum success rate per function, in percent",
-            },
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Any).in_scope(Scope::Configured))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("ok", "successful operations"),
-                Metric::number("fail", "failed operations"),
-                Metric::number("info", "operations whose outcome is unknown"),
-                Metric::number("ok", "`ok` of one function").each("function"),
-                Metric::number("fail", "`fail` of one function").each("function"),
-                Metric::number("info", "`info` of one function").each("function"),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["ok"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                2-3 B read x null -> 1",
-            change: ("null -> 1", "null -> fail refused"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let mut by_function: Vec<(&str, [u64; 3])> = Vec::new();
-        for op in history.ops() {
-            let known = by_function.iter().position(|(f, _)| *f == op.f());
-            let place = known.unwrap_or_else(|| {
-                by_function.push((op.f(), [0; 3]));
-                by_function.len() - 1
-            });
-            let outcome = match op.outcome() {
-                Outcome::Ok => 0,
-                Outcome::Fail => 1,
-                Outcome::Info => 2,
-            };
-            by_function[place].1[outcome] += 1;
-        }
-        by_function.sort_unstable_by_key(|&(f, _)| f);
-        let few = too_few(history, &by_function);
-        let mut result = if by_function.is_empty() {
-            Checked::unknown(Reason::Coverage("no operations were invoked".to_owned()))
-        } else if few.is_empty() {
-            Checked::valid()
-        } else {
-            Checked::unknown(Reason::Coverage(few.join("; ")))
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let mut by_function: Vec<(&str, [u64; 3])> = Vec::new();
+    for op in history.ops() {
+        let known = by_function.iter().position(|(f, _)| *f == op.f());
+        let place = known.unwrap_or_else(|| {
+            by_function.push((op.f(), [0; 3]));
+            by_function.len() - 1
+        });
+        let outcome = match op.outcome() {
+            Outcome::Ok => 0,
+            Outcome::Fail => 1,
+            Outcome::Info => 2,
         };
-        for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
-            let sum = by_function.iter().map(|(_, ended)| ended[outcome]).sum();
-            result = result.count(name, sum);
-        }
-        for (f, [ok, fail, info]) in by_function {
-            result = result
-                .with(Count::number("ok", ok).of(f))
-                .with(Count::number("fail", fail).of(f))
-                .with(Count::number("info", info).of(f));
-        }
-        result
+        by_function[place].1[outcome] += 1;
     }
+    by_function.sort_unstable_by_key(|&(f, _)| f);
+    let few = too_few(history, &by_function);
+    let mut result = if by_function.is_empty() {
+        Checked::unknown(Reason::Coverage("no operations were invoked".to_owned()))
+    } else if few.is_empty() {
+        Checked::valid()
+    } else {
+        Checked::unknown(Reason::Coverage(few.join("; ")))
+    };
+    for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
+        let sum = by_function.iter().map(|(_, ended)| ended[outcome]).sum();
+        result = result.count(name, sum);
+    }
+    for (f, [ok, fail, info]) in by_function {
+        result = result
+            .with(Count::number("ok", ok).of(f))
+            .with(Count::number("fail", fail).of(f))
+            .with(Count::number("info", info).of(f));
+    }
+    result
 }
 
 /// Of which functions too few operations happened, in words.
@@ -143,7 +115,7 @@ fn too_few(history: &History, by_function: &[(&str, [u64; 3])]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(params: &str) -> Checked {
         let text = r#"
@@ -153,7 +125,7 @@ mod tests {
             6-7 A read x null -> 1
             8- A read x"#;
         let history = script::history("register", &format!("{params}\n{text}"));
-        Stats.check(&history, &Budget::unlimited())
+        STATS.check(&history, &Budget::unlimited())
     }
 
     #[test]

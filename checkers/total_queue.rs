@@ -3,120 +3,88 @@
 //! Compares each element's totals at the end of the history. `queue` checks when it was delivered.
 
 use history::{EventRef, History, Kind, NONE, Op, Outcome};
+use verdict::params;
 
-use crate::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
-use crate::elements::{self, Elements};
-use crate::params::{self, Param};
+use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::shared::elements::{self, Elements};
+use crate::shared::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
 };
 
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];
 
-/// What goes into a queue comes out.
-pub struct TotalQueue;
+pub(crate) static TOTAL_QUEUE: Property = Property {
+    name: "total-queue",
+    aliases: &[],
+    promise: "Every element whose enqueue was acknowledged is delivered, unless delivery is \
+     `at-most-once`; none is delivered more often than it was enqueued, unless delivery is \
+     `at-least-once`; and nothing is delivered that nobody enqueued.",
+    method: "Counts each value's acknowledged enqueues, possible enqueues and deliveries. An element \
+     is lost only if the queue was later found empty: by a `drain`, or by a `dequeue` that \
+     returned null or failed with `empty` or `exhausted`. A crashed `dequeue` may have taken \
+     any one element and a crashed `drain` any number: that many missing elements are unknown, \
+     not lost, and the rest are checked. O(n). Source: Jepsen's `total-queue` checker, which \
+     allows duplicates and fails on crashed drains (yugabyte/jepsen issue 135, jepsen issue \
+     282).",
+    declaration: Declaration::reading(Functions::Named(crate::shared::deliveries::FUNCTIONS)),
+    params: &[
+        DELIVERY,
+        params::STARTS_EMPTY,
+        params::FAILS,
+        TIES,
+        CLOCK_ERROR,
+    ],
+    counts: &[
+        Metric::number("acknowledged", "enqueues that were acknowledged"),
+        Metric::number("delivered", "elements delivered"),
+        Metric::number("lost", "acknowledged elements that were definitely lost"),
+        Metric::number("unexpected", "elements delivered but never enqueued"),
+        Metric::number(
+            "duplicated",
+            "deliveries beyond the number of enqueues of an element",
+        ),
+        Metric::number(
+            "recovered",
+            "elements delivered whose enqueue was never acknowledged",
+        ),
+        Metric::number(
+            "unaccounted",
+            "missing elements that a crashed dequeue or drain may have taken",
+        ),
+        Metric::number(
+            "undrained",
+            "missing elements acknowledged after the queue was last found empty",
+        ),
+    ],
+    evidence: &[
+        Evidence::of(&["acknowledged"], 1),
+        Evidence::of(&["delivered"], 1),
+    ],
+    example: Example {
+        history: "0-1 A enqueue - 1 -> 1
+            2-3 A enqueue - 2 -> 2
+            4-5 B drain - null -> [1,2]",
+        change: ("[1,2]", "[1]"),
+    },
+    laws: &[Law::Longer, Law::ByKey],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for TotalQueue {
-    fn name(&self) -> &'static str {
-        "total-queue"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    ties::check(history, budget, |history| check_anomalies(history, None))
+}
 
-    fn promise(&self) -> &'static str {
-        "Every element whose enqueue was acknowledged is delivered, unless delivery is \
-         `at-most-once`; none is delivered more often than it was enqueued, unless delivery is \
-         `at-least-once`; and nothing is delivered that nobody enqueued."
-    }
-
-    fn method(&self) -> &'static str {
-        "Counts each value's acknowledged enqueues, possible enqueues and deliveries. An element \
-         is lost only if the queue was later found empty: by a `drain`, or by a `dequeue` that \
-         returned null or failed with `empty` or `exhausted`. A crashed `dequeue` may have taken \
-         any one element and a crashed `drain` any number: that many missing elements are unknown, \
-         not lost, and the rest are checked. O(n). Source: Jepsen's `total-queue` checker, which \
-         allows duplicates and fails on crashed drains (yugabyte/jepsen issue 135, jepsen issue \
-         282)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            DELIVERY,
-            params::STARTS_EMPTY,
-            params::FAILS,
-            TIES,
-            CLOCK_ERROR,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(
-            crate::deliveries::FUNCTIONS,
-        )))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("acknowledged", "enqueues that were acknowledged"),
-                Metric::number("delivered", "elements delivered"),
-                Metric::number("lost", "acknowledged elements that were definitely lost"),
-                Metric::number("unexpected", "elements delivered but never enqueued"),
-                Metric::number(
-                    "duplicated",
-                    "deliveries beyond the number of enqueues of an element",
-                ),
-                Metric::number(
-                    "recovered",
-                    "elements delivered whose enqueue was never acknowledged",
-                ),
-                Metric::number(
-                    "unaccounted",
-                    "missing elements that a crashed dequeue or drain may have taken",
-                ),
-                Metric::number(
-                    "undrained",
-                    "missing elements acknowledged after the queue was last found empty",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const {
-            &[
-                Evidence::of(&["acknowledged"], 1),
-                Evidence::of(&["delivered"], 1),
-            ]
-        }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A enqueue - 1 -> 1
-                2-3 A enqueue - 2 -> 2
-                4-5 B drain - null -> [1,2]",
-            change: ("[1,2]", "[1]"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::ByKey]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        ties::check(history, budget, |history| check(history, None))
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        deliveries::each_kind(history, budget, check)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    deliveries::each_kind(history, budget, check_anomalies)
 }
 
 /// Checks by the order of events, for one kind of anomaly or for all.
-fn check(history: &History, only: Option<Anomaly>) -> Checked {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let promised = DeliveryGuarantees::of(&history.header);
     let mut queues = queues(history);
     let mut elements = Elements::of(history, FUNCTIONS);
@@ -405,10 +373,10 @@ fn explain_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        TotalQueue.check(&script::history("queue", text), &Budget::unlimited())
+        TOTAL_QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 
     const GOOD: &str = r#"

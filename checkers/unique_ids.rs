@@ -4,91 +4,65 @@ use history::{History, Op, Outcome};
 use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
+use crate::shared::property::Property;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
+
+pub(crate) static UNIQUE_IDS: Property = Property {
+    name: "unique-ids",
+    aliases: &[],
+    promise: "Every `generate` returns a unique id.",
+    method: "Checks each returned id against a table of earlier ids: O(n). Source: Cilium issue 42920.",
+    declaration: Declaration::reading(Functions::Named(&["generate"])),
+    params: &[],
+    counts: &[
+        Metric::number("generated", "ids returned"),
+        Metric::number("duplicates", "ids returned that had been returned before"),
+        Metric::number("without_id", "responses without an id"),
+        Metric::number("unanswered", "requests whose outcome is unknown"),
+    ],
+    evidence: &[Evidence::of(&["generated"], 2)],
+    example: Example {
+        history: r#"0-1 A generate - null -> "a"
+            2-3 B generate - null -> "b""#,
+        change: (r#""b""#, r#""a""#),
+    },
+    laws: &[Law::Longer, Law::Timeless, Law::Lasting],
+    check,
+    violations: None,
 };
 
-/// No id is given out twice.
-pub struct UniqueIds;
-
-impl Checker for UniqueIds {
-    fn name(&self) -> &'static str {
-        "unique-ids"
-    }
-
-    fn promise(&self) -> &'static str {
-        "Every `generate` returns a unique id."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks each returned id against a table of earlier ids: O(n). Source: Cilium issue 42920."
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&["generate"])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("generated", "ids returned"),
-                Metric::number("duplicates", "ids returned that had been returned before"),
-                Metric::number("without_id", "responses without an id"),
-                Metric::number("unanswered", "requests whose outcome is unknown"),
-            ]
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let mut first_by_id: FxHashMap<Ident, Op<'_>> = FxHashMap::default();
+    let mut clash: Option<(Op<'_>, Op<'_>)> = None;
+    let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
+    for op in history.ops_of(&["generate"]) {
+        tried += 1;
+        unanswered += u64::from(op.outcome() == Outcome::Info);
+        let Some(id) = op.output() else { continue };
+        if id.is_null() {
+            without += 1;
+            continue;
+        }
+        generated += 1;
+        let first = *first_by_id.entry(Ident::of(id)).or_insert(op);
+        if first.invoke.index() != op.invoke.index() {
+            duplicates += 1;
+            clash.get_or_insert((first, op));
         }
     }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["generated"], 2)] }
+    if tried == 0 {
+        return Checked::unknown(Reason::NotApplicable("no id was requested".to_owned()));
     }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 A generate - null -> "a"
-                2-3 B generate - null -> "b""#,
-            change: (r#""b""#, r#""a""#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Longer, Law::Timeless, Law::Lasting]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let mut first_by_id: FxHashMap<Ident, Op<'_>> = FxHashMap::default();
-        let mut clash: Option<(Op<'_>, Op<'_>)> = None;
-        let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) =
-            (0, 0, 0, 0, 0);
-        for op in history.ops_of(&["generate"]) {
-            tried += 1;
-            unanswered += u64::from(op.outcome() == Outcome::Info);
-            let Some(id) = op.output() else { continue };
-            if id.is_null() {
-                without += 1;
-                continue;
-            }
-            generated += 1;
-            let first = *first_by_id.entry(Ident::of(id)).or_insert(op);
-            if first.invoke.index() != op.invoke.index() {
-                duplicates += 1;
-                clash.get_or_insert((first, op));
-            }
-        }
-        if tried == 0 {
-            return Checked::unknown(Reason::NotApplicable("no id was requested".to_owned()));
-        }
-        let result = match clash {
-            None => Checked::valid(),
-            Some((first, second)) => explain(history, first, second),
-        };
-        result
-            .count("generated", generated)
-            .count("duplicates", duplicates)
-            .count("without_id", without)
-            .count("unanswered", unanswered)
-    }
+    let result = match clash {
+        None => Checked::valid(),
+        Some((first, second)) => explain(history, first, second),
+    };
+    result
+        .count("generated", generated)
+        .count("duplicates", duplicates)
+        .count("without_id", without)
+        .count("unanswered", unanswered)
 }
 
 fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
@@ -111,10 +85,11 @@ fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, oracle, script};
+    use crate::shared::oracle;
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        UniqueIds.check(&script::history("ids", text), &Budget::unlimited())
+        UNIQUE_IDS.check(&script::history("ids", text), &Budget::unlimited())
     }
 
     #[test]
@@ -134,7 +109,7 @@ mod tests {
 
     #[test]
     fn no_two_answers_are_the_same() {
-        oracle::agrees(&UniqueIds, |history| {
+        oracle::agrees(&UNIQUE_IDS, |history| {
             let ids = history.ops_of(&["generate"]).filter_map(Op::output);
             let ids: Vec<_> = ids.map(|id| id.to_json()).collect();
             (0..ids.len()).any(|a| ids[..a].contains(&ids[a]))

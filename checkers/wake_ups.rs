@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use history::{EventRef, History, NONE, Op};
+use verdict::params::{Param, Takes};
 
 use crate::actors::{Actors, THREADS};
-use crate::params::{Param, Takes};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
-use crate::{
-    Budget, Checked, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
-};
+use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
 
 const LIMIT: Param = Param {
     name: "max_wake_ups",
@@ -21,117 +20,87 @@ const LIMIT: Param = Param {
 /// How many wake-ups a counterexample shows.
 const SHOWN: usize = 5;
 
-/// Few candidates wake when a leader leaves.
-pub struct WakeUps;
+pub(crate) static WAKE_UPS: Property = Property {
+    name: "wake-ups",
+    aliases: &[],
+    promise: "A failover wakes no more waiting candidates than the limit.",
+    method: "A wake-up is a successful `wait` that returns the token of the candidate that left. \
+     Wake-ups are grouped by election and token, so their timing does not matter. A group is a \
+     failover if an `acquire` returned its token. The limit applies to every group, because a \
+     candidate can die before it learns that it leads. The verdict is `unknown` if too few \
+     candidates waited to exceed the limit. O(n log n).",
+    declaration: Declaration::reading(Functions::Named(&[
+        "wait", "acquire", "renew", "release", "put", "get",
+    ])),
+    params: &[LIMIT, THREADS],
+    counts: &[
+        Metric::number("candidates", "client threads that waited"),
+        Metric::number("failovers", "leaders whose departure woke a candidate"),
+        Metric::number("wake_ups", "wake-ups in total"),
+        Metric::number(
+            "per_failover_median",
+            "median number of wake-ups per failover",
+        ),
+        Metric::number(
+            "per_departure_max",
+            "most wake-ups after one leader or other candidate left",
+        ),
+    ],
+    evidence: &[Evidence::of(&["failovers"], 1)],
+    example: Example {
+        history: r#"0-1 A acquire E null -> {"token":1}
+            2-5 B wait E null -> {"token":1}
+            3-6 C wait E null -> null"#,
+        change: ("-> null", r#"-> {"token":1}"#),
+    },
+    laws: // Not `Lasting`, which would stop a run before it has measured a whole failover.
+    &[Law::Longer],
+    check,
+    violations: None,
+};
 
-impl Checker for WakeUps {
-    fn name(&self) -> &'static str {
-        "wake-ups"
-    }
-
-    fn promise(&self) -> &'static str {
-        "A failover wakes no more waiting candidates than the limit."
-    }
-
-    fn method(&self) -> &'static str {
-        "A wake-up is a successful `wait` that returns the token of the candidate that left. \
-         Wake-ups are grouped by election and token, so their timing does not matter. A group is a \
-         failover if an `acquire` returned its token. The limit applies to every group, because a \
-         candidate can die before it learns that it leads. The verdict is `unknown` if too few \
-         candidates waited to exceed the limit. O(n log n)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[LIMIT, THREADS]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "wait", "acquire", "renew", "release", "put", "get",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("candidates", "client threads that waited"),
-                Metric::number("failovers", "leaders whose departure woke a candidate"),
-                Metric::number("wake_ups", "wake-ups in total"),
-                Metric::number(
-                    "per_failover_median",
-                    "median number of wake-ups per failover",
-                ),
-                Metric::number(
-                    "per_departure_max",
-                    "most wake-ups after one leader or other candidate left",
-                ),
-            ]
+fn check(history: &History, _budget: &Budget) -> Checked {
+    let actors = Actors::of(history);
+    let mut candidates = BTreeSet::new();
+    let mut departures: BTreeMap<(u32, i64), Vec<EventRef<'_>>> = BTreeMap::new();
+    for op in history.ops_of(&["wait"]).filter(|op| op.is_ok()) {
+        candidates.insert(actors.of_process(op.process_id()));
+        if let Some(departed) = entry(op) {
+            departures
+                .entry(departed)
+                .or_default()
+                .extend(op.completion);
         }
     }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["failovers"], 1)] }
+    let candidates = candidates.len() as u64;
+    if candidates == 0 {
+        return Checked::unknown(Reason::NotApplicable("no candidate waited".to_owned()));
     }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"0-1 A acquire E null -> {"token":1}
-                2-5 B wait E null -> {"token":1}
-                3-6 C wait E null -> null"#,
-            change: ("-> null", r#"-> {"token":1}"#),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        // Not `Lasting`, which would stop a run before it has measured a whole failover.
-        &[Law::Longer]
-    }
-
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
-        let actors = Actors::of(history);
-        let mut candidates = BTreeSet::new();
-        let mut departures: BTreeMap<(u32, i64), Vec<EventRef<'_>>> = BTreeMap::new();
-        for op in history.ops_of(&["wait"]).filter(|op| op.is_ok()) {
-            candidates.insert(actors.of_process(op.process_id()));
-            if let Some(departed) = entry(op) {
-                departures
-                    .entry(departed)
-                    .or_default()
-                    .extend(op.completion);
-            }
-        }
-        let candidates = candidates.len() as u64;
-        if candidates == 0 {
-            return Checked::unknown(Reason::NotApplicable("no candidate waited".to_owned()));
-        }
-        let leaders: BTreeSet<_> = history.ops_of(&["acquire"]).filter_map(entry).collect();
-        let mut failovers: Vec<u64> = leaders
-            .iter()
-            .filter_map(|leader| Some(departures.get(leader)?.len() as u64))
-            .collect();
-        failovers.sort_unstable();
-        let sizes = || departures.values().map(|woken| woken.len() as u64);
-        let limit = history.header.param_u64(LIMIT.name).unwrap_or(1);
-        let result = match departures.iter().max_by_key(|(_, woken)| woken.len()) {
-            Some((&(_, token), woken)) if woken.len() as u64 > limit => {
-                explain(token, woken, limit)
-            }
-            _ if candidates <= limit => Checked::unknown(Reason::Coverage(format!(
-                "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
-                 it, or use more `processes`"
-            ))),
-            _ => Checked::valid(),
-        };
-        result
-            .count("candidates", candidates)
-            .count("failovers", failovers.len() as u64)
-            .count("wake_ups", sizes().sum())
-            .count(
-                "per_failover_median",
-                failovers.get(failovers.len() / 2).copied().unwrap_or(0),
-            )
-            .count("per_departure_max", sizes().max().unwrap_or(0))
-    }
+    let leaders: BTreeSet<_> = history.ops_of(&["acquire"]).filter_map(entry).collect();
+    let mut failovers: Vec<u64> = leaders
+        .iter()
+        .filter_map(|leader| Some(departures.get(leader)?.len() as u64))
+        .collect();
+    failovers.sort_unstable();
+    let sizes = || departures.values().map(|woken| woken.len() as u64);
+    let limit = history.header.param_u64(LIMIT.name).unwrap_or(1);
+    let result = match departures.iter().max_by_key(|(_, woken)| woken.len()) {
+        Some((&(_, token), woken)) if woken.len() as u64 > limit => explain(token, woken, limit),
+        _ if candidates <= limit => Checked::unknown(Reason::Coverage(format!(
+            "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
+             it, or use more `processes`"
+        ))),
+        _ => Checked::valid(),
+    };
+    result
+        .count("candidates", candidates)
+        .count("failovers", failovers.len() as u64)
+        .count("wake_ups", sizes().sum())
+        .count(
+            "per_failover_median",
+            failovers.get(failovers.len() / 2).copied().unwrap_or(0),
+        )
+        .count("per_departure_max", sizes().max().unwrap_or(0))
 }
 
 /// The election and the token that a successful operation returned.
@@ -154,11 +123,12 @@ fn explain(token: i64, woken: &[EventRef<'_>], limit: u64) -> Checked {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, oracle, script};
+    use crate::shared::oracle;
+    use crate::{Checker, Verdict, script};
 
     #[test]
     fn no_two_wake_ups_have_one_cause() {
-        oracle::agrees(&WakeUps, |history| {
+        oracle::agrees(&WAKE_UPS, |history| {
             let cause = |op: Op<'_>| Some((op.key_id(), op.output()?.get("token")?.to_json()));
             let causes: Vec<_> = history.ops_of(&["wait"]).filter_map(cause).collect();
             (0..causes.len()).any(|at| causes[..at].contains(&causes[at]))
@@ -167,13 +137,13 @@ mod tests {
 
     #[test]
     fn a_pass_needs_a_failover_and_enough_candidates() {
-        let example = WakeUps.example().history;
+        let example = WAKE_UPS.example().history;
         for text in [
             example.replacen(":1}", ":9}", 1),
             format!("param max_wake_ups 2\n{example}"),
         ] {
             let found = crate::run(
-                &WakeUps,
+                &WAKE_UPS,
                 &script::history("herd", &text),
                 &Budget::unlimited(),
             );

@@ -12,138 +12,110 @@ mod tests;
 mod writes;
 
 use history::History;
+use verdict::params::{Param, Takes};
 
-use crate::params::{Param, Takes};
+use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Reason,
+    Budget, Checked, Counterexample, Declaration, Evidence, Example, Functions, Law, Metric, Reason,
 };
 
 use guarantees::{Expected, Findings, GUARANTEES, Guarantee, Violation};
 use stream::{Commits, ItemKind, Stream, content, streams};
 use writes::Writes;
 
-/// A watcher sees every change, once, in order.
-pub struct Watch;
+pub(crate) static WATCH: Property = Property {
+    name: "watch",
+    aliases: &[],
+    promise: "A watcher receives changes in revision order, once each and without gaps, even across \
+     interruptions; each revision arrives atomically, progress notifications are accurate, and \
+     each event matches the watch and has the correct previous value.",
+    method: "The events of one watcher and key form one stream, across interruptions. An `event` is \
+     one change or a list under `events`; `progress` gives the revision up to which delivery \
+     is complete; a `watch` with a `from` revision resumes the stream: it must continue with \
+     the first committed revision at or after `from`, even if that was already delivered. \
+     A `poll` returns a list of messages, each with `events` or a `progress` revision. \
+     Checks nine etcd guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable, \
+     filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
+     `committed_revisions` for streams of all keys or the only key, and the `revision` in \
+     write responses for that key's streams. Previous values are compared with the stream's \
+     own last value. In a run, each event must also match a write (written) and the revisions of \
+     successive writes must increase; a watch that stays open but falls silent for good is a violation after \
+     `silence_bound_ms` outside faults; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
+     tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
+     etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529.",
+    declaration: Declaration::reading(Functions::Named(&[
+        "watch",
+        "multi-watch",
+        "poll",
+        "request-progress",
+        "put",
+        "write",
+        "append",
+        "cas",
+        "txn",
+        "delete",
+        "compact",
+        "read",
+        "get",
+        "final-read",
+    ])),
+    params: &[
+        Param {
+            name: "committed_revisions",
+            takes: Takes::Numbers,
+            default: "the revisions in write responses",
+            about: "all revisions that were committed, in order",
+        },
+        silence::SILENCE_BOUND,
+    ],
+    counts: &[
+        Metric::number("watchers", "streams of events"),
+        Metric::number("events", "events seen"),
+        Metric::number("committed", "revisions known to be committed"),
+        Metric::number("out_of_order", "events whose revision decreased"),
+        Metric::number("repeated", "duplicate events"),
+        Metric::number("gaps", "revisions missing from a stream"),
+        Metric::number(
+            "split",
+            "event lists that continue the previous list's revision",
+        ),
+        Metric::number(
+            "not_resumed",
+            "revisions skipped or too old when a stream resumed",
+        ),
+        Metric::number(
+            "progress_wrong",
+            "revisions that contradict a progress notification",
+        ),
+        Metric::number("not_asked_for", "events that do not match the watch"),
+        Metric::number("prev_wrong", "events with an incorrect previous value"),
+        Metric::number("create_wrong", "events with an incorrect `create` flag"),
+        Metric::number("unwritten", "events that match no write of the run"),
+        Metric::number(
+            "missing_at_end",
+            "revisions after the last event of their stream",
+        ),
+    ],
+    evidence: &[Evidence::of(&["events"], 1)],
+    example: Example {
+        history: r#"param committed_revisions [10,11,12]
+            1 w event - {"revision":10}
+            2 w event - {"revision":11}
+            3 w event - {"revision":12}"#,
+        change: (r#"2 w event - {"revision":11}"#, ""),
+    },
+    laws: &[Law::Lasting],
+    check,
+    violations: Some(violations),
+};
 
-impl Checker for Watch {
-    fn name(&self) -> &'static str {
-        "watch"
-    }
+fn check(history: &History, budget: &Budget) -> Checked {
+    check_watches(history, budget).0
+}
 
-    fn promise(&self) -> &'static str {
-        "A watcher receives changes in revision order, once each and without gaps, even across \
-         interruptions; each revision arrives atomically, progress notifications are accurate, and \
-         each event matches the watch and has the correct previous value."
-    }
-
-    fn method(&self) -> &'static str {
-        "The events of one watcher and key form one stream, across interruptions. An `event` is \
-         one change or a list under `events`; `progress` gives the revision up to which delivery \
-         is complete; a `watch` with a `from` revision resumes the stream: it must continue with \
-         the first committed revision at or after `from`, even if that was already delivered. \
-         A `poll` returns a list of messages, each with `events` or a `progress` revision. \
-         Checks nine etcd guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable, \
-         filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
-         `committed_revisions` for streams of all keys or the only key, and the `revision` in \
-         write responses for that key's streams. Previous values are compared with the stream's \
-         own last value. In a run, each event must also match a write (written) and the revisions of \
-         successive writes must increase; a watch that stays open but falls silent for good is a violation after \
-         `silence_bound_ms` outside faults; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
-         tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
-         etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[
-            Param {
-                name: "committed_revisions",
-                takes: Takes::Numbers,
-                default: "the revisions in write responses",
-                about: "all revisions that were committed, in order",
-            },
-            silence::SILENCE_BOUND,
-        ]
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::Named(&[
-            "watch",
-            "multi-watch",
-            "poll",
-            "request-progress",
-            "put",
-            "write",
-            "append",
-            "cas",
-            "txn",
-            "delete",
-            "compact",
-            "read",
-            "get",
-            "final-read",
-        ])))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("watchers", "streams of events"),
-                Metric::number("events", "events seen"),
-                Metric::number("committed", "revisions known to be committed"),
-                Metric::number("out_of_order", "events whose revision decreased"),
-                Metric::number("repeated", "duplicate events"),
-                Metric::number("gaps", "revisions missing from a stream"),
-                Metric::number(
-                    "split",
-                    "event lists that continue the previous list's revision",
-                ),
-                Metric::number(
-                    "not_resumed",
-                    "revisions skipped or too old when a stream resumed",
-                ),
-                Metric::number(
-                    "progress_wrong",
-                    "revisions that contradict a progress notification",
-                ),
-                Metric::number("not_asked_for", "events that do not match the watch"),
-                Metric::number("prev_wrong", "events with an incorrect previous value"),
-                Metric::number("create_wrong", "events with an incorrect `create` flag"),
-                Metric::number("unwritten", "events that match no write of the run"),
-                Metric::number(
-                    "missing_at_end",
-                    "revisions after the last event of their stream",
-                ),
-            ]
-        }
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        const { &[Evidence::of(&["events"], 1)] }
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: r#"param committed_revisions [10,11,12]
-                1 w event - {"revision":10}
-                2 w event - {"revision":11}
-                3 w event - {"revision":12}"#,
-            change: (r#"2 w event - {"revision":11}"#, ""),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::Lasting]
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        check(history, budget).0
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        check(history, budget).1
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    check_watches(history, budget).1
 }
 
 /// The findings of one guarantee over all streams.
@@ -165,7 +137,7 @@ impl<'s> Total<'s> {
 }
 
 /// The result, and the first violation of each guarantee, earliest first.
-fn check(history: &History, budget: &Budget) -> (Checked, Vec<Counterexample>) {
+fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexample>) {
     let known = Commits::of(history);
     let writes = Writes::of(history);
     let all = streams(history);

@@ -2,85 +2,60 @@
 
 use history::History;
 
-use crate::params::Param;
-use crate::registers;
-use crate::sessions::{self, Guarantee};
-use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Functions, Law,
-    Metric, Situation,
+use crate::shared::property::Property;
+use crate::shared::registers;
+use crate::shared::sessions::{self, Guarantee};
+use crate::{Budget, Checked, Counterexample, Declaration, Example, Functions, Law, Situation};
+
+pub(crate) static WRITES_FOLLOW_READS: Property = Property {
+    name: "writes-follow-reads",
+    aliases: &[],
+    promise: "A write is ordered after any value of that key its session read earlier: no session reads \
+     the write and then that earlier value.",
+    method: "Checks each key independently; across keys, see `causal`. A write follows the writes that \
+     its session read earlier. Successive reads in a session order the writes they observed. \
+     The guarantee holds if and only if these edges form no cycle: O(n). A cycle among the \
+     reads alone violates `monotonic-reads` and makes this verdict `unknown` for that key. \
+     Reading an unwritten value is a violation. Reads of values written twice are skipped, and \
+     the verdict is `unknown` unless another violation is found. Source: Terry et al., Session \
+     Guarantees for Weakly Consistent Replicated Data (1994); Viotti and Vukolic, Consistency \
+     in Non-Transactional Distributed Storage Systems (2016).",
+    declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
+    params: registers::PARAMS,
+    counts: sessions::COUNTS,
+    evidence: sessions::EVIDENCE,
+    example: Example {
+        history: "0-1 A write x 1 -> 1
+            2-3 B read x null -> 1
+            4-5 B write x 2 -> 2
+            6-7 C read x null -> 1
+            8-9 C read x null -> 2",
+        change: ("6-7", "10-11"),
+    },
+    laws: &[Law::ByKey],
+    check,
+    violations: Some(violations),
 };
 
-/// A write comes after what its session had read.
-pub struct WritesFollowReads;
+fn check(history: &History, budget: &Budget) -> Checked {
+    sessions::check(history, budget, Guarantee::WritesFollowReads)
+}
 
-impl Checker for WritesFollowReads {
-    fn name(&self) -> &'static str {
-        "writes-follow-reads"
-    }
-
-    fn promise(&self) -> &'static str {
-        "A write is ordered after any value of that key its session read earlier: no session reads \
-         the write and then that earlier value."
-    }
-
-    fn method(&self) -> &'static str {
-        "Checks each key independently; across keys, see `causal`. A write follows the writes that \
-         its session read earlier. Successive reads in a session order the writes they observed. \
-         The guarantee holds if and only if these edges form no cycle: O(n). A cycle among the \
-         reads alone violates `monotonic-reads` and makes this verdict `unknown` for that key. \
-         Reading an unwritten value is a violation. Reads of values written twice are skipped, and \
-         the verdict is `unknown` unless another violation is found. Source: Terry et al., Session \
-         Guarantees for Weakly Consistent Replicated Data (1994); Viotti and Vukolic, Consistency \
-         in Non-Transactional Distributed Storage Systems (2016)."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        registers::PARAMS
-    }
-
-    fn declaration(&self) -> Option<Declaration> {
-        Some(Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]))
-    }
-
-    fn counts(&self) -> &'static [Metric] {
-        sessions::COUNTS
-    }
-
-    fn evidence(&self) -> &'static [Evidence] {
-        sessions::EVIDENCE
-    }
-
-    fn example(&self) -> Example {
-        Example {
-            history: "0-1 A write x 1 -> 1
-                2-3 B read x null -> 1
-                4-5 B write x 2 -> 2
-                6-7 C read x null -> 1
-                8-9 C read x null -> 2",
-            change: ("6-7", "10-11"),
-        }
-    }
-
-    fn laws(&self) -> &'static [Law] {
-        &[Law::ByKey]
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        Vec::from_iter(sessions::beyond_unwritten(self, history, budget))
-    }
-
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        sessions::check(history, budget, Guarantee::WritesFollowReads)
-    }
+fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
+    Vec::from_iter(sessions::beyond_unwritten(
+        &WRITES_FOLLOW_READS,
+        history,
+        budget,
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Verdict, script};
+    use crate::{Checker, Verdict, script};
 
     fn check(text: &str) -> Checked {
-        WritesFollowReads.check(&script::history("register", text), &Budget::unlimited())
+        WRITES_FOLLOW_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
     const TWIN: &str = r#"

@@ -4,17 +4,17 @@
 use history::{EventRef, History, Op};
 use serde_json::Value;
 
-use super::gaps::{Gap, Gaps};
-use super::groups::{GroupNames, Groups, Period};
-use super::topology::Topology;
-use super::writes::{Writes, is_decided};
-use super::{MAJORITY_CONNECTED, group_demand};
-use crate::faults::{
-    Effect, Fault, Spans, complement, covered, faults, join, majority, outages, within,
-};
-use crate::host::Host;
-use crate::leaders::Leaders;
-use crate::membership::Membership;
+use super::gaps::{Gap, Gaps, MAJORITY_CONNECTED};
+use super::group_demand;
+use super::writes::Writes;
+use crate::shared::error_codes::is_decided;
+use crate::shared::faults::{Effect, Fault, faults, majority, outages};
+use crate::shared::groups::{GroupNames, Groups, Period};
+use crate::shared::host::Host;
+use crate::shared::leaders::Leaders;
+use crate::shared::membership::Membership;
+use crate::shared::spans::{Spans, complement, covered, join, within};
+use crate::shared::topology::Topology;
 
 /// The writes of one group.
 struct GroupWrites<'h> {

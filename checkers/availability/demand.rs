@@ -8,10 +8,13 @@ use history::{EventRef, History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
-use super::writes::{Writes, arises_in_client, error_code, is_decided};
-use super::{ELECTION_TIMEOUT, OP_TIMEOUT};
+use super::writes::Writes;
 use crate::actors::{self, Actors};
-use crate::faults::{Spans, join};
+use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use crate::shared::faults::ELECTION_TIMEOUT;
+use crate::shared::spans::{Spans, join};
+
+pub(super) const OP_TIMEOUT: &str = "op_timeout_ms";
 
 /// Consecutive failures at one server that show it to be unavailable in between.
 const STREAK_MIN: usize = 3;

@@ -4,12 +4,14 @@ use history::{EventRef, History};
 
 use super::demand::{SlowTimeouts, demand};
 use super::phases::phases;
-use super::topology::Topology;
 use super::writes::Writes;
-use super::{ELECTION_TIMEOUT, MAJORITY_CONNECTED};
-use crate::faults::{Fault, Spans, complement, covered, join, within};
-use crate::host::Host;
-use crate::leaders::Leaders;
+use crate::shared::faults::{ELECTION_TIMEOUT, Fault};
+use crate::shared::host::Host;
+use crate::shared::leaders::Leaders;
+use crate::shared::spans::{Spans, complement, covered, join, within};
+use crate::shared::topology::Topology;
+
+pub(super) const MAJORITY_CONNECTED: &str = "majority_connected_ms";
 
 /// A longer time without demand ends a gap: the service may have been available. Nanoseconds.
 const IDLE_MAX: u64 = 500_000_000;

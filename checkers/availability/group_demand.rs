@@ -5,11 +5,11 @@
 
 use history::{EventRef, History, Op, ValueRef};
 
-use super::groups::Period;
-use super::writes::{arises_in_client, error_code, is_decided};
 use crate::actors;
-use crate::faults::{Spans, join};
-use crate::leaders::{claims, sampling};
+use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use crate::shared::groups::Period;
+use crate::shared::leaders::{claims, sampling};
+use crate::shared::spans::{Spans, join};
 
 /// Failures that are at most this far apart belong to one outage, in nanoseconds.
 const APART_MAX: u64 = 1_000_000_000;

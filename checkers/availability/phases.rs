@@ -3,8 +3,8 @@
 
 use history::{History, ValueRef};
 
-use super::topology::Topology;
-use crate::leaders::{groups, views};
+use crate::shared::leaders::{groups, views};
+use crate::shared::topology::Topology;
 
 /// Which server can serve writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    Availability.check(&script::history("register", text), &Budget::unlimited())
+    AVAILABILITY.check(&script::history("register", text), &Budget::unlimited())
 }
 
 const GAP: &str = r#"
@@ -61,7 +61,7 @@ fn a_lock_that_nobody_asks_for_is_no_gap() {
         0-100 A acquire L null -> {"token":1}
         30000-31000 B acquire L null -> fail held"#;
     let check =
-        |text: &str| Availability.check(&script::history("lock", text), &Budget::unlimited());
+        |text: &str| AVAILABILITY.check(&script::history("lock", text), &Budget::unlimited());
     assert_eq!(check(text).counted("longest_gap"), Some(1_000));
     assert_eq!(check(text).verdict, Verdict::Valid);
     let waiting = format!("{text}\n50-40000 C acquire L null -> info timeout");
@@ -276,7 +276,7 @@ fn writes_to_the_resource_say_nothing_about_the_lock_service() {
         let text = format!(
             "param bound_ms 2000\n0-3000 A {slow} L null -> 1\n1500-1501 B {fast} L null -> 1"
         );
-        Availability
+        AVAILABILITY
             .check(&script::history("lock", &text), &Budget::unlimited())
             .verdict
     };
@@ -287,7 +287,7 @@ fn writes_to_the_resource_say_nothing_about_the_lock_service() {
 #[test]
 fn both_kinds_of_violation_are_listed() {
     let text = format!("param leaderless_bound_ms 10{GAP}\n{}", status(0, "-", 1));
-    let all = Availability.violations(&script::history("register", &text), &Budget::unlimited());
+    let all = AVAILABILITY.violations(&script::history("register", &text), &Budget::unlimited());
     assert_eq!(all.len(), 2);
     assert!(all[1].summary.starts_with("No leader known"));
 }

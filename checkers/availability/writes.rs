@@ -1,20 +1,12 @@
 //! Which operations are writes to the system under test, and which of them it served.
 
-use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations, Outcome};
+use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
+use crate::shared::error_codes::is_decided;
 use crate::{Checked, Count};
 
-/// Errors that arise in the client.
-const CLIENT_ERRORS: &[&str] = &[
-    "client is dead",
-    "client-blocked",
-    "deadline-passed",
-    "unknown-function",
-    "unknown-node",
-    "bad-argument",
-];
 /// Functions that change something besides those whose meaning says so, in a history that does not
 /// declare its operations.
 const WRITES: &[&str] = &["append", "dequeue", "transfer", "txn", "generate", "run"];
@@ -159,32 +151,4 @@ fn infer_writes(history: &History) -> Vec<bool> {
         None => by_meaning(f),
     };
     history.functions().map(is_write).collect()
-}
-
-/// Whether the service decided on a write: it happened, or its condition did not hold.
-pub(crate) fn is_decided(op: &Op<'_>) -> bool {
-    match op.outcome() {
-        Outcome::Ok => true,
-        Outcome::Info => false,
-        Outcome::Fail => match error_code(op) {
-            None => matches!(
-                op.invoke.meaning(),
-                Meaning::CompareAndSet | Meaning::Acquire
-            ),
-            Some(error) => matches!(
-                error,
-                "held" | "busy" | "locked" | "not-held" | "no-session" | "stale-token" | "mismatch"
-            ),
-        },
-    }
-}
-
-/// The error without the details that follow a colon.
-pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
-    op.error()?.split(':').next()
-}
-
-/// Whether an operation failed before it left its client.
-pub(crate) fn arises_in_client(op: &Op<'_>) -> bool {
-    error_code(op).is_some_and(|code| CLIENT_ERRORS.contains(&code))
 }

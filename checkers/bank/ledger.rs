@@ -10,9 +10,10 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::membership::undisturbed_reads;
+use crate::shared::host;
+use crate::shared::membership::undisturbed_reads;
 use crate::words::{self, Story};
-use crate::{Checked, Reason, host};
+use crate::{Checked, Reason};
 
 /// How many partial sums the search may visit.
 const STEPS_MAX: usize = 2_000_000;

@@ -13,15 +13,16 @@
 use history::{EventRef, History, Meaning, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
+use verdict::params::{Param, Takes};
 
 use super::quorum_loss;
 use crate::actors::Actors;
-use crate::faults::{Spans, complement, covered, join, within};
-use crate::holds::{ClockError, Drift, Hold, Holds};
 use crate::lease_stuck::{EXPIRY_FACTOR, scaled};
-use crate::params::{Param, Takes};
+use crate::shared::holds::{ClockError, Drift, Hold, Holds};
+use crate::shared::host_problems;
+use crate::shared::spans::{Spans, complement, covered, join, within};
 use crate::words::{self, Story};
-use crate::{Checked, Counterexample, Reason, Verdict, host};
+use crate::{Checked, Counterexample, Reason, Verdict};
 
 pub(super) const SURVIVES_OUTAGES: Param = Param {
     name: "survives_outages",
@@ -132,8 +133,11 @@ impl<'a, 'h> Analysis<'a, 'h> {
             drift: Drift::of_header(history),
             clocks: ClockError::of_header(history),
             expiry_factor: factor.and_then(Value::as_f64).unwrap_or(1.0).max(1.0),
-            stalls: host::stalls(history),
-            suspensions: history.events().filter_map(host::suspended_at).collect(),
+            stalls: host_problems::stalls(history),
+            suspensions: history
+                .events()
+                .filter_map(host_problems::suspended_at)
+                .collect(),
         }
     }
 
@@ -285,7 +289,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
 
 #[cfg(test)]
 mod tests {
-    use crate::lease_early::LeaseEarly;
+    use crate::lease_early::LEASE_EARLY;
     use crate::{Budget, Checked, Checker, Verdict, script};
 
     const LOST: &str = r#"
@@ -301,7 +305,7 @@ mod tests {
         9000-9100 A renew L null -> fail not-held"#;
 
     fn check(text: &str) -> Checked {
-        LeaseEarly.check(&script::history("lock", text), &Budget::unlimited())
+        LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())
     }
 
     #[test]

@@ -7,9 +7,10 @@
 use history::{History, Kind, Meaning, ValueRef, is_grant};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::faults::{Effect, Fault, Spans, complement, faults, join};
-use crate::leaders::views;
-use crate::membership::Membership;
+use crate::shared::faults::{Effect, Fault, faults};
+use crate::shared::leaders::views;
+use crate::shared::membership::Membership;
+use crate::shared::spans::{Spans, complement, join};
 
 /// A shorter period may be just the time between two signs of a quorum. Nanoseconds.
 const LENGTH_MIN: u64 = 1_000_000_000;

@@ -1,10 +1,10 @@
 //! Tests of ordinary lease deadlines.
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    LeaseEarly.check(&script::history("lock", text), &Budget::unlimited())
+    LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())
 }
 
 const RENEWED: &str = r#"

@@ -1,10 +1,10 @@
 //! Small histories with known verdicts for `lease-stuck`.
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    LeaseStuck.check(&script::history("lock", text), &Budget::unlimited())
+    LEASE_STUCK.check(&script::history("lock", text), &Budget::unlimited())
 }
 
 const STUCK: &str = r#"

@@ -1,10 +1,10 @@
 //! Lost and unexpected values in small histories.
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    LostWrites.check(&script::history("set", text), &Budget::unlimited())
+    LOST_WRITES.check(&script::history("set", text), &Budget::unlimited())
 }
 
 const SET: &str = r#"
@@ -111,7 +111,7 @@ fn a_register_that_went_back_is_reported() {
 #[test]
 fn lost_and_unexpected_values_are_both_listed() {
     let history = script::history("set", &SET.replace("[1,2] @n2", "[1,9] @n2"));
-    let all = LostWrites.violations(&history, &Budget::unlimited());
+    let all = LOST_WRITES.violations(&history, &Budget::unlimited());
     assert_eq!(all.len(), 2);
     assert!(all[0].summary.starts_with("Lost write: 2"));
     assert!(all[1].summary.starts_with("Final read on n2 returned 9"));

@@ -4,8 +4,8 @@ use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use super::{FUNCTIONS, Part, came, parts};
-use crate::elements;
+use super::operations::{FUNCTIONS, Part, came, parts};
+use crate::shared::elements;
 
 /// A client's position in a log.
 #[derive(Clone, Copy)]

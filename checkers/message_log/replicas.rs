@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use super::{Part, came, parts};
-use crate::faults::covered;
-use crate::membership::undisturbed_reads;
+use super::operations::{Part, came, parts};
+use crate::shared::host_problems;
+use crate::shared::membership::undisturbed_reads;
+use crate::shared::spans::covered;
 use crate::words::{self, Story};
-use crate::{Checked, Reason, host};
+use crate::{Checked, Reason};
 
 /// A server that returns nothing new for this long has stopped catching up.
 const STUCK_NS: u64 = 3_000_000_000;
@@ -115,7 +116,11 @@ impl<'h> Replay<'h> {
             Some((first, poll)) => (poll, format!("begins {log} at offset {first}")),
             None => {
                 let idle_ns = self.last.start().saturating_sub(self.active_ns);
-                let stalled_ns = covered(&host::stalls(history), self.active_ns, self.last.start());
+                let stalled_ns = covered(
+                    &host_problems::stalls(history),
+                    self.active_ns,
+                    self.last.start(),
+                );
                 if idle_ns < STUCK_NS || stalled_ns > idle_ns / 5 {
                     return Some(Checked::unknown(Reason::Coverage(format!(
                         "{node} was not read up to offset {offset} of {log}: see its logs, or raise `settle`"

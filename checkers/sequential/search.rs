@@ -14,9 +14,9 @@
 use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 
-use crate::causality::{Link, Sessions};
-use crate::constraints::Constraints;
-use crate::registers::{INITIAL, Registers};
+use crate::shared::causality::{Link, Sessions};
+use crate::shared::constraints::Constraints;
+use crate::shared::registers::{INITIAL, Registers};
 use crate::{Budget, Exhausted};
 
 /// One step of one session.

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History};
 
-use crate::damaged_nodes::DamagedNodes;
-use crate::faults::{Fault, Spans, covered, faults, join};
-use crate::host::{self, AFTERMATH};
-use crate::leaders::{MALFORMED_STATUS, views};
-use crate::membership::Membership;
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::faults::{Fault, faults};
+use crate::shared::host::{self, AFTERMATH};
+use crate::shared::leaders::{MALFORMED_STATUS, views};
+use crate::shared::membership::Membership;
+use crate::shared::spans::{Spans, covered, join};
 use crate::words;
 
 /// Unexplained silence of this length prevents a pass, in nanoseconds.

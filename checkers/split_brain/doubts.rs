@@ -3,9 +3,9 @@
 use history::{EventRef, History};
 use rustc_hash::FxHashMap;
 
-use crate::damaged_nodes::DamagedNodes;
 use crate::ident::Ident;
-use crate::leaders::views;
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::leaders::views;
 
 /// A term for which nodes named two leaders, although neither name can be a follower's leftover
 /// from another term.

@@ -10,10 +10,11 @@ use rustc_hash::FxHashMap;
 
 use super::LEADERS_BOUND;
 use crate::Counterexample;
-use crate::availability::ELECTION_TIMEOUT;
-use crate::faults::{Spans, covered, faults, join};
-use crate::host::{self, AFTERMATH};
-use crate::leaders::{Claim, View, views};
+use crate::shared::faults::{ELECTION_TIMEOUT, faults};
+use crate::shared::host::{self, AFTERMATH};
+use crate::shared::host_problems;
+use crate::shared::leaders::{Claim, View, views};
+use crate::shared::spans::{Spans, covered, join};
 use crate::words::{self, Story};
 
 /// Redis Sentinel takes up to 20 s to demote a primary that returns.
@@ -105,7 +106,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
         let limit = rival_leaders_limit(Some(self.step_down));
         let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
             let (from, to) = rivalry.longest_outside(&self.faults);
-            let stalled = || covered(&host::stalls(self.history), from, to);
+            let stalled = || covered(&host_problems::stalls(self.history), from, to);
             let is_too_long = to - from > limit && to - from - stalled() > limit;
             is_too_long.then_some((rivalry, to - from))
         })?;

@@ -6,10 +6,10 @@ use history::{EventRef, History, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::Counterexample;
-use crate::damaged_nodes::DamagedNodes;
-use crate::faults::{Fault, faults};
-use crate::leaders::{TermProof, View, views};
-use crate::membership::Membership;
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::faults::{Fault, faults};
+use crate::shared::leaders::{TermProof, View, views};
+use crate::shared::membership::Membership;
 use crate::words::{self, Story};
 
 /// A counterexample has at most ten events.

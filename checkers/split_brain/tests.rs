@@ -4,11 +4,11 @@ use history::{Event, Kind, Process};
 use serde_json::Value;
 
 use super::*;
-use crate::leaders::MALFORMED_STATUS;
-use crate::{Verdict, script};
+use crate::shared::leaders::MALFORMED_STATUS;
+use crate::{Checker, Verdict, script};
 
 fn check(workload: &str, text: &str) -> Checked {
-    SplitBrain.check(&script::history(workload, text), &Budget::unlimited())
+    SPLIT_BRAIN.check(&script::history(workload, text), &Budget::unlimited())
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn polled(script: &str, polls: &[Polls<'_>]) -> History {
 }
 
 fn verdict(script: &str, polls: &[Polls<'_>]) -> &'static str {
-    match crate::run(&SplitBrain, &polled(script, polls), &Budget::unlimited()).verdict {
+    match crate::run(&SPLIT_BRAIN, &polled(script, polls), &Budget::unlimited()).verdict {
         Verdict::Valid => "valid",
         Verdict::Invalid => "invalid",
         Verdict::Unknown(Reason::Coverage(_)) => "inconclusive",
@@ -202,7 +202,7 @@ fn a_follower_may_pair_a_leader_with_the_wrong_term() {
         ];
         assert_eq!(verdict("", &polls), "valid");
         let history = polled("", &polls);
-        assert!(!crate::leaders::Leaders::of(&history).is_split(2, u64::MAX));
+        assert!(!crate::shared::leaders::Leaders::of(&history).is_split(2, u64::MAX));
     }
     let unexplained = [("n1", 0..1000, N1_IN_1), ("n3", 0..1000, N2_IN_1)];
     assert_eq!(verdict("", &unexplained), "inconclusive");
@@ -246,7 +246,7 @@ fn leaders_without_terms_must_not_persist_after_healing() {
     assert_eq!(verdict(&cut, &until(33_500, 40_000)), "not applicable");
     assert_eq!(verdict(&cut, &until(33_500, 33_500)), "inconclusive");
     let persistent = until(34_500, 34_500);
-    let found = SplitBrain.check(&polled(&cut, &persistent), &Budget::unlimited());
+    let found = SPLIT_BRAIN.check(&polled(&cut, &persistent), &Budget::unlimited());
     assert_eq!(
         found.counterexample.unwrap().summary,
         "Two leaders persist for 30.4 s with no fault active (bound 30.0 s): n1 and n2"
@@ -329,7 +329,7 @@ fn an_unreadable_status_needs_an_explanation() {
 fn every_kind_of_violation_is_listed() {
     let polls = [("n1", 0..1000, N1_IN_1), ("n2", 0..1000, N2_IN_1)];
     let history = polled(&format!("param {LEADERS_BOUND} 100"), &polls);
-    let all = SplitBrain.violations(&history, &Budget::unlimited());
+    let all = SPLIT_BRAIN.violations(&history, &Budget::unlimited());
     assert_eq!(all.len(), 2);
     assert!(all[0].summary.starts_with("Two leaders in term 1"));
     assert!(all[1].summary.starts_with("Two leaders at once"));

@@ -1,10 +1,10 @@
 //! Small histories with known verdicts for `stale-writes`.
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    StaleWrites.check(&script::history("lock", text), &Budget::unlimited())
+    STALE_WRITES.check(&script::history("lock", text), &Budget::unlimited())
 }
 
 /// Why the history is undecided.
@@ -302,7 +302,7 @@ fn every_kind_of_violation_is_listed() {
             6000-6100 A delete r {"token":33} -> null
             7000-7100 C acquire L null -> {"token":34}
             8000-8100 D acquire L null -> {"token":30}"#;
-    let found = StaleWrites.violations(&script::history("lock", &text), &Budget::unlimited());
+    let found = STALE_WRITES.violations(&script::history("lock", &text), &Budget::unlimited());
     let kinds: Vec<&str> = found
         .iter()
         .filter_map(|one| one.summary.split(':').next())

@@ -8,8 +8,9 @@ use history::{EventRef, History, Kind, Meaning, NONE, NUMBERED};
 
 use super::sequence::{Sequence, Sequences};
 use super::writes::{Suspect, Write};
-use crate::faults::{Spans, faults, join};
-use crate::holds::Holds;
+use crate::shared::faults::faults;
+use crate::shared::holds::Holds;
+use crate::shared::spans::{Spans, join};
 use crate::words;
 
 /// The writes that no evidence places before all writes of their key with a newer token.

@@ -4,7 +4,7 @@
 use history::{History, NONE, ValueRef};
 
 use super::writes::Write;
-use crate::holds::Hold;
+use crate::shared::holds::Hold;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
@@ -57,7 +57,7 @@ pub(super) fn undecided(writes: &[Write<'_>]) -> Option<Checked> {
 
 #[cfg(test)]
 mod tests {
-    use crate::stale_writes::StaleWrites;
+    use crate::stale_writes::STALE_WRITES;
     use crate::{Budget, Checker, Verdict, script};
 
     #[test]
@@ -69,7 +69,7 @@ mod tests {
                 4-5 B put r {{"v":2,"ungranted":true}} -> {outcome}"#
             );
             let history = script::history("lock", &text);
-            StaleWrites.check(&history, &Budget::unlimited()).verdict
+            STALE_WRITES.check(&history, &Budget::unlimited()).verdict
         };
         assert_eq!(verdict(r#"{"v":2}"#), Verdict::Invalid);
         assert!(matches!(verdict("info timeout"), Verdict::Unknown(_)));

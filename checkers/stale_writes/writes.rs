@@ -28,7 +28,7 @@ impl<'h> Write<'h> {
     /// Whether the resource rejected its token.
     pub(super) fn is_refused(&self) -> bool {
         self.op.outcome() == Outcome::Fail
-            && crate::holds::error_code(self.op) == Some("stale-token")
+            && crate::shared::holds::error_code(self.op) == Some("stale-token")
     }
 
     /// Whether it replaces what reads return. A `fence` or an `act` need not.

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use history::{EventRef, History, Op};
+use verdict::params::{Param, Takes};
 
 use super::end_marker::{ends_watch, last_revision};
-use crate::damaged_nodes::DamagedNodes;
-use crate::faults::{Effect, Spans, covered, faults, join};
+use crate::Counterexample;
 use crate::ident::integer_at;
-use crate::params::{Param, Takes};
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::faults::{Effect, faults};
+use crate::shared::host_problems;
+use crate::shared::spans::{Spans, covered, join};
 use crate::words::{self, Story};
-use crate::{Counterexample, host};
 
 pub(super) const SILENCE_BOUND: Param = Param {
     name: "silence_bound_ms",
@@ -106,7 +108,7 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
 
 /// Faults and host stalls. After a network fault, TCP may back off for as long as the fault lasted.
 fn excused(history: &History) -> Spans {
-    let mut spans = host::stalls(history);
+    let mut spans = host_problems::stalls(history);
     for fault in faults(history)
         .iter()
         .filter(|fault| !fault.is_transparent())

@@ -1,10 +1,10 @@
 //! A violation and a passing twin for each guarantee.
 
 use super::*;
-use crate::{Verdict, script};
+use crate::{Checker, Verdict, script};
 
 fn check(text: &str) -> Checked {
-    Watch.check(&script::history("watch", text), &Budget::unlimited())
+    WATCH.check(&script::history("watch", text), &Budget::unlimited())
 }
 
 const STREAM: &str = r#"
@@ -203,7 +203,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
 fn check_run(text: &str) -> Checked {
     let mut history = script::history("watch", text);
     history.header = history.header.clone().with_end();
-    Watch.check(&history, &Budget::unlimited())
+    WATCH.check(&history, &Budget::unlimited())
 }
 
 #[test]

@@ -5,21 +5,22 @@ use std::path::{Path, PathBuf};
 use checkers::linearizable::models::MODELS;
 use checkers::{CHECKERS, find};
 
-/// The text of the sources in a folder, each with its path.
-fn sources(folder: &str) -> Vec<(PathBuf, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let entries = std::fs::read_dir(folder).expect("the folder");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
+/// The stem and the text of each Rust file in a directory.
+fn sources(directory: &str) -> Vec<(String, String)> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+    let entries = std::fs::read_dir(directory).expect("the directory is readable");
+    let paths = entries.map(|entry| entry.expect("the entry is readable").path());
     let sources = paths.filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
     let read = |path: PathBuf| {
-        let text = std::fs::read_to_string(&path).expect("a file");
-        (path, text)
+        let stem = path.file_stem().and_then(|stem| stem.to_str());
+        let text = std::fs::read_to_string(&path).expect("the file is readable");
+        (stem.expect("the file name is UTF-8").to_owned(), text)
     };
     sources.map(read).collect()
 }
 
-/// `StaleWrites` as `stale-writes`.
-fn as_users_write(name: &str) -> String {
+/// Converts `StaleWrites` to `stale-writes`.
+fn to_kebab_case(name: &str) -> String {
     let mut words = String::new();
     for letter in name.chars() {
         if letter.is_uppercase() && !words.is_empty() {
@@ -30,16 +31,25 @@ fn as_users_write(name: &str) -> String {
     words
 }
 
-#[test]
-fn every_checker_that_is_defined_is_in_the_list() {
-    let mut defined: Vec<String> = Vec::new();
-    for folder in [".", "linearizable", "transactions"] {
-        for (_, text) in sources(folder) {
-            let definitions = text.split("\nimpl Checker for ").skip(1);
-            let names = definitions.filter_map(|rest| rest.split(' ').next());
-            defined.extend(names.map(as_users_write));
+/// The checkers in a source file: statics of type `Property`, and types that implement `Checker`.
+fn defined_checkers(text: &str) -> Vec<String> {
+    let name = |line: &str| {
+        if let Some(start) = line.strip_suffix(": Property = Property {") {
+            return Some(start.rsplit(' ').next()?.to_lowercase().replace('_', "-"));
         }
-    }
+        let implementor = line.strip_prefix("impl Checker for ")?.split(' ').next()?;
+        (implementor != "Property").then(|| to_kebab_case(implementor))
+    };
+    text.lines().filter_map(name).collect()
+}
+
+#[test]
+fn every_defined_checker_is_registered() {
+    let directories = [".", "shared", "linearizable", "transactions"];
+    let files = directories.into_iter().flat_map(sources);
+    let mut defined: Vec<String> = files
+        .flat_map(|(_, text)| defined_checkers(&text))
+        .collect();
     defined.sort_unstable();
     let mut listed: Vec<&str> = CHECKERS.iter().map(|checker| checker.name()).collect();
     listed.sort_unstable();
@@ -47,7 +57,18 @@ fn every_checker_that_is_defined_is_in_the_list() {
 }
 
 #[test]
-fn names_and_aliases_are_found_and_distinct() {
+fn every_top_level_file_defines_the_checker_of_its_name() {
+    for (stem, text) in sources(".").into_iter().filter(|(stem, _)| stem != "lib") {
+        assert_eq!(
+            defined_checkers(&text),
+            [stem.replace('_', "-")],
+            "{stem}.rs must define exactly that checker; helpers belong in shared/"
+        );
+    }
+}
+
+#[test]
+fn names_resolve_and_names_and_aliases_are_distinct() {
     let mut names: Vec<&str> = Vec::new();
     for checker in CHECKERS {
         assert_eq!(
@@ -65,12 +86,11 @@ fn names_and_aliases_are_found_and_distinct() {
 }
 
 #[test]
-fn every_file_that_defines_a_model_is_in_the_list() {
+fn every_defined_model_is_registered() {
     let mut defined: Vec<String> = Vec::new();
-    for (path, text) in sources("linearizable/models") {
-        assert!(text.contains("\nimpl Model for "), "{}", path.display());
-        let stem = path.file_stem().and_then(|stem| stem.to_str());
-        defined.push(stem.expect("a name").replace('_', "-"));
+    for (stem, text) in sources("linearizable/models") {
+        assert!(text.contains("\nimpl Model for "), "{stem}.rs");
+        defined.push(stem.replace('_', "-"));
     }
     defined.sort_unstable();
     let mut listed: Vec<&str> = MODELS.iter().map(|model| model.name).collect();

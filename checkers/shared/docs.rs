@@ -1,0 +1,185 @@
+//! Generates `docs/checkers.md` and the reference pages in `docs/checkers/` from the registry.
+
+use std::fmt::Write as _;
+
+use crate::linearizable::models::MODELS;
+use crate::shared::registry::CHECKERS;
+use crate::{Checker, Example, Metric, Unit};
+
+/// The overview and every reference page as one document.
+pub fn markdown() -> String {
+    let mut page = index(|name| format!("#{name}"));
+    page.extend(sections().map(|(_, text)| text));
+    page
+}
+
+/// The overview: one row per checker, linked to its reference page.
+pub fn overview() -> String {
+    index(|name| format!("checkers/{name}.md"))
+}
+
+/// The name and text of each reference page.
+pub fn reference() -> impl Iterator<Item = (&'static str, String)> {
+    sections().map(|(name, text)| (name, text.replace("\n##", "\n#").trim_start().to_owned()))
+}
+
+const LEVELS: &str = "isolation-levels";
+
+fn sections() -> impl Iterator<Item = (&'static str, String)> {
+    let checkers = CHECKERS.iter().map(|checker| {
+        let mut text = String::new();
+        section(&mut text, *checker);
+        (checker.name(), text)
+    });
+    let mut levels = String::new();
+    transactions::page::add(&mut levels);
+    checkers.chain([(LEVELS, levels)])
+}
+
+fn index(link: fn(&str) -> String) -> String {
+    let mut page = String::from(
+        "# Checkers\n\n\
+         Each checker tests a history for one property and returns `valid`, `invalid` with a \
+         counterexample, or `unknown` with a reason, such as an exhausted budget or a history that \
+         does not exercise the property. Parameters are set in the history header, where \
+         `threads` and `clients` map processes to threads and threads to nodes. A header key that \
+         looks like a misspelled parameter is rejected.\n\n\
+         Examples have one event per line: invocation and completion times in ms, process, \
+         function, key (`-` for none), argument `->` result, `@` node. `fail` means the operation \
+         did not take effect; `info` means it is indeterminate (outcome unknown).\n\n\
+         `schism docs checkers/NAME` prints a reference page. These pages are generated; do not edit them.\n\n\
+         | checker | property |\n|---|---|\n",
+    );
+    for checker in CHECKERS {
+        let name = checker.name();
+        let _ = writeln!(
+            page,
+            "| [`{name}`]({}) | {} |",
+            link(name),
+            cell(checker.promise())
+        );
+    }
+    let _ = writeln!(
+        page,
+        "\n`append` and `wr` check these [isolation levels]({}).",
+        link(LEVELS)
+    );
+    page
+}
+
+fn section(page: &mut String, checker: &dyn Checker) {
+    let _ = writeln!(page, "\n## {}\n\n{}\n", checker.name(), checker.promise());
+    if !checker.aliases().is_empty() {
+        let _ = writeln!(
+            page,
+            "Also known as `{}`.\n",
+            checker.aliases().join("`, `")
+        );
+    }
+    let _ = writeln!(page, "{}", checker.method());
+    let params = checker.params();
+    if !params.is_empty() {
+        let _ = writeln!(
+            page,
+            "\n| parameter | type | default | meaning |\n|---|---|---|---|"
+        );
+    }
+    for param in params {
+        let _ = writeln!(
+            page,
+            "| `{}` | {} | {} | {} |",
+            param.name,
+            cell(&param.takes.describe()),
+            cell(param.default),
+            cell(param.about)
+        );
+    }
+    counts(page, checker.counts());
+    evidence(page, checker);
+    example(page, &checker.example());
+    if checker.name() == "linearizable" {
+        models(page);
+    }
+}
+
+/// What `linearizable` can be held against.
+fn models(page: &mut String) {
+    page.push_str(
+        "\n### Models\n\nChosen by the parameter `model`. `register`, also called `cas-register`: `read`, \
+         `write` of a value, `cas` of `[old, new]`, as described above.\n",
+    );
+    for model in MODELS {
+        let _ = writeln!(
+            page,
+            "\n#### {}\n\n{}\n\n{}",
+            model.name, model.about, model.method
+        );
+    }
+}
+
+fn counts(page: &mut String, metrics: &[Metric]) {
+    let _ = writeln!(page, "\n| count | meaning |\n|---|---|");
+    for metric in metrics {
+        let unit = match metric.unit {
+            Unit::Number => "",
+            Unit::Ms => " (ms)",
+            Unit::Percent => " (%)",
+        };
+        let each = metric
+            .each
+            .map_or_else(String::new, |each| format!(" of each {each}"));
+        let _ = writeln!(
+            page,
+            "| `{}`{each}{unit} | {} |",
+            metric.name,
+            cell(metric.about)
+        );
+    }
+}
+
+/// What it takes for a pass.
+fn evidence(page: &mut String, checker: &dyn Checker) {
+    let wanted = checker.evidence().iter();
+    let wanted =
+        wanted.map(|wanted| format!("{} (at least {})", wanted.about(checker), wanted.least));
+    let wanted: Vec<String> = wanted.collect();
+    let _ = writeln!(page, "\nA pass requires {}.", wanted.join(", and "));
+}
+
+fn example(page: &mut String, example: &Example) {
+    let (from, to) = example.change;
+    let change = match to {
+        "" => format!("without `{from}`"),
+        _ => format!("with `{to}` in place of `{from}`"),
+    };
+    let _ = writeln!(
+        page,
+        "\nThis history passes, but does not {change}:\n\n```text"
+    );
+    for line in example.history.lines() {
+        let _ = writeln!(page, "{}", line.trim());
+    }
+    page.push_str("```\n");
+}
+
+/// Text within a table: a bar would end the cell.
+fn cell(text: &str) -> String {
+    text.replace('|', "\\|")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_checker_has_a_section_and_a_count() {
+        let page = markdown();
+        for checker in CHECKERS {
+            assert!(page.contains(&format!("\n## {}\n", checker.name())));
+            assert!(!checker.counts().is_empty(), "{}", checker.name());
+        }
+        for model in MODELS {
+            assert!(page.contains(&format!("\n#### {}\n", model.name)));
+        }
+    }
+}

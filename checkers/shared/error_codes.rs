@@ -1,0 +1,41 @@
+//! Classifies the errors of client operations.
+
+use history::{Meaning, Op, Outcome};
+
+/// Errors that arise in the client.
+const CLIENT_ERRORS: &[&str] = &[
+    "client is dead",
+    "client-blocked",
+    "deadline-passed",
+    "unknown-function",
+    "unknown-node",
+    "bad-argument",
+];
+
+/// Whether an operation failed before it left its client.
+pub(crate) fn arises_in_client(op: &Op<'_>) -> bool {
+    error_code(op).is_some_and(|code| CLIENT_ERRORS.contains(&code))
+}
+
+/// The error without the details that follow a colon.
+pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
+    op.error()?.split(':').next()
+}
+
+/// Whether the service decided on a write: it happened, or its condition did not hold.
+pub(crate) fn is_decided(op: &Op<'_>) -> bool {
+    match op.outcome() {
+        Outcome::Ok => true,
+        Outcome::Info => false,
+        Outcome::Fail => match error_code(op) {
+            None => matches!(
+                op.invoke.meaning(),
+                Meaning::CompareAndSet | Meaning::Acquire
+            ),
+            Some(error) => matches!(
+                error,
+                "held" | "busy" | "locked" | "not-held" | "no-session" | "stale-token" | "mismatch"
+            ),
+        },
+    }
+}

@@ -1,0 +1,160 @@
+//! Determines which observed process exits are explained by a fault.
+
+use history::{EventRef, History, ValueRef, is_crash_signal};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::shared::damaged_nodes::DamagedNodes;
+use crate::shared::faults::{Fault, faults};
+use crate::shared::host_problems;
+use crate::shared::spans::covered;
+use crate::words;
+
+/// How long after a fault has ended its victim's exit may still be recorded, in nanoseconds.
+const RECORDING_DELAY_MAX: u64 = 1_000_000_000;
+
+/// The exit that stands for a panic or a crash signal in the `exits` of a fault.
+const CRASH: &str = "crash";
+
+/// Why a process exited.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'h> {
+    /// A fault stopped it, in a way that the fault lists.
+    Stopped,
+    /// It exited by itself, which this fault allows.
+    Excused(Fault<'h>),
+    /// Its data was damaged.
+    Damage,
+    /// It got a crash signal after it had accepted outdated data, which it may have replaced since.
+    PossibleDamage,
+    Unexplained,
+}
+
+/// The exits that neither a fault nor damaged data explains.
+pub(crate) fn unexplained(history: &History) -> Vec<EventRef<'_>> {
+    select(history, |cause| matches!(cause, Cause::Unexplained))
+}
+
+/// The exits that only damaged data explains.
+pub(crate) fn on_damaged_data(history: &History) -> Vec<EventRef<'_>> {
+    select(history, |cause| {
+        matches!(cause, Cause::Damage | Cause::PossibleDamage)
+    })
+}
+
+fn select(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<EventRef<'_>> {
+    let wanted = causes(history)
+        .into_iter()
+        .filter(|(_, cause)| is_wanted(*cause));
+    wanted.map(|(exit, _)| exit).collect()
+}
+
+/// Every exit with its cause.
+pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
+    let damaged = DamagedNodes::of(history);
+    let mut exits = by_faults(history);
+    let mut refused: FxHashSet<(&str, u64)> = FxHashSet::default();
+    for (exit, cause) in &mut exits {
+        let (Cause::Unexplained, Some(node), time) = (*cause, exit.node(), exit.time()) else {
+            continue;
+        };
+        for damage in damaged
+            .periods(node)
+            .filter(|damage| damage.from_ns <= time)
+        {
+            // Data is restored because of an exit, which may be recorded only afterwards.
+            let is_first = refused.insert((node, damage.from_ns));
+            let delay = RECORDING_DELAY_MAX * u64::from(is_first);
+            if damage
+                .restored_ns
+                .is_some_and(|restored| time > restored.saturating_add(delay))
+            {
+                continue;
+            }
+            let may_be_repaired = damage.restored_ns.is_none()
+                && damage.outdated_ns.is_some_and(|since| since < time);
+            if !may_be_repaired || !is_crash_signal(text(*exit, "how")) {
+                *cause = Cause::Damage;
+                break;
+            }
+            *cause = Cause::PossibleDamage;
+        }
+    }
+    exits
+}
+
+/// Whether a fault names this among its `exits`.
+fn lists(fault: &Fault<'_>, how: &str) -> bool {
+    let exits = fault.begin.value().get("exits").and_then(ValueRef::as_list);
+    exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
+}
+
+/// Every exit with the fault that explains it. A fault explains at most one exit of each service
+/// that it targets.
+fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
+    let faults = faults(history);
+    let stalls = host_problems::stalls(history);
+    let mut ends: FxHashMap<&str, Vec<&Fault<'_>>> = FxHashMap::default();
+    let mut explained: FxHashSet<(&str, &str, usize)> = FxHashSet::default();
+    let exits = history
+        .events()
+        .filter(|event| event.is_observer() && event.f() == "exit");
+    exits
+        .map(|event| {
+            let (node, service) = (event.node().unwrap_or("?"), text(event, "service"));
+            let of_node = ends.entry(node).or_insert_with(|| {
+                let of_node = faults
+                    .iter()
+                    .filter(|fault| fault.was_attempted())
+                    .filter(|fault| {
+                        fault.may_end(node) || fault.degrades() && fault.involves(node)
+                    });
+                of_node.collect()
+            });
+            let time = event.time();
+            let is_recent = |end: u64| {
+                time <= end || time - end - covered(&stalls, end, time) <= RECORDING_DELAY_MAX
+            };
+            let how = text(event, "how");
+            let is_crash = is_crash_signal(how) && history.header.rules() >= 2;
+            let mut causes = of_node.iter().filter(|fault| {
+                fault.begin_time() <= time
+                    && is_recent(fault.end_time())
+                    && fault.targets_service(service)
+                    && fault.may_exit(how)
+                    // The `end` follows the last disk error by more than the recording delay.
+                    && (!is_crash || lists(fault, how) || lists(fault, CRASH) && time <= fault.end_time())
+            });
+            // A fault without an end lasts until the next one on the same service.
+            let last = causes.next_back();
+            let mut causes: Vec<_> = causes
+                .filter(|fault| fault.end.is_some())
+                .chain(last)
+                .collect();
+            // A longer fault may still have to explain a later exit.
+            causes.sort_by_key(|fault| fault.end_time());
+            let fault = causes
+                .into_iter()
+                .find(|fault| explained.insert((node, service, fault.begin.index())));
+            let cause = match fault {
+                None => Cause::Unexplained,
+                Some(fault) if how == "signal 9" || lists(fault, how) => Cause::Stopped,
+                Some(fault) => Cause::Excused(**fault),
+            };
+            (event, cause)
+        })
+        .collect()
+}
+
+/// An entry of the event's value as text.
+pub(crate) fn text<'h>(event: EventRef<'h>, name: &str) -> &'h str {
+    let entry = event.value().get(name);
+    entry.and_then(ValueRef::as_str).unwrap_or("?")
+}
+
+/// An exit that nothing explains, in a sentence.
+pub(crate) fn describe(exit: EventRef<'_>) -> String {
+    let (service, how) = (text(exit, "service"), text(exit, "how"));
+    let node = exit.node().unwrap_or("a node");
+    let at = words::at(exit.time());
+    format!("Unexpected exit of {service} on {node} at {at}: {how}")
+}

@@ -1,0 +1,401 @@
+//! Interprets the faults of a history: what they did to which nodes and links, and when.
+//!
+//! [`History::faults`] pairs the events. The `programs` field of a fault gives the
+//! effect on the target's processes: `running`, `frozen`, or `ended` or `degraded` with the
+//! permitted `exits`. Histories from other tools have only a name and a target. There the effect is
+//! inferred from well-known names.
+
+use std::ops::Deref;
+
+use history::{History, RecordedFault, ValueRef};
+use rustc_hash::FxHashMap;
+
+use crate::actors::Actors;
+use crate::shared::membership::servers;
+use crate::shared::spans::{Spans, covered, join};
+
+/// The header parameter with the system's longest election timeout.
+pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
+
+/// Names of faults that freeze programs, in histories that do not say what a fault does.
+const FREEZES: &[&str] = &["freeze", "pause"];
+/// Names of faults that kill programs, in such histories.
+const KILLS: &[&str] = &["kill", "die", "crash"];
+/// Stands for every way in which a program may end.
+const ANY_EXIT: &str = "any";
+/// How programs end that were killed.
+const KILLED: &str = "signal 9";
+
+/// What a fault does to the programs of its targets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ProcessEffect {
+    /// They go on.
+    Run,
+    /// They stand still until it is over.
+    Frozen,
+    /// They end.
+    Ended,
+    /// They may be slow, unresponsive or restarted at any time, but may also keep leading.
+    Degraded,
+}
+
+/// What a fault does to one node, or to one link in either direction. A link's ends are sorted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Effect<'h> {
+    Paused(&'h str),
+    Killed(&'h str),
+    Degraded(&'h str),
+    /// It lost synced data. Unlike the other effects, this outlasts the fault.
+    Damaged(&'h str),
+    Cut(&'h str, &'h str),
+    Impaired(&'h str, &'h str),
+}
+
+/// One fault.
+#[derive(Clone, Copy)]
+pub(crate) struct Fault<'h> {
+    recorded: RecordedFault<'h>,
+    /// Whether a majority of servers was connected all the time, as far as that is known: the
+    /// beginning says it of the moment, the end of all the time.
+    pub(crate) majority: Option<bool>,
+    /// Whether it landed: a fault without evidence does not count as done.
+    pub(crate) verified: bool,
+    /// Whether its targets may include a server or a link between two servers.
+    targets_servers: bool,
+}
+
+impl<'h> Deref for Fault<'h> {
+    type Target = RecordedFault<'h>;
+
+    fn deref(&self) -> &RecordedFault<'h> {
+        &self.recorded
+    }
+}
+
+impl<'h> Fault<'h> {
+    /// When its effect was over; `u64::MAX` if it never was. An instant fault is over after one
+    /// election timeout at the latest.
+    pub(crate) fn end_time(&self) -> u64 {
+        let instant = self
+            .begin
+            .value()
+            .get("instant")
+            .and_then(ValueRef::as_bool);
+        let header = &self.begin.history().header;
+        let reaction = header
+            .param_ms(ELECTION_TIMEOUT)
+            .filter(|_| instant == Some(true));
+        let over = reaction.map_or(u64::MAX, |ns| self.begin.time().saturating_add(ns));
+        self.recorded.end_time().min(over)
+    }
+
+    /// Whether it may have ended the programs of this node, verified or not.
+    pub(crate) fn may_end(&self, node: &str) -> bool {
+        self.programs() == ProcessEffect::Ended && self.targets().contains(&node)
+    }
+
+    /// Whether its targets may be slow, unresponsive or restarted while it lasts.
+    pub(crate) fn degrades(&self) -> bool {
+        self.programs() == ProcessEffect::Degraded && self.was_attempted()
+    }
+
+    /// Whether it declares that its targets keep serving, so that it excuses nothing.
+    pub(crate) fn is_transparent(&self) -> bool {
+        self.begin
+            .value()
+            .get("programs")
+            .and_then(ValueRef::as_str)
+            == Some("running")
+    }
+
+    /// The time by which its targets had lost synced data; `None` if they lost none.
+    pub(crate) fn damage_time(&self) -> Option<u64> {
+        let mut events = std::iter::once(self.begin).chain(self.end);
+        let event = events.find(|event| {
+            event.value().get("data").and_then(ValueRef::as_str) == Some("damaged")
+        })?;
+        self.was_attempted().then(|| event.time())
+    }
+
+    /// Whether programs that it ends may exit like this: `signal 9`, unless it names its `exits`,
+    /// of which `any` is one.
+    pub(crate) fn may_exit(&self, how: &str) -> bool {
+        let exits = self.begin.value().get("exits").and_then(ValueRef::as_list);
+        match exits {
+            Some(mut exits) => exits
+                .any(|exit| matches!(exit.as_str(), Some(exit) if exit == how || exit == ANY_EXIT)),
+            None => how == KILLED && !self.degrades(),
+        }
+    }
+
+    /// Whether it targets this service on its nodes: all services, unless it lists `services`.
+    pub(crate) fn targets_service(&self, service: &str) -> bool {
+        let listed = self
+            .begin
+            .value()
+            .get("services")
+            .and_then(ValueRef::as_list);
+        listed.is_none_or(|listed| {
+            // `db/patroni` is a program of the service `db`.
+            let mut names = listed.filter_map(ValueRef::as_str);
+            names.any(|name| name.split('/').next() == Some(service))
+        })
+    }
+
+    /// False for a fault that never found its target, and so changed nothing. A run records its
+    /// declared effect, but no `since_ns`.
+    pub(crate) fn was_attempted(&self) -> bool {
+        self.verified || self.begin.value().get("since_ns").is_some() || !self.declares_effect()
+    }
+
+    fn declares_effect(&self) -> bool {
+        let has = |name| self.begin.value().get(name).is_some();
+        ["programs", "links", "clock"].into_iter().any(has)
+    }
+
+    /// The nodes that it stops and the links that it disturbs.
+    pub(crate) fn harms(&self) -> impl Iterator<Item = Effect<'h>> {
+        let links = self.begin.value().get("links").and_then(ValueRef::as_str);
+        let targets = self.targets().into_iter();
+        let damaged = self
+            .damage_time()
+            .map(|_| targets.clone().map(Effect::Damaged));
+        let temporary = targets.filter_map(move |target| match self.programs() {
+            ProcessEffect::Degraded => Some(Effect::Degraded(target)),
+            ProcessEffect::Frozen => Some(Effect::Paused(target)),
+            ProcessEffect::Ended => Some(Effect::Killed(target)),
+            ProcessEffect::Run if self.is_transparent() => None,
+            ProcessEffect::Run if links == Some("impaired") => {
+                link(target).map(|(a, b)| Effect::Impaired(a, b))
+            }
+            ProcessEffect::Run => link(target).map(|(a, b)| Effect::Cut(a, b)),
+        });
+        temporary.chain(damaged.into_iter().flatten())
+    }
+
+    /// Whether it targets this node or one of its links.
+    pub(crate) fn involves(&self, node: &str) -> bool {
+        let mut targets = self.targets().into_iter();
+        targets.any(|target| {
+            target == node || link(target).is_some_and(|(a, b)| a == node || b == node)
+        })
+    }
+
+    /// Whether it may have affected a server or a link between two servers.
+    pub(crate) fn affects_servers(&self) -> bool {
+        self.targets_servers && self.was_attempted() && !self.is_transparent()
+    }
+
+    fn may_target(&self, servers: &[&str]) -> bool {
+        let is_server = |name: &str| servers.contains(&name);
+        let is_hit = |target: &str| {
+            is_server(target) || link(target).is_some_and(|(a, b)| is_server(a) && is_server(b))
+        };
+        let targets = self.targets();
+        servers.is_empty() || targets.is_empty() || targets.into_iter().any(is_hit)
+    }
+
+    fn programs(&self) -> ProcessEffect {
+        let name = self.begin.f();
+        let said = self.begin.value().get("programs");
+        match said.and_then(ValueRef::as_str) {
+            Some("frozen") => ProcessEffect::Frozen,
+            Some("ended") => ProcessEffect::Ended,
+            Some("degraded") => ProcessEffect::Degraded,
+            _ if self.declares_effect() => ProcessEffect::Run,
+            _ if FREEZES.contains(&name) => ProcessEffect::Frozen,
+            _ if KILLS.contains(&name) => ProcessEffect::Ended,
+            _ => ProcessEffect::Run,
+        }
+    }
+}
+
+/// The sorted ends of a target such as `n1-n2` or `n2>c1`.
+fn link(target: &str) -> Option<(&str, &str)> {
+    let (a, b) = target.split_once('>').or_else(|| target.split_once('-'))?;
+    Some((a.min(b), a.max(b)))
+}
+
+/// All faults, in the order of their beginnings.
+pub(crate) fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
+    let interpret = |recorded: RecordedFault<'h>| {
+        let lost = recorded.end.and_then(|end| majority(end.value()));
+        Fault {
+            recorded,
+            majority: lost
+                .filter(|&kept| !kept)
+                .or(majority(recorded.begin.value())),
+            verified: recorded.is_verified(),
+            targets_servers: false,
+        }
+    };
+    let mut found: Vec<Fault<'h>> = history.faults().into_iter().map(interpret).collect();
+    if !found.is_empty() {
+        let servers = servers(history);
+        for fault in &mut found {
+            fault.targets_servers = fault.may_target(&servers);
+        }
+    }
+    found
+}
+
+/// The `majority` flag of one nemesis event.
+pub(crate) fn majority(value: ValueRef<'_>) -> Option<bool> {
+    value.get("majority").and_then(ValueRef::as_bool)
+}
+
+/// When no majority of servers was connected. Faults that were not verified are included: they
+/// may have landed, and an outage is an excuse.
+pub(crate) fn outages(faults: &[Fault<'_>]) -> Spans {
+    join(
+        faults
+            .iter()
+            .filter(|fault| fault.majority == Some(false))
+            .map(|fault| (fault.begin_time(), fault.end_time()))
+            .filter(|(begin, end)| begin < end)
+            .collect(),
+    )
+}
+
+/// When each client thread was paused or killed.
+#[derive(Debug, Default)]
+pub(crate) struct ClientFaults {
+    frozen: FxHashMap<u32, Spans>,
+    /// Whose program was ended, in the order of the history: event and thread.
+    pub(crate) ended: Vec<(usize, u32)>,
+}
+
+impl ClientFaults {
+    /// Reads them off the faults. A fault hits a thread if it targets its process by name, or its
+    /// node.
+    pub(crate) fn of(history: &History, actors: &Actors, faults: &[Fault<'_>]) -> ClientFaults {
+        let mut fates = ClientFaults::default();
+        if faults.is_empty() {
+            return fates;
+        }
+        let by_target = actors.by_target(history);
+        // A client that was signalled may release its locks even if its exit is not verified.
+        let was_signalled = |fault: &Fault<'_>| {
+            fault.programs() == ProcessEffect::Ended
+                && fault.begin.value().get("since_ns").is_some()
+        };
+        for fault in faults
+            .iter()
+            .filter(|fault| fault.verified || was_signalled(fault))
+        {
+            let targets = fault.targets();
+            for &actor in targets
+                .iter()
+                .filter_map(|target| by_target.get(*target))
+                .flatten()
+            {
+                match fault.programs() {
+                    ProcessEffect::Run => {}
+                    ProcessEffect::Frozen | ProcessEffect::Degraded => {
+                        let span = (fault.begin_time(), fault.end_time());
+                        fates.frozen.entry(actor).or_default().push(span);
+                    }
+                    ProcessEffect::Ended => fates.ended.push((fault.begin.index(), actor)),
+                }
+            }
+        }
+        for spans in fates.frozen.values_mut() {
+            *spans = join(std::mem::take(spans));
+        }
+        fates
+    }
+
+    /// How much of `from..to` the thread could run, nanoseconds, without what is left `out` anyway.
+    pub(crate) fn awake(&self, actor: u32, (from, to): (u64, u64), out: &Spans) -> u64 {
+        let frozen = self.frozen.get(&actor);
+        let not_awake = match frozen {
+            None => covered(out, from, to.max(from)),
+            Some(frozen) if out.is_empty() => covered(frozen, from, to.max(from)),
+            Some(frozen) => {
+                let both = frozen.iter().chain(out).copied();
+                covered(&join(both.collect()), from, to.max(from))
+            }
+        };
+        to.saturating_sub(from) - not_awake
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script;
+
+    #[test]
+    fn phases_make_spans_and_targets_make_fates() {
+        let history = script::history(
+            "lock",
+            r#"
+            param clients {"7":"c1"}
+            0-10 7 read x null -> 1
+            100 nemesis freeze - {"id":1,"phase":"begin","target":"c1","majority":true,"verified":true}
+            200 nemesis cut - {"id":2,"phase":"begin","target":"n1","majority":false}
+            300 nemesis freeze - {"id":1,"phase":"end","target":"c1"}
+            400 nemesis cut - {"id":2,"phase":"end","target":"n1"}
+            500 nemesis kill - {"id":3,"phase":"begin","target":"c1","verified":false}
+            600 nemesis kill - {"id":4,"phase":"begin","target":"n2,c1"}
+            "#,
+        );
+        let found = faults(&history);
+        assert_eq!(found.len(), 4);
+        assert_eq!(outages(&found), [(200_000_000, 400_000_000)]);
+        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
+        assert_eq!(fates.ended, [(7, 0)]);
+        assert_eq!(fates.awake(0, (0, 350_000_000), &Spans::new()), 150_000_000);
+        assert!(!found[2].verified && found[3].end.is_none());
+    }
+
+    #[test]
+    fn a_fault_is_there_before_it_was_looked_whether_it_landed() {
+        let history = script::history(
+            "lock",
+            r#"
+            param clients {"7":"c1"}
+            0-10 7 read x null -> 1
+            200 nemesis freeze - {"id":1,"phase":"begin","target":"n1,c1","since_ns":50000000,"majority":false}
+            300 nemesis freeze - {"id":1,"phase":"end","target":"n1,c1"}
+            "#,
+        );
+        let found = faults(&history);
+        assert_eq!(outages(&found), [(50_000_000, 300_000_000)]);
+        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
+        assert_eq!(fates.awake(0, (0, 350_000_000), &Spans::new()), 100_000_000);
+    }
+
+    #[test]
+    fn faults_without_phases_last_until_something_ends_them() {
+        let history = script::history(
+            "lock",
+            r#"
+            0-10 A read x null -> 1
+            100 nemesis pause - {"target":"A"}
+            150 nemesis cut - {"target":"n1"}
+            200 nemesis resume - {"target":"A"}
+            300 nemesis heal
+            "#,
+        );
+        let found = faults(&history);
+        let ends: Vec<u64> = found
+            .iter()
+            .map(|fault| fault.end_time() / 1_000_000)
+            .collect();
+        assert_eq!(ends, [200, 300]);
+        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
+        let span = (90_000_000, 210_000_000);
+        assert_eq!(fates.awake(0, span, &Spans::new()), 20_000_000);
+        assert_eq!(fates.awake(0, span, &vec![(0, 95_000_000)]), 15_000_000);
+    }
+
+    #[test]
+    fn spans_are_joined_and_measured() {
+        let spans = join(vec![(5, 9), (0, 3), (2, 4), (9, 10)]);
+        assert_eq!(spans, [(0, 4), (5, 10)]);
+        assert_eq!(covered(&spans, 3, 6), 2);
+        assert_eq!(covered(&spans, 4, 5), 0);
+        assert_eq!(covered(&spans, 0, 100), 9);
+    }
+}

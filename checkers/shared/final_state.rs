@@ -1,0 +1,73 @@
+//! What the faults left of a cluster at the end of a run.
+
+use std::collections::BTreeSet;
+
+use history::History;
+
+use crate::shared::exits;
+use crate::shared::faults::{ELECTION_TIMEOUT, Effect, faults};
+use crate::shared::groups::Groups;
+use crate::shared::membership::Membership;
+use crate::shared::topology::Topology;
+
+/// The cluster after healing. Times are in nanoseconds.
+pub(crate) struct FinalState<'h> {
+    /// When the first fault began; `u64::MAX` without one.
+    pub(crate) first_fault_ns: u64,
+    /// When the last fault was healed, or the last permanent one began.
+    pub(crate) healed_ns: u64,
+    /// The servers that are down, removed or damaged for good.
+    pub(crate) down: Vec<&'h str>,
+    /// Whether every node is as it was.
+    pub(crate) is_whole: bool,
+    /// Whether every group has a quorum, and nothing else that it may need is down.
+    pub(crate) can_serve: bool,
+    /// Whether it is also known to do without the servers that are down.
+    pub(crate) must_serve: bool,
+    pub(crate) retired_groups: Vec<&'h str>,
+}
+
+impl<'h> FinalState<'h> {
+    pub(crate) fn of(history: &'h History, now: u64) -> FinalState<'h> {
+        let mut faults = faults(history);
+        faults.retain(|fault| fault.was_attempted() && fault.begin_time() <= now);
+        let timeline = Topology::timeline(&faults, &Membership::of(history));
+        let at = timeline[1..].partition_point(|(from, _)| *from <= now);
+        let (healed_ns, mut topology) = timeline[at].clone();
+        for exit in exits::unexplained(history) {
+            if let Some(node) = exit.node().filter(|_| exit.time() <= now) {
+                topology.add(Effect::Killed(node));
+            }
+        }
+        let servers = crate::servers(history);
+        let is_down =
+            |node: &&str| !topology.is_responsive(node) || !topology.members.contains(node);
+        let down: Vec<&str> = servers.iter().copied().filter(is_down).collect();
+        let groups = Groups::at(history, [now].into_iter()).remove(0);
+        let clients = history
+            .header
+            .params
+            .get("clients")
+            .and_then(|all| all.as_object());
+        let clients = clients.into_iter().flatten();
+        let clients: BTreeSet<&str> = clients.filter_map(|(_, node)| node.as_str()).collect();
+        let lost: BTreeSet<&str> = topology.unresponsive().collect();
+        let has_majority = topology.has_meshed_majority() && !topology.needs_damaged_members();
+        let can_serve = (has_majority || groups.have_voters())
+            && !groups.lack_quorum(None, &topology)
+            && lost
+                .iter()
+                .all(|node| servers.contains(node) || clients.contains(node))
+            && (clients.is_empty() || !clients.is_subset(&lost));
+        let begins = faults.iter().map(|fault| fault.begin_time());
+        FinalState {
+            first_fault_ns: begins.min().unwrap_or(u64::MAX),
+            healed_ns,
+            is_whole: topology.is_whole(),
+            can_serve,
+            must_serve: topology.is_whole() || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
+            down,
+            retired_groups: groups.retired(),
+        }
+    }
+}

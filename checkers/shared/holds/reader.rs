@@ -1,0 +1,343 @@
+//! Builds the holds of a history in one pass over its events.
+//!
+//! A response may arrive after its thread has moved on to the next process, so the operations of
+//! one thread can overlap.
+
+use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, ValueRef, is_grant};
+use rustc_hash::FxHashMap;
+
+use super::{End, Hold, Holds, Renewal, error_code, ttl_of};
+use crate::actors::Actors;
+use crate::ident::{integer_at, token};
+use crate::shared::faults::{ClientFaults, faults};
+use crate::shared::host_problems;
+
+/// The function that does something under a lock, and shows no token to anybody.
+const ACT: &str = "act";
+
+/// The holds, with every lease counted from its request.
+pub(super) fn read(history: &History) -> Holds<'_> {
+    let actors = Actors::of(history);
+    let fates = ClientFaults::of(history, &actors, &faults(history));
+    let mut reader = Reader {
+        actors,
+        meanings: history.meanings(),
+        ttl_default: history.header.param_ms("ttl_ms"),
+        holds: Vec::new(),
+        acts: Vec::new(),
+        latest: FxHashMap::default(),
+        newest_request: FxHashMap::default(),
+        by_token: FxHashMap::default(),
+        by_owner_and_token: FxHashMap::default(),
+        of_owner: FxHashMap::default(),
+        releases_not_owned: 0,
+    };
+    let mut kills = fates.ended.iter().peekable();
+    for event in history.events() {
+        while let Some((at, owner)) = kills.next_if(|(at, _)| *at <= event.index()) {
+            // An observed holder survives the kill of another service on its node.
+            let kill = history.event(*at);
+            if kill.value().get("ends_holds").and_then(ValueRef::as_bool) != Some(false) {
+                reader.end_all(*owner, kill, End::Died);
+            }
+        }
+        reader.read(event);
+    }
+    Holds {
+        holds: reader.holds,
+        acts: reader.acts,
+        releases_not_owned: reader.releases_not_owned,
+        fates,
+    }
+}
+
+struct Reader<'h> {
+    actors: Actors,
+    /// What each function does, by its number.
+    meanings: Vec<Meaning>,
+    ttl_default: Option<u64>,
+    holds: Vec<Hold<'h>>,
+    acts: Vec<(Op<'h>, u32)>,
+    /// The latest hold of a thread on a key.
+    latest: FxHashMap<(u32, u32), usize>,
+    /// The index of a thread's latest invocation on a key that was granted, or that releases
+    /// whatever it holds.
+    newest_request: FxHashMap<(u32, u32), usize>,
+    /// The latest hold of a key with a token.
+    by_token: FxHashMap<(u32, i128), usize>,
+    /// The latest hold of a thread with a token: a resource may have another name than its lock.
+    by_owner_and_token: FxHashMap<(u32, i128), usize>,
+    /// The holds of a thread since all of them last ended; some may have ended already.
+    of_owner: FxHashMap<u32, Vec<usize>>,
+    releases_not_owned: u64,
+}
+
+impl<'h> Reader<'h> {
+    fn read(&mut self, event: EventRef<'h>) {
+        if let Some(from) = host_problems::suspended_at(event) {
+            // By clocks that went on meanwhile, any lease may be over.
+            let live = self.holds.iter_mut().filter(|hold| hold.end.is_none());
+            live.for_each(|hold| hold.shortened = Some((from, 0)));
+        }
+        let meaning = self.meaning(event);
+        if event.is_unasked() {
+            if meaning == Meaning::Lost {
+                self.lost(event);
+            }
+        } else if event.kind() == Kind::Invoke {
+            match meaning {
+                Meaning::Acquire | Meaning::Renew => self.asked(event.op()),
+                Meaning::Release => self.release(event.op()),
+                Meaning::Guarded => self.act(event.op()),
+                _ => {}
+            }
+        } else if let Some(invoke) = event.partner() {
+            let op = invoke.op();
+            match meaning {
+                Meaning::Acquire => self.acquired(op, event),
+                Meaning::Renew => self.renewed(op, event),
+                Meaning::Guarded => self.answered(op, event),
+                _ => {}
+            }
+        }
+    }
+
+    fn meaning(&self, event: EventRef<'h>) -> Meaning {
+        self.meanings[event.f_id() as usize]
+    }
+
+    /// A request for a lease by one who has it: it may end sooner than the one that he has.
+    fn asked(&mut self, op: Op<'h>) {
+        let renews = self.meaning(op.invoke) == Meaning::Renew;
+        let may_work = match op.outcome() {
+            Outcome::Ok => renews || op.output().is_some_and(is_grant),
+            Outcome::Fail => false,
+            Outcome::Info => true,
+        };
+        let Some(index) = self.hold_of(op.invoke).filter(|_| may_work) else {
+            return;
+        };
+        let hold = &mut self.holds[index];
+        let default = if renews { hold.ttl } else { self.ttl_default };
+        let Some(ttl) = hold.ttl_after(op).or(default) else {
+            return;
+        };
+        let until = |(from, ttl): (u64, u64)| from.saturating_add(ttl);
+        let asked = (op.start(), ttl);
+        if hold.end.is_none()
+            && hold
+                .shortened
+                .is_none_or(|other| until(asked) < until(other))
+        {
+            hold.shortened = Some(asked);
+        }
+    }
+
+    fn acquired(&mut self, op: Op<'h>, event: EventRef<'h>) {
+        let Some(answer) = op.output().filter(|&answer| is_grant(answer)) else {
+            return;
+        };
+        let key = op.key_id().unwrap_or(NONE);
+        let owner = self.actors.of_process(op.process_id());
+        let token = token(answer);
+        let index = self.holds.len();
+        let newest = self.newest_request.entry((owner, key)).or_default();
+        let is_superseded = *newest > op.invoke.index();
+        if !is_superseded {
+            *newest = op.invoke.index();
+            if let Some(old) = self.latest.insert((owner, key), index) {
+                self.end(old, event, End::Replaced);
+            }
+        }
+        if let Some(token) = token
+            && !(is_superseded && self.by_token.contains_key(&(key, token)))
+        {
+            self.by_token.insert((key, token), index);
+            self.by_owner_and_token.insert((owner, token), index);
+        }
+        self.of_owner.entry(owner).or_default().push(index);
+        self.holds.push(Hold {
+            key,
+            owner,
+            acquire: op,
+            granted: event,
+            token,
+            term: integer_at(answer, "term"),
+            ttl: ttl_of(answer)
+                .or_else(|| ttl_of(op.input()))
+                .or(self.ttl_default),
+            begun: op.start(),
+            after: None,
+            renewals: Vec::new(),
+            shortened: None,
+            last_attempt: event.time(),
+            refused: None,
+            given_up: None,
+            end: is_superseded.then_some((event, End::Replaced)),
+            last_act: None,
+            last_certain_act: None,
+            ended_by: None,
+            is_superseded,
+        });
+    }
+
+    /// The hold under which something is done, ended or not.
+    fn hold_of(&self, event: EventRef<'h>) -> Option<usize> {
+        let owner = self.actors.of_process(event.process_id());
+        let key = event.key_id().unwrap_or(NONE);
+        match token(event.value()) {
+            Some(token) => {
+                let of_key = self.by_token.get(&(key, token));
+                of_key.or_else(|| self.by_owner_and_token.get(&(owner, token)))
+            }
+            None => self.latest.get(&(owner, key)),
+        }
+        .copied()
+    }
+
+    /// The hold that a response is about. A late one is not about a hold that its thread was
+    /// granted in the meantime.
+    fn hold_of_response(&self, op: Op<'h>) -> Option<usize> {
+        let owner = self.actors.of_process(op.process_id());
+        self.hold_of(op.invoke).filter(|&index| {
+            let hold = &self.holds[index];
+            hold.owner != owner || hold.granted.index() < op.invoke.index()
+        })
+    }
+
+    fn renewed(&mut self, op: Op<'h>, event: EventRef<'h>) {
+        let Some(index) = self.hold_of_response(op) else {
+            return;
+        };
+        let hold = &mut self.holds[index];
+        if op.outcome() != Outcome::Fail {
+            hold.last_attempt = event.time();
+        }
+        let ended_before = hold
+            .end
+            .is_some_and(|(end, _)| end.index() < op.invoke.index());
+        if ended_before {
+            return;
+        }
+        match (op.outcome(), error_code(op)) {
+            (Outcome::Ok, _) if hold.end.is_none() => {
+                let ttl = hold.ttl_after(op).or(hold.ttl);
+                let thread = |op: Op<'_>| self.actors.of_process(op.process_id());
+                let is_overtaken = hold.renewals.last().is_some_and(|last| {
+                    last.op.start() > op.start() && last.ttl == ttl && thread(last.op) == thread(op)
+                });
+                if !is_overtaken {
+                    hold.renewals.push(Renewal { op, ttl });
+                    hold.shortened = None;
+                }
+            }
+            (Outcome::Ok | Outcome::Info, _) => {}
+            (Outcome::Fail, error) => {
+                let is_owed =
+                    hold.given_up.is_none() && hold.end.is_none_or(|(_, end)| end == End::Lost);
+                if error == Some("not-held") && is_owed {
+                    hold.refused = Some(event);
+                }
+                match error {
+                    None | Some("not-held") => self.failed(index, op, event, End::RenewRefused),
+                    Some("stale-token") => self.failed(index, op, event, End::TokenRefused),
+                    Some("deadline-passed") => self.failed(index, op, event, End::Lost),
+                    Some(_) => {}
+                }
+            }
+        }
+    }
+
+    fn release(&mut self, op: Op<'h>) {
+        if token(op.input()).is_none() {
+            let owner = self.actors.of_process(op.process_id());
+            let key = op.key_id().unwrap_or(NONE);
+            self.newest_request.insert((owner, key), op.invoke.index());
+        }
+        let hold = self.hold_of(op.invoke);
+        let held = hold.is_some_and(|index| self.holds[index].end.is_none());
+        if let Some(index) = hold {
+            self.end(index, op.invoke, End::Released);
+        }
+        if !held && op.is_ok() {
+            self.releases_not_owned += 1;
+        }
+    }
+
+    fn lost(&mut self, event: EventRef<'h>) {
+        let token = event.value().get("token");
+        let names_one = event.key_id().is_some() || token.is_some_and(|token| !token.is_null());
+        if !names_one {
+            let owner = self.actors.of_process(event.process_id());
+            self.end_all(owner, event, End::Lost);
+        } else if let Some(index) = self.hold_of(event) {
+            self.end(index, event, End::Lost);
+        }
+    }
+
+    fn act(&mut self, op: Op<'h>) {
+        let hold = self.hold_of(op.invoke);
+        if op.f() == ACT && op.is_ok() {
+            let owner = hold.map(|index| self.holds[index].owner);
+            let owner = owner.unwrap_or_else(|| self.actors.of_process(op.process_id()));
+            self.acts.push((op, owner));
+        }
+        let Some(index) = hold else { return };
+        if op.outcome() != Outcome::Fail {
+            self.holds[index].last_act = Some(op);
+        }
+        if op.is_ok() || error_code(op) == Some("stale-token") {
+            self.holds[index].last_certain_act = Some(op);
+        }
+    }
+
+    /// The answer to a guarded operation; some failures tell the holder that it is none.
+    fn answered(&mut self, op: Op<'h>, event: EventRef<'h>) {
+        let end = match error_code(op) {
+            Some("stale-token") => End::TokenRefused,
+            Some("not-held" | "deadline-passed") => End::Lost,
+            _ => return,
+        };
+        if op.outcome() == Outcome::Fail
+            && let Some(index) = self.hold_of_response(op)
+        {
+            self.failed(index, op, event, end);
+        }
+    }
+
+    /// Ends a hold because an operation failed with `event`.
+    fn failed(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
+        let hold = &mut self.holds[index];
+        if hold
+            .end
+            .is_none_or(|(ended, _)| op.invoke.index() < ended.index())
+        {
+            hold.ended_by.get_or_insert((op, end));
+        }
+        self.end(index, event, end);
+    }
+
+    fn end(&mut self, index: usize, event: EventRef<'h>, end: End) {
+        let hold = &mut self.holds[index];
+        // A kill is recorded once it is verified; the lock may have gone with the connection.
+        if end == End::Died
+            && hold.end.is_none()
+            && let Some(since) = event.value().get("since_ns").and_then(ValueRef::as_u64)
+            && hold
+                .shortened
+                .is_none_or(|(from, ttl)| since < from.saturating_add(ttl))
+        {
+            hold.shortened = Some((since, 0));
+        }
+        hold.end.get_or_insert((event, end));
+        if matches!(end, End::Released | End::Died) {
+            hold.given_up.get_or_insert(event);
+        }
+    }
+
+    fn end_all(&mut self, owner: u32, event: EventRef<'h>, end: End) {
+        for index in self.of_owner.remove(&owner).unwrap_or_default() {
+            self.end(index, event, end);
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Code that is not itself a property.
+//!
+//! Most modules are analyses that several checkers use, such as [`holds`] (locks and leases),
+//! [`sets`], [`deliveries`] (queues), [`faults`], [`host`] (host stalls) and [`leaders`]. The others
+//! build on the checkers: [`registry`] lists them, [`autodetect`] selects them, [`readings`] runs
+//! them and [`docs`] documents them.
+
+pub(crate) mod anomalies;
+pub(crate) mod autodetect;
+pub(crate) mod causality;
+pub(crate) mod constraints;
+pub(crate) mod damaged_nodes;
+pub(crate) mod deliveries;
+pub mod docs;
+pub(crate) mod elements;
+pub(crate) mod error_codes;
+pub(crate) mod exits;
+pub(crate) mod faults;
+pub(crate) mod final_state;
+pub(crate) mod groups;
+pub(crate) mod hints;
+pub(crate) mod holds;
+pub(crate) mod host;
+pub(crate) mod host_problems;
+pub(crate) mod initial_values;
+pub(crate) mod intervals;
+pub mod leaders;
+pub(crate) mod leftovers;
+pub(crate) mod lock_readings;
+pub(crate) mod membership;
+#[cfg(test)]
+pub(crate) mod oracle;
+pub mod params;
+pub mod progress;
+pub(crate) mod property;
+pub(crate) mod readings;
+pub(crate) mod registers;
+pub(crate) mod registry;
+pub(crate) mod sessions;
+pub(crate) mod sets;
+pub(crate) mod spans;
+pub(crate) mod topology;
+pub(crate) mod vocabulary;

@@ -1,0 +1,219 @@
+//! Finds the units of a workload that stopped making progress.
+//!
+//! A unit is a function, or a function on one key, at one server or in one consensus group. One
+//! that made progress must make progress after the faults, unless its server is down for good or
+//! the cluster is left without a quorum. A run keeps its workload going while a unit is stalled, and
+//! records how long it waited as a [`Window`]. Then `availability` reports sustained refusals as a
+//! violation, and the verdict policy makes any other stall inconclusive.
+
+mod tally;
+#[cfg(test)]
+mod tests;
+mod units;
+
+use history::{Event, History, Kind, Operations, Process, ValueRef};
+use serde_json::json;
+
+use self::tally::Tally;
+use self::units::{Place, Unit, Units};
+use crate::Counterexample;
+use crate::shared::final_state::FinalState;
+use crate::shared::host::{self, Host};
+use crate::shared::leaders::views;
+use crate::words::{self, Story};
+
+/// The function of the observer event that records a [`Window`].
+const PROGRESS: &str = "progress";
+
+/// The part of a run in which progress is judged, in nanoseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Window {
+    /// When it ends. All faults that can be healed have been healed by then.
+    pub until_ns: u64,
+    /// How long a unit may take to recover.
+    pub within_ns: u64,
+}
+
+impl Window {
+    /// A window with this end and this time to recover.
+    pub fn new(until_ns: u64, within_ns: u64) -> Window {
+        Window {
+            until_ns,
+            within_ns,
+        }
+    }
+
+    /// The latest one that a run recorded.
+    pub fn of(history: &History) -> Option<Window> {
+        let mut events = history.events();
+        let event = events.rfind(|event| event.is_observer() && event.f() == PROGRESS)?;
+        let ns = |name| event.value().get(name).and_then(ValueRef::as_u64);
+        Some(Window::new(ns("until_ns")?, ns("within_ns")?))
+    }
+
+    /// How much of the time since `from_ns` counts toward `within_ns`: host problems do not.
+    pub fn elapsed_since(self, from_ns: u64, history: &History) -> u64 {
+        host::excusing(history).undisturbed(from_ns, self.until_ns)
+    }
+
+    /// The observer event; the recorder sets its time.
+    pub fn to_event(self) -> Event {
+        let value = json!({"until_ns": self.until_ns, "within_ns": self.within_ns});
+        Event::new(0, Process::observer(), Kind::Info, PROGRESS, value)
+    }
+}
+
+/// A unit that has not recovered.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Stall {
+    /// What happened to which unit.
+    pub description: String,
+    /// Whether its requests fail. Otherwise there were too few, or the system decided against them.
+    pub is_refused: bool,
+    /// The proof, if the system refused it for longer than it may take to recover.
+    pub violation: Option<Counterexample>,
+}
+
+/// The stalled units, the broadest first. Host stalls do not count toward a violation.
+pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
+    find(history, window, &host::excusing(history))
+}
+
+/// The broadest violation in the recorded window.
+pub(crate) fn violation(history: &History, host: &Host) -> Option<Counterexample> {
+    let stalls = find(history, Window::of(history)?, host);
+    stalls.into_iter().find_map(|stall| stall.violation)
+}
+
+fn find(history: &History, window: Window, host: &Host) -> Vec<Stall> {
+    let Some(operations) = Operations::of(&history.header) else {
+        return Vec::new();
+    };
+    let state = FinalState::of(history, window.until_ns);
+    if !state.can_serve {
+        return Vec::new();
+    }
+    let units = Units::of(history, &operations, &state, window.until_ns);
+    let judge = Judge {
+        history,
+        window,
+        host,
+        state: &state,
+        has_leaders: views(history).any(|view| view.leader.is_some()),
+    };
+    let tallies = units.in_order().into_iter();
+    tallies
+        .filter_map(|(unit, tally)| judge.stall(unit, tally))
+        .collect()
+}
+
+struct Judge<'a> {
+    history: &'a History,
+    window: Window,
+    host: &'a Host,
+    state: &'a FinalState<'a>,
+    /// Whether any server ever named a leader.
+    has_leaders: bool,
+}
+
+impl Judge<'_> {
+    fn stall(&self, unit: &Unit<'_>, tally: &Tally<'_>) -> Option<Stall> {
+        let (now, healed) = (self.window.until_ns, self.state.healed_ns);
+        let stall = |description, is_refused| Stall {
+            description,
+            is_refused,
+            violation: None,
+        };
+        if let Some(since) = tally.refused_since(unit, healed, now) {
+            let error = tally.last_failure().and_then(|op| op.error());
+            let description = format!(
+                "{unit} failed for the last {} (failures: {}, the last: {})",
+                words::span(now - since),
+                tally.failures().len(),
+                error.unwrap_or("no answer"),
+            );
+            return Some(Stall {
+                violation: self.violation(unit, tally, since, &description),
+                ..stall(description, true)
+            });
+        }
+        if let Some(since) = tally.silent_since(unit, healed, now) {
+            let description = format!("{unit} has not succeeded since {}", words::at(since));
+            return Some(stall(description, false));
+        }
+        let (failed, tried) = tally.partly_refused(now).filter(|_| self.state.is_whole)?;
+        let description = format!(
+            "{failed} of the last {tried} requests for {unit} failed, far more than before the faults"
+        );
+        Some(stall(description, true))
+    }
+
+    fn violation(
+        &self,
+        unit: &Unit<'_>,
+        tally: &Tally<'_>,
+        since: u64,
+        description: &str,
+    ) -> Option<Counterexample> {
+        let now = self.window.until_ns;
+        let bound = self.history.header.param_ms("availability_bound_ms");
+        let allowed = self.window.within_ns.max(bound.unwrap_or(0));
+        let had_ns = match tally.is_refused_outright() {
+            true => self.host.running(since, now),
+            false => self.host.undisturbed(since, now),
+        };
+        let is_proven = unit.asks_system
+            && self.state.must_serve
+            && tally.is_sustained()
+            && had_ns >= allowed
+            && match unit.place {
+                Place::Server(server) => self.looked_healthy(server, now - allowed / 2),
+                _ => self.cluster_looked_healthy(now - allowed / 2),
+            };
+        if !is_proven {
+            return None;
+        }
+        let mut story = Story::default();
+        let last_answer = tally.last_answer()?;
+        story.add(last_answer, "the last time that it is answered");
+        let ends = [tally.failures().first()?, tally.failures().last()?];
+        for (op, which) in ends.into_iter().zip(["first", "last"]) {
+            let event = op.completion.unwrap_or(op.invoke);
+            story.add(
+                event,
+                format!("the {which} failure with no fault to explain it"),
+            );
+        }
+        story.add_faults(self.history, 0..ends[0].invoke.index());
+        Some(story.finish(format!(
+            "{} never recovered: {description}; {} is allowed",
+            unit.place.noun(),
+            words::span(allowed)
+        )))
+    }
+
+    /// Whether some server has reported no trouble since this time, if the system has a status.
+    /// Otherwise the cluster has not recovered, which is an obligation of its own.
+    fn cluster_looked_healthy(&self, since: u64) -> bool {
+        let mut servers = crate::servers(self.history).into_iter();
+        views(self.history).next().is_none()
+            || servers.any(|server| self.looked_healthy(server, since))
+    }
+
+    /// Whether a server has reported no trouble since this time. One that is still rejoining may
+    /// only be slow, for example behind TCP retransmissions.
+    fn looked_healthy(&self, server: &str, since: u64) -> bool {
+        let own = views(self.history).filter(|view| view.node() == server);
+        let mut recent = own
+            .filter(|view| (since..self.window.until_ns).contains(&view.asked))
+            .peekable();
+        recent.peek().is_some()
+            && recent.all(|view| {
+                let leader = view.event.value().get("leader");
+                let is_electing = self.has_leaders && leader.is_some_and(ValueRef::is_null);
+                !view.is_silent() && !is_electing
+            })
+    }
+}

@@ -1,0 +1,150 @@
+//! What happened to the requests of one unit, and the three ways in which it can be stalled.
+
+use std::collections::VecDeque;
+
+use history::{EventRef, Op, Outcome};
+
+use super::units::{Place, Unit};
+use crate::shared::error_codes::error_code;
+
+const SECOND: u64 = 1_000_000_000;
+/// Fewer failures than this may be stale connections.
+const FAILURES_MIN: usize = 3;
+/// A unit that nobody has tried for this long is no longer in use.
+const IN_USE: u64 = 5 * SECOND;
+/// The shortest silence that is a stall, and the time over which failure rates are measured.
+const RECENT: u64 = 3 * SECOND;
+/// A silence must also be this many times the unit's mean interval.
+const INTERVALS: u64 = 10;
+
+/// The requests of one unit. Times are in nanoseconds.
+#[derive(Default)]
+pub(super) struct Tally<'h> {
+    /// The latest success, or decision against a request.
+    answer: Option<EventRef<'h>>,
+    /// The first and the latest success, and their number.
+    successes: Option<(u64, u64, u64)>,
+    /// The failures since then, after the faults.
+    failures: Vec<Op<'h>>,
+    /// When the last of them ended.
+    failed_ns: u64,
+    /// Whether the system refused one of them while it served other requests.
+    is_singled_out: bool,
+    /// The failed and all requests before the faults.
+    baseline: (u64, u64),
+    /// The end of each recent request after the faults, and whether it failed.
+    recent: VecDeque<(u64, bool)>,
+}
+
+impl<'h> Tally<'h> {
+    pub(super) fn answered(&mut self, reply: EventRef<'h>, is_success: bool) {
+        self.answer = Some(reply);
+        self.failures.clear();
+        self.is_singled_out = false;
+        if is_success {
+            let (first, _, count) = self.successes.unwrap_or((reply.time(), 0, 0));
+            self.successes = Some((first, reply.time(), count + 1));
+        }
+    }
+
+    pub(super) fn failed(&mut self, op: Op<'h>, end: u64, is_singled_out: bool) {
+        self.failures.push(op);
+        self.failed_ns = end;
+        self.is_singled_out |= is_singled_out;
+    }
+
+    pub(super) fn count_before_faults(&mut self, has_failed: bool) {
+        self.baseline.0 += u64::from(has_failed);
+        self.baseline.1 += 1;
+    }
+
+    pub(super) fn count_after_faults(&mut self, end: u64, has_failed: bool) {
+        self.recent.push_back((end, has_failed));
+        while self.recent.front().is_some_and(|old| old.0 + RECENT < end) {
+            self.recent.pop_front();
+        }
+    }
+
+    pub(super) fn last_answer(&self) -> Option<EventRef<'h>> {
+        self.answer
+    }
+
+    pub(super) fn failures(&self) -> &[Op<'h>] {
+        &self.failures
+    }
+
+    pub(super) fn last_failure(&self) -> Option<Op<'h>> {
+        let mut failures = self.failures.iter().copied();
+        failures.rfind(|op| op.error().is_some())
+    }
+
+    /// Whether the system answered most failed requests with a refusal, and served others meanwhile.
+    pub(super) fn is_refused_outright(&self) -> bool {
+        let refusals = self.failures.iter().filter(|op| is_refusal(op));
+        self.is_singled_out && refusals.count() * 2 > self.failures.len()
+    }
+
+    pub(super) fn is_sustained(&self) -> bool {
+        self.failures.len() >= FAILURES_MIN
+    }
+
+    /// Since when every request has failed, if the unit was answered before.
+    pub(super) fn refused_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
+        let answered = self.answer?.time();
+        let first = self.failures.iter().map(|op| op.start()).min()?;
+        let since = first.max(answered).max(healed);
+        let is_in_use = now - self.failed_ns <= IN_USE;
+        let is_stalled = match unit.place {
+            Place::Anywhere if self.is_singled_out && !unit.is_steady => true,
+            Place::Server(_) | Place::Group(_) if unit.is_steady && answered < healed => true,
+            _ => self.is_sustained() && is_in_use && now.saturating_sub(since) >= SECOND,
+        };
+        is_stalled.then_some(since.min(now))
+    }
+
+    /// The last success of a steady unit, if the next one is overdue.
+    pub(super) fn silent_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
+        let (first, last, count) = self.successes.filter(|_| unit.is_steady)?;
+        let interval = (last - first).checked_div(count - 1);
+        let is_overdue = |least: u64| {
+            let usual = interval.filter(|_| count >= least);
+            usual.is_some_and(|usual| now - last > RECENT.max(usual.saturating_mul(INTERVALS)))
+        };
+        let is_stalled = match unit.place {
+            Place::Anywhere => is_overdue(5) || self.answer?.time() < healed,
+            // A few requests in a burst say nothing about the rhythm of one key among many.
+            Place::Key(_) | Place::Group(_) => is_overdue(INTERVALS),
+            // Work may move to another server.
+            Place::Server(_) => false,
+        };
+        is_stalled.then_some(last)
+    }
+
+    /// The failed and all recent requests, if some keep failing that did not before the faults. A
+    /// shard that replies do not name looks like this.
+    pub(super) fn partly_refused(&self, now: u64) -> Option<(u64, u64)> {
+        let recent = self.recent.iter().filter(|one| one.0 + RECENT >= now);
+        let (failed, tried) = recent.fold((0, 0), |(failed, tried), one| {
+            (failed + u64::from(one.1), tried + 1)
+        });
+        let (failed_before, tried_before) = self.baseline;
+        let is_ongoing = self
+            .recent
+            .iter()
+            .any(|one| one.1 && one.0 + RECENT / 2 >= now);
+        let is_worse = is_ongoing
+            && failed >= FAILURES_MIN as u64
+            && failed * 25 >= tried
+            && failed * tried_before > 4 * failed_before * tried;
+        is_worse.then_some((failed, tried))
+    }
+}
+
+/// Whether a server declined the request, rather than being slow or out of reach.
+fn is_refusal(op: &Op<'_>) -> bool {
+    op.outcome() == Outcome::Fail
+        && !matches!(
+            error_code(op),
+            Some("timeout" | "unreachable" | "connection-lost")
+        )
+}

@@ -1,0 +1,265 @@
+//! Assigns each request to its units of progress, and tallies what happened to it.
+
+use std::fmt;
+
+use history::{Access, EventRef, History, Keys, Op, Operation, Operations, Outcome, ValueRef};
+use rustc_hash::FxHashMap;
+
+use super::tally::Tally;
+use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
+use crate::shared::final_state::FinalState;
+use crate::shared::groups::GroupNames;
+
+/// Errors that say that there was nothing to receive.
+const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate"];
+/// The error of a server that does not lead.
+const REDIRECT: &str = "not-leader";
+/// A request without a reply has failed once it is this old, in nanoseconds, and twice as old as
+/// is usual for its function: some wait for a notification.
+const HANGS_AFTER: u64 = 1_000_000_000;
+/// A server that begins with so many equal refusals is a follower that uses another error.
+const REDIRECTS_MIN: usize = 3;
+
+/// The name of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) enum Key<'h> {
+    Number(u64),
+    Text(&'h str),
+}
+
+/// The part of the system that a unit is about, from the broadest to the narrowest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) enum Place<'h> {
+    Anywhere,
+    Group(&'h str),
+    Server(&'h str),
+    Key(Key<'h>),
+}
+
+impl Place<'_> {
+    pub(super) fn noun(self) -> &'static str {
+        match self {
+            Place::Anywhere => "A function",
+            Place::Group(_) => "A group",
+            Place::Server(_) => "A server",
+            Place::Key(_) => "A key",
+        }
+    }
+}
+
+/// One unit of progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Unit<'h> {
+    pub(super) place: Place<'h>,
+    function: &'h str,
+    /// For a transaction, whether it writes.
+    writes: Option<bool>,
+    pub(super) is_steady: bool,
+    /// False if its requests go to the protected resource.
+    pub(super) asks_system: bool,
+}
+
+impl fmt::Display for Unit<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.writes {
+            Some(true) => "writing ",
+            Some(false) => "read-only ",
+            None => "",
+        };
+        write!(f, "{kind}{}", self.function)?;
+        match self.place {
+            Place::Anywhere => Ok(()),
+            Place::Group(group) => write!(f, " in group {group}"),
+            Place::Server(server) => write!(f, " at {server}"),
+            Place::Key(Key::Number(key)) => write!(f, " on key {key}"),
+            Place::Key(Key::Text(key)) => write!(f, " on key {key}"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Success,
+    /// The system decided against it.
+    Decided,
+    /// A follower declined it, which shows only that this server works.
+    Redirected,
+    Failed,
+}
+
+/// The tallies of all units of a history.
+pub(super) struct Units<'a, 'h> {
+    tallies: FxHashMap<Unit<'h>, Tally<'h>>,
+    keys: Keys,
+    state: &'a FinalState<'h>,
+    groups: GroupNames<'h>,
+    /// For each server unit, its first refusal and how often it has come in a row; `None` after any
+    /// other answer.
+    openings: FxHashMap<Unit<'h>, Option<(&'h str, usize)>>,
+    /// The errors by which followers decline requests.
+    redirects: Vec<&'h str>,
+    /// When the system first served a request after the faults.
+    serving_since: Option<u64>,
+}
+
+impl<'a, 'h> Units<'a, 'h> {
+    pub(super) fn of(
+        history: &'h History,
+        operations: &Operations,
+        state: &'a FinalState<'h>,
+        now: u64,
+    ) -> Units<'a, 'h> {
+        let declared = history.functions().map(|f| operations.functions.get(f));
+        let declared: Vec<Option<&Operation>> = declared.collect();
+        let mut units = Units {
+            tallies: FxHashMap::default(),
+            keys: operations.keys,
+            state,
+            groups: GroupNames::of(history),
+            openings: FxHashMap::default(),
+            redirects: vec![REDIRECT],
+            serving_since: None,
+        };
+        let usual = median_latencies(history);
+        let hangs_after =
+            |op: Op<'_>| HANGS_AFTER.max(usual[op.invoke.f_id() as usize].saturating_mul(2));
+        let mut ends: Vec<(u64, Op<'h>)> = history
+            .ops()
+            .map(|op| (op.completion.map_or(u64::MAX, EventRef::time), op))
+            .filter(|&(end, op)| end <= now || op.start().saturating_add(hangs_after(op)) <= now)
+            .collect();
+        ends.sort_by_key(|&(end, _)| end);
+        for (end, op) in ends {
+            if let Some(&operation) = declared[op.invoke.f_id() as usize]
+                && !arises_in_client(&op)
+            {
+                let reply = op.completion.filter(|_| end <= now);
+                units.add(op, reply, operation, end.min(now));
+            }
+        }
+        units
+    }
+
+    /// All units, the broadest first.
+    pub(super) fn in_order(&self) -> Vec<(&Unit<'h>, &Tally<'h>)> {
+        let mut all: Vec<_> = self.tallies.iter().collect();
+        all.retain(|(unit, _)| match unit.place {
+            Place::Group(group) => !self.state.retired_groups.contains(&group),
+            _ => true,
+        });
+        all.sort_unstable_by_key(|(unit, _)| *unit);
+        all
+    }
+
+    fn add(&mut self, op: Op<'h>, reply: Option<EventRef<'h>>, operation: Operation, end: u64) {
+        let asks_system = operation.access != Access::Resource;
+        let unit = |place| Unit {
+            place,
+            function: op.f(),
+            writes: (operation.access == Access::Transaction)
+                .then(|| operation.writes(op.invoke.value())),
+            is_steady: operation.steady,
+            asks_system,
+        };
+        let server = op.invoke.node().filter(|_| asks_system);
+        let is_excused = server.is_some_and(|server| self.state.down.contains(&server));
+        let at_server = server.filter(|_| !is_excused).map(Place::Server);
+        let ending = self.ending(op, reply, at_server.map(unit));
+        let places = [
+            Some(Place::Anywhere),
+            self.groups.of_op(op).map(Place::Group),
+            self.key(op).map(Place::Key),
+        ];
+        let has_failed = ending == Ending::Failed;
+        let counts = ending != Ending::Redirected && !(has_failed && is_excused);
+        let places = places.into_iter().flatten().filter(|_| counts);
+        let healed = self.state.healed_ns;
+        let is_singled_out = op.outcome() == Outcome::Fail
+            && error_code(&op) != Some("unreachable")
+            && self.serving_since.is_some_and(|since| since < op.start());
+        for place in places.chain(at_server) {
+            let tally = self.tallies.entry(unit(place)).or_default();
+            match reply.filter(|_| !has_failed) {
+                Some(reply) => tally.answered(reply, ending == Ending::Success),
+                None if end > healed => tally.failed(op, end, is_singled_out),
+                None => {}
+            }
+            if place == Place::Anywhere && end < self.state.first_fault_ns {
+                tally.count_before_faults(has_failed);
+            } else if place == Place::Anywhere && op.start() > healed {
+                tally.count_after_faults(end, has_failed);
+            }
+        }
+        if ending == Ending::Success && asks_system && op.start() > healed {
+            self.serving_since.get_or_insert(end);
+        }
+    }
+
+    fn ending(
+        &mut self,
+        op: Op<'h>,
+        reply: Option<EventRef<'h>>,
+        at_server: Option<Unit<'h>>,
+    ) -> Ending {
+        let Some(reply) = reply else {
+            return Ending::Failed;
+        };
+        let refusal = error_code(&op).filter(|_| op.outcome() == Outcome::Fail);
+        let ending = match op.outcome() {
+            Outcome::Ok if history::is_grant(reply.value()) => Ending::Success,
+            _ if is_decided(&op) => Ending::Decided,
+            _ if refusal.is_some_and(|code| NOTHING_TO_DO.contains(&code)) => Ending::Decided,
+            _ if refusal.is_some_and(|code| self.redirects.contains(&code)) => Ending::Redirected,
+            _ => Ending::Failed,
+        };
+        if let Some(unit) = at_server {
+            let refusal = refusal.filter(|_| ending == Ending::Failed);
+            let opening = self.openings.entry(unit);
+            let opening = opening.or_insert(refusal.map(|code| (code, 0)));
+            *opening = opening
+                .filter(|&(code, _)| refusal == Some(code))
+                .map(|(code, count)| (code, count + 1));
+            if let Some((code, REDIRECTS_MIN)) = *opening
+                && self.has_served(unit)
+            {
+                self.redirects.push(code);
+            }
+        }
+        ending
+    }
+
+    /// Whether another server is serving the function of this unit.
+    fn has_served(&self, unit: Unit<'h>) -> bool {
+        let anywhere = Unit {
+            place: Place::Anywhere,
+            ..unit
+        };
+        let tally = self.tallies.get(&anywhere);
+        tally.is_some_and(|tally| tally.last_answer().is_some())
+    }
+
+    fn key(&self, op: Op<'h>) -> Option<Key<'h>> {
+        let key: ValueRef<'h> = match self.keys {
+            Keys::Key => op.invoke.key()?,
+            Keys::FirstStep => op.invoke.value().as_list()?.next()?.as_list()?.nth(1)?,
+            _ => return None,
+        };
+        key.as_u64()
+            .map(Key::Number)
+            .or(key.as_str().map(Key::Text))
+    }
+}
+
+/// The median latency of the successful operations of each function, by its number; 0 if it has none.
+fn median_latencies(history: &History) -> Vec<u64> {
+    let mut latencies = vec![Vec::new(); history.functions().count()];
+    for op in history.ops().filter(|op| op.is_ok()) {
+        let latency = op.end().map(|end| end.saturating_sub(op.start()));
+        latencies[op.invoke.f_id() as usize].extend(latency);
+    }
+    let median = |mut all: Vec<u64>| match all.len() {
+        0 => 0,
+        count => *all.select_nth_unstable(count / 2).1,
+    };
+    latencies.into_iter().map(median).collect()
+}

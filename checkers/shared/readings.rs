@@ -1,0 +1,353 @@
+//! Rechecks a violation under alternative interpretations of the history.
+//!
+//! An imported history does not record a register's initial value or whether a set started empty,
+//! so the defaults are assumptions. If another interpretation explains a violation, the verdict is
+//! `unknown` and names the parameter that decides it.
+
+use history::{History, HistoryBuilder};
+use serde_json::Value;
+use verdict::params::{INITIAL, STARTS_EMPTY};
+use verdict::{Budget, Checked, Checker, Verdict};
+
+use crate::counter::LAGGING_READS;
+use crate::shared::deliveries::DELIVERY;
+use crate::shared::{autodetect, initial_values, leftovers, lock_readings, vocabulary};
+
+/// Runs one checker. What it finds is held against other readings of the history, and weighed: see
+/// [`verdict::weigh`].
+pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+    run_beside(checker, &[], history, budget)
+}
+
+/// Like [`run`], where the checker may skip the functions that the other `requested` ones interpret.
+pub fn run_beside(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    budget: &Budget,
+) -> Checked {
+    let found = lock_readings::check(checker, history, budget, &|history| {
+        let found = vocabulary::guard(checker, requested, history, read(checker, history, budget));
+        match found.verdict {
+            Verdict::Invalid => doubt(checker, history, budget, found),
+            _ => found,
+        }
+    });
+    verdict::weigh(checker, history, found)
+}
+
+/// Runs a checker on a history as its header says that it is meant.
+fn read(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+    let starts_empty = history.header.params.get(STARTS_EMPTY.name);
+    let whole =
+        match starts_empty == Some(&false.into()) && is_read(checker, history, STARTS_EMPTY.name) {
+            true if reads_registers(checker, history) => leftovers::write_first(history),
+            true => leftovers::put_first(history),
+            false => None,
+        };
+    match whole {
+        Some((whole, before)) => verdict::find(checker, &whole, budget).without_first(before),
+        None => verdict::find(checker, history, budget),
+    }
+}
+
+/// Whether a verdict about this history depends on a parameter.
+fn is_read(checker: &dyn Checker, history: &History, name: &str) -> bool {
+    let params = checker.params_of(&history.header);
+    params.iter().any(|param| param.name == name)
+}
+
+/// Whether a checker has initial values, and the history has no collections.
+fn reads_registers(checker: &dyn Checker, history: &History) -> bool {
+    is_read(checker, history, INITIAL.name) && history.ops_of(&["add"]).next().is_none()
+}
+
+/// Holds a violation against the other readings.
+fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Checked) -> Checked {
+    let is_valid = |other: &History| read(checker, other, budget).verdict == Verdict::Valid;
+    // Each reading is a copy.
+    if budget.hold(4 * history.heap_bytes() as u64).is_err() {
+        return found;
+    }
+    if let Some(numbers) = with_numbers(history)
+        && is_valid(&numbers)
+    {
+        return found.open(
+            "numbers were returned as strings, or strings as numbers, and there is no violation \
+             if they are treated as equal; make the client return the type that was written"
+                .to_owned(),
+        );
+    }
+    // Whoever writes our own format says by that how it is meant.
+    if !history.is_imported() {
+        return found;
+    }
+    if is_read(checker, history, INITIAL.name)
+        && let Some(why) = no_register(checker, history)
+    {
+        return found.open(why.to_owned());
+    }
+    for (name, value, otherwise) in otherwise(history) {
+        if !is_read(checker, history, name) || history.header.params.contains_key(name) {
+            continue;
+        }
+        // An explicit initial value says how the registers started.
+        let has_initial = history.header.params.contains_key(INITIAL.name);
+        if name == STARTS_EMPTY.name && has_initial && reads_registers(checker, history) {
+            continue;
+        }
+        let mut other = history.clone();
+        other.header.params.insert(name.to_owned(), value.clone());
+        if is_valid(&other) {
+            let value = value.as_str().map_or(value.to_string(), str::to_owned);
+            return found.open(format!(
+                "the verdict depends on a parameter that this history does not set: there is no \
+                 violation with --param {name}={value}; pass that, or --param {name}={otherwise}"
+            ));
+        }
+    }
+    found
+}
+
+/// What another tool's history may mean besides: a parameter, its value, and the usual one.
+fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
+    // One initial value for all registers assumes less than one for each.
+    let initial = initial_values::unwritten(history).into_iter().next();
+    let mut all = Vec::from_iter(initial.map(|seen| (INITIAL.name, seen.value, INITIAL.default)));
+    all.extend([
+        (STARTS_EMPTY.name, false.into(), "true"),
+        (DELIVERY.name, "at-least-once".into(), "exactly-once"),
+    ]);
+    // Where some reads are marked as final, the others may be there to look on.
+    if history.ops_of(&["final-read"]).next().is_some() {
+        all.push((LAGGING_READS.name, "allowed".into(), "wrong"));
+    }
+    if history.header.workload == "mutex" {
+        all.push(("model", "reentrant-mutex".into(), "mutex"));
+    }
+    all
+}
+
+/// The history with numbers in place of text that is one, if there is such text.
+fn with_numbers(history: &History) -> Option<History> {
+    let is_number = |text: &str| text.parse::<i64>().is_ok();
+    if !history.strings().iter().any(is_number) {
+        return None;
+    }
+    let mut builder = HistoryBuilder::new(history.header.clone());
+    for event in history.events() {
+        let mut event = event.to_event();
+        event.value = numbered(&event.value);
+        builder.push(&event).ok()?;
+    }
+    Some(builder.finish())
+}
+
+/// A value with numbers in place of text that is one.
+fn numbered(value: &Value) -> Value {
+    match value {
+        Value::String(text) => text.parse::<i64>().map_or(value.clone(), Value::from),
+        Value::Array(items) => items.iter().map(numbered).collect(),
+        Value::Object(entries) => {
+            let entries = entries.iter();
+            let entries = entries.map(|(name, value)| (name.clone(), numbered(value)));
+            Value::Object(entries.collect())
+        }
+        _ => value.clone(),
+    }
+}
+
+/// Why this is no history of plain registers, where it is read as one.
+fn no_register(checker: &dyn Checker, history: &History) -> Option<&'static str> {
+    if history.header.workload == "versioned-register" && checker.name() != "linearizable" {
+        return Some("this checker does not support [version, value] pairs; use `linearizable`");
+    }
+    autodetect::reads_all_values(history).then_some(
+        "reads return lists of written values, so this is not a register history; use \
+         `causal-reverse`",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use verdict::Reason;
+
+    fn check(edn: &str, params: &[(&str, Value)]) -> Verdict {
+        let mut history = history::read_bytes(edn.as_bytes())
+            .expect("a history")
+            .history;
+        for (name, value) in params {
+            history
+                .header
+                .params
+                .insert((*name).to_owned(), value.clone());
+        }
+        let suited = autodetect::suited(&history);
+        let checker = suited
+            .first()
+            .unwrap_or_else(|| panic!("nothing checks {edn}"));
+        run(*checker, &history, &Budget::unlimited()).verdict
+    }
+
+    fn says(verdict: &Verdict, text: &str) {
+        match verdict {
+            Verdict::Unknown(Reason::Coverage(why)) => assert!(why.contains(text), "{why}"),
+            other => panic!("{text}: {other:?}"),
+        }
+    }
+
+    const FROM_ZERO: &str = "
+        {:type :invoke, :f :read, :value nil, :process 3}
+        {:type :ok, :f :read, :value 0, :process 3}
+        {:type :invoke, :f :write, :value 51, :process 4}
+        {:type :ok, :f :write, :value 51, :process 4}
+        {:type :invoke, :f :read, :value nil, :process 9}
+        {:type :ok, :f :read, :value 51, :process 9}";
+
+    #[test]
+    fn what_a_register_held_at_first_must_be_said() {
+        says(&check(FROM_ZERO, &[]), "--param initial=0");
+        assert_eq!(check(FROM_ZERO, &[("initial", 0.into())]), Verdict::Valid);
+        assert_eq!(
+            check(FROM_ZERO, &[("initial", Value::Null)]),
+            Verdict::Invalid
+        );
+        // No first value explains this one.
+        let stale = FROM_ZERO.replace(":value 51, :process 9", ":value 0, :process 9");
+        assert_eq!(check(&stale, &[]), Verdict::Invalid);
+    }
+
+    /// Each history is right if something was there before it, and wrong if nothing was.
+    #[test]
+    fn what_was_there_at_first_must_be_said() {
+        for ops in [
+            ":add 1 1, :read nil [0 1]",
+            ":enqueue 1 1, :dequeue nil 7, :dequeue nil 1",
+            ":enqueue 1 1, :drain nil [7 1]",
+            ":txn [[:append 5 1]] [[:append 5 1]], :txn [[:r 5 nil]] [[:r 5 [7 1]]]",
+            r#":get ["a" nil] ["a" "old"], :put ["a" "new"] ["a" "new"]"#,
+            r#":append ["a" "x"] ["a" "x"], :append ["a" "y"] ["a" "y"], :get ["a" nil] ["a" "oldxy"]"#,
+            ":release nil nil, :acquire nil nil",
+        ] {
+            let made = edn(ops);
+            let says = |params: &[(&str, Value)]| check(&made, params);
+            assert!(matches!(says(&[]), Verdict::Unknown(_)), "{made}");
+            assert_eq!(says(&[("starts_empty", true.into())]), Verdict::Invalid);
+            assert_eq!(says(&[("starts_empty", false.into())]), Verdict::Valid);
+        }
+        // What comes and goes was never there.
+        for ops in [
+            r#":put ["a" "1"] ["a" "1"], :get ["a" nil] ["a" "old"]"#,
+            ":acquire nil nil, :acquire nil nil",
+            ":release nil nil, :release nil nil, :acquire nil nil",
+        ] {
+            assert_eq!(check(&edn(ops), &[]), Verdict::Invalid, "{ops}");
+        }
+    }
+
+    #[test]
+    fn other_meanings_are_unknown() {
+        for (ops, settles) in [
+            (
+                ":enqueue 1 1, :dequeue nil 1, :dequeue nil 1",
+                "--param delivery=at-least-once",
+            ),
+            (":write 1 1, :write 2 2, :read nil \"2\"", "as strings"),
+            (":add 1 1, :read nil [\"1\"]", "as strings"),
+            (":write \"1\" \"1\", :read nil 1", "as strings"),
+        ] {
+            says(&check(&edn(ops), &[]), settles);
+        }
+        let twice = "
+            {:type :invoke, :f :acquire, :value nil, :process 3}
+            {:type :ok, :f :acquire, :value nil, :process 3}";
+        let twice = twice.repeat(2);
+        says(&check(&twice, &[]), "--param model=reentrant-mutex");
+        assert_eq!(
+            check(&twice, &[("model", "mutex".into())]),
+            Verdict::Invalid
+        );
+        // Nobody reads what was there before it was overwritten, whatever it looks like.
+        let stale = edn(":write 1 1, :write 2 2, :read nil \"1\"");
+        assert_eq!(check(&stale, &[]), Verdict::Invalid);
+    }
+
+    /// A counter whose replicas merge later, as in Maelstrom's test of them.
+    #[test]
+    fn reads_before_the_final_ones_may_lag() {
+        let made = edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
+        let marked = |history: &str| history.replace(":process 3", ":process 3, :final? true");
+        assert_eq!(check(&made, &[]), Verdict::Invalid);
+        says(&check(&marked(&made), &[]), "--param lagging_reads=allowed");
+        let allowed = &[("lagging_reads", "allowed".into())][..];
+        assert_eq!(check(&marked(&made), allowed), Verdict::Valid);
+        says(&check(&made, allowed), "there is no final read");
+        let lost = marked(&made).replace("  3,", "  2,");
+        assert_eq!(check(&lost, &[]), Verdict::Invalid);
+        let invented = marked(&made).replace("  0,", "  3,");
+        assert_eq!(check(&invented, allowed), Verdict::Invalid);
+    }
+
+    /// Operations of one process after the other: function, what is asked, and the answer.
+    fn edn(ops: &str) -> String {
+        let op = |(process, op): (usize, &str)| {
+            let (f, values) = op.split_once(' ').expect("a function");
+            let (asked, answer) = halves(values);
+            format!(
+                "{{:type :invoke, :f {f}, :value {asked}, :process {process}}}\n\
+                 {{:type :ok, :f {f}, :value {answer}, :process {process}}}\n"
+            )
+        };
+        ops.split(", ").enumerate().map(op).collect()
+    }
+
+    /// Two values, of which either may be in brackets.
+    fn halves(values: &str) -> (&str, &str) {
+        let mut depth = 0;
+        let between = values.find(|character: char| {
+            depth += match character {
+                '[' => 1,
+                ']' => -1,
+                _ => 0,
+            };
+            depth == 0 && character == ' '
+        });
+        values.split_at(between.expect("two values"))
+    }
+
+    /// The register test of Jepsen for etcd, with one key: a read asks for its version and its
+    /// value.
+    #[test]
+    fn values_may_have_versions() {
+        let versioned = "
+            {:type :invoke, :f :write, :value [7 [nil 3]], :process 0}
+            {:type :ok, :f :write, :value [7 [1 3]], :process 0}
+            {:type :invoke, :f :read, :value [7 [nil nil]], :process 1}
+            {:type :ok, :f :read, :value [7 [1 3]], :process 1}";
+        assert_eq!(check(versioned, &[]), Verdict::Valid);
+        let wrong = versioned.replace("[7 [1 3]], :process 1", "[7 [1 4]], :process 1");
+        assert_eq!(check(&wrong, &[]), Verdict::Invalid);
+    }
+
+    #[test]
+    fn each_key_may_have_begun_with_a_value_of_its_own() {
+        let leftover = r#"
+            {:process 0 :type :invoke :f :read :value ["a" nil]} {:process 0 :type :ok :f :read :value ["a" 70]}
+            {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 80]}
+            {:process 0 :type :invoke :f :cas :value ["b" 80 2]} {:process 0 :type :ok :f :cas :value ["b" 80 2]}
+            {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 2]}"#;
+        let not_empty = [("starts_empty", false.into())];
+        says(&check(leftover, &[]), "--param starts_empty=false");
+        assert_eq!(check(leftover, &not_empty), Verdict::Valid);
+        assert_eq!(
+            check(leftover, &[("initial", Value::Null)]),
+            Verdict::Invalid
+        );
+        for wrong in [r#"["b" 80]}"#, r#"["b" 90]}"#] {
+            let stale = leftover.replace(r#"["b" 2]}"#, wrong);
+            assert_eq!(check(&stale, &[]), Verdict::Invalid);
+            assert_eq!(check(&stale, &not_empty), Verdict::Invalid);
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Builds the counterexample for a violated session guarantee.
+
+use history::History;
+
+use super::Dependency;
+use crate::Checked;
+use crate::shared::constraints::Before;
+use crate::shared::registers::{Access, Registers};
+use crate::words::{self, Story};
+
+/// Tells of constraints that contradict each other in a circle.
+pub(super) fn explain(
+    history: &History,
+    registers: &Registers,
+    cycle: &[Before<Dependency>],
+) -> Checked {
+    let explainer = Explainer { history, registers };
+    // The read that went back is told as the one that did wrong, the last one if several did.
+    let read_of = |edge: &Before<Dependency>| match edge.why {
+        Dependency::ThenRead(_, read) => Some(read),
+        _ => None,
+    };
+    let main = (0..cycle.len())
+        .max_by_key(|&at| read_of(&cycle[at]))
+        .unwrap_or(0);
+    let mut story = Story::default();
+    let rotated: Vec<Before<Dependency>> = [&cycle[main..], &cycle[..main]].concat();
+    for edge in &rotated {
+        explainer.rows(edge.why, &mut story);
+    }
+    let summary = match &rotated[..] {
+        [main, other] if other.why == Dependency::Initial => {
+            explainer.said(main.why, ", the initial value,")
+        }
+        _ => explainer.said(rotated[0].why, "") + &explainer.because(&rotated[1..]),
+    };
+    story.add_faults_within(history);
+    Checked::invalid(story.finish(summary))
+}
+
+/// Puts accesses and the reasons for their order into words.
+struct Explainer<'r> {
+    history: &'r History,
+    registers: &'r Registers,
+}
+
+impl Explainer<'_> {
+    fn access(&self, place: u32) -> &Access {
+        &self.registers.accesses[place as usize]
+    }
+
+    fn who(&self, place: u32) -> String {
+        words::who(self.history.event(self.access(place).event as usize))
+    }
+
+    fn value(&self, place: u32) -> String {
+        self.registers.value(self.history, self.access(place))
+    }
+
+    fn row(&self, place: u32, story: &mut Story) {
+        let access = self.access(place);
+        let op = self.history.event(access.event as usize).op();
+        let (who, value) = (words::who(op.invoke), self.value(place));
+        let key = self.registers.key(self.history, access.key);
+        let is_cas = op.f() == "cas";
+        let note = match (access.is_write, access.answered) {
+            _ if is_cas && access.answered => {
+                format!("{who} updates {key}: cas {}", words::value(op.input()))
+            }
+            (true, true) => format!("{who} writes {value} to {key}"),
+            (true, false) => {
+                format!("{who} invokes a write of {value} to {key}, with an unknown outcome")
+            }
+            (false, _) => format!("{who} reads {value} from {key}"),
+        };
+        story.add(
+            op.completion
+                .filter(|_| access.answered)
+                .unwrap_or(op.invoke),
+            note,
+        );
+    }
+
+    fn rows(&self, why: Dependency, story: &mut Story) {
+        match why {
+            Dependency::Wrote(a, b)
+            | Dependency::ReadThenWrote(a, b)
+            | Dependency::ThenRead(a, b) => {
+                self.row(a, story);
+                self.row(b, story);
+            }
+            Dependency::Acknowledged(place) => self.row(place, story),
+            Dependency::AskedFor(place) => {
+                let invoke = self.history.event(self.access(place).event as usize);
+                story.add(
+                    invoke,
+                    format!(
+                        "{} invokes a write of {}",
+                        words::who(invoke),
+                        self.value(place)
+                    ),
+                );
+            }
+            Dependency::Moment | Dependency::Initial => {}
+        }
+    }
+
+    /// What a session did that puts one version before another. `remark` describes the value of a
+    /// read that went back.
+    fn said(&self, why: Dependency, remark: &str) -> String {
+        match why {
+            Dependency::ThenRead(a, b) => {
+                let had = if self.access(a).is_write {
+                    "written"
+                } else {
+                    "read"
+                };
+                format!(
+                    "{} read {} of {}{remark} after it had {had} {}",
+                    self.who(b),
+                    self.value(b),
+                    self.registers.key(self.history, self.access(b).key),
+                    self.value(a)
+                )
+            }
+            Dependency::Wrote(a, b) => format!(
+                "{} wrote {} after {}",
+                self.who(b),
+                self.value(b),
+                self.value(a)
+            ),
+            Dependency::ReadThenWrote(a, b) => {
+                format!(
+                    "{} had read {} when it wrote {}",
+                    self.who(b),
+                    self.value(a),
+                    self.value(b)
+                )
+            }
+            _ => String::new(),
+        }
+    }
+
+    /// Why what was read is the older one.
+    fn because(&self, path: &[Before<Dependency>]) -> String {
+        match path {
+            [] => String::new(),
+            [one] => format!(", although {}", self.said(one.why, "")),
+            [
+                Before {
+                    why: Dependency::Acknowledged(first),
+                    ..
+                },
+                ..,
+                Before {
+                    why: Dependency::AskedFor(second),
+                    ..
+                },
+            ] if path[1..path.len() - 1]
+                .iter()
+                .all(|edge| edge.why == Dependency::Moment) =>
+            {
+                format!(
+                    ", although the write of {} was acknowledged before that of {} was asked for",
+                    self.value(*first),
+                    self.value(*second)
+                )
+            }
+            _ => ", although that comes after it by what the other rows say".to_owned(),
+        }
+    }
+}

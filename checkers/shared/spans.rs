@@ -1,0 +1,47 @@
+//! Sets of time intervals.
+
+/// Stretches of time, sorted and disjoint, nanoseconds.
+pub(crate) type Spans = Vec<(u64, u64)>;
+
+/// Sorts spans and joins those that touch.
+pub(crate) fn join(mut spans: Spans) -> Spans {
+    spans.sort_unstable();
+    let mut joined: Spans = Vec::with_capacity(spans.len());
+    for (start, end) in spans {
+        match joined.last_mut() {
+            Some(last) if start <= last.1 => last.1 = last.1.max(end),
+            _ => joined.push((start, end)),
+        }
+    }
+    joined
+}
+
+/// How much of `from..to` lies in these spans, nanoseconds.
+pub(crate) fn covered(spans: &Spans, from: u64, to: u64) -> u64 {
+    within(spans, from, to).map(|span| span.1 - span.0).sum()
+}
+
+/// The parts of these spans that lie in `from..to`.
+pub(crate) fn within(spans: &Spans, from: u64, to: u64) -> impl Iterator<Item = (u64, u64)> {
+    let first = spans.partition_point(|span| span.1 <= from);
+    spans[first..]
+        .iter()
+        .take_while(move |span| span.0 < to)
+        .map(move |span| (span.0.max(from), span.1.min(to)))
+}
+
+/// All time outside these spans. An empty span splits it.
+pub(crate) fn complement(spans: &Spans) -> Spans {
+    let mut between = Vec::with_capacity(spans.len() + 1);
+    let mut from = 0;
+    for &(start, end) in spans {
+        if from < start {
+            between.push((from, start));
+        }
+        from = end;
+    }
+    if from < u64::MAX {
+        between.push((from, u64::MAX));
+    }
+    between
+}

@@ -1,0 +1,171 @@
+//! Which nodes and links the active faults affect at each point of a history.
+
+use rustc_hash::FxHashMap;
+
+use crate::shared::faults::{Effect, Fault};
+use crate::shared::membership::Membership;
+
+/// The combined effect of the faults that are active at one time.
+#[derive(Clone, Default)]
+pub(crate) struct Topology<'h> {
+    /// The number of active faults that cause each harm.
+    harms: FxHashMap<Effect<'h>, usize>,
+    /// The servers that make up the quorum.
+    pub(crate) members: Vec<&'h str>,
+}
+
+impl<'h> Topology<'h> {
+    /// Every topology with its start time, in order. The first one starts at time zero.
+    pub(crate) fn timeline(
+        faults: &[Fault<'h>],
+        membership: &Membership<'h>,
+    ) -> Vec<(u64, Topology<'h>)> {
+        let mut changes = Vec::new();
+        for fault in faults.iter().filter(|fault| fault.was_attempted()) {
+            changes.push((fault.begin_time(), false, Some(fault)));
+            if fault.begin.value().get("members").is_some() {
+                changes.push((fault.begin.time(), false, None));
+            }
+            changes.extend(fault.end.map(|_| (fault.end_time(), true, Some(fault))));
+        }
+        changes.sort_by_key(|&(time, heals, _)| (time, heals));
+        let mut current = Topology {
+            members: membership.at(0).to_vec(),
+            ..Topology::default()
+        };
+        let mut timeline = vec![(0, current.clone())];
+        for (time, heals, fault) in changes {
+            current.members = membership.at(time).to_vec();
+            for harm in fault.into_iter().flat_map(Fault::harms) {
+                if heals && matches!(harm, Effect::Damaged(_)) {
+                    continue;
+                }
+                let count = current.harms.entry(harm).or_default();
+                *count = count.saturating_add_signed(if heals { -1 } else { 1 });
+            }
+            current.harms.retain(|_, count| *count > 0);
+            timeline.push((time, current.clone()));
+        }
+        timeline
+    }
+
+    /// The same faults, with a quorum of these servers.
+    pub(crate) fn with_members(&self, members: Vec<&'h str>) -> Topology<'h> {
+        Topology {
+            harms: self.harms.clone(),
+            members,
+        }
+    }
+
+    pub(crate) fn add(&mut self, harm: Effect<'h>) {
+        *self.harms.entry(harm).or_default() += 1;
+    }
+
+    /// Whether no node or link is affected.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.harms.is_empty()
+    }
+
+    /// The nodes that are not expected to respond, in any order.
+    pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &'h str> {
+        self.harms.keys().filter_map(|harm| match *harm {
+            Effect::Paused(node)
+            | Effect::Killed(node)
+            | Effect::Degraded(node)
+            | Effect::Damaged(node) => Some(node),
+            Effect::Cut(..) | Effect::Impaired(..) => None,
+        })
+    }
+
+    pub(crate) fn is_killed(&self, node: &str) -> bool {
+        self.harms.contains_key(&Effect::Killed(node))
+    }
+
+    /// Whether the node is neither paused nor killed.
+    pub(crate) fn is_up(&self, node: &str) -> bool {
+        !self.is_killed(node) && !self.harms.contains_key(&Effect::Paused(node))
+    }
+
+    pub(crate) fn is_degraded(&self, node: &str) -> bool {
+        self.harms.contains_key(&Effect::Degraded(node))
+    }
+
+    fn is_damaged(&self, node: &str) -> bool {
+        self.harms.contains_key(&Effect::Damaged(node))
+    }
+
+    /// Whether the node may stop responding without a further fault event.
+    pub(crate) fn is_unreliable(&self, node: &str) -> bool {
+        self.is_degraded(node) || self.is_damaged(node)
+    }
+
+    /// Whether the node is expected to respond promptly.
+    pub(crate) fn is_responsive(&self, node: &str) -> bool {
+        self.is_up(node) && !self.is_unreliable(node)
+    }
+
+    /// Whether every quorum includes a member that lost data, and may never recover.
+    pub(crate) fn needs_damaged_members(&self) -> bool {
+        let damaged = self
+            .members
+            .iter()
+            .filter(|node| self.is_damaged(node))
+            .count();
+        damaged > 0 && damaged * 2 >= self.members.len()
+    }
+
+    /// Whether the node reaches a majority only if unreliable members are included.
+    pub(crate) fn needs_unreliable_members(&self, node: &str) -> bool {
+        self.is_majority(|peer| self.is_clear(node, peer))
+            && !self.is_majority(|peer| self.is_clear(node, peer) && !self.is_unreliable(peer))
+    }
+
+    fn is_cut(&self, a: &str, b: &str) -> bool {
+        self.harms.contains_key(&Effect::Cut(a.min(b), a.max(b)))
+    }
+
+    fn is_impaired(&self, a: &str, b: &str) -> bool {
+        self.harms
+            .contains_key(&Effect::Impaired(a.min(b), a.max(b)))
+    }
+
+    /// Whether no fault affects the link in either direction.
+    pub(crate) fn is_clear(&self, a: &str, b: &str) -> bool {
+        !self.is_cut(a, b) && !self.is_impaired(a, b)
+    }
+
+    /// Whether the node can exchange messages with a majority, however slowly.
+    pub(crate) fn reaches_quorum(&self, node: &str) -> bool {
+        self.is_majority(|peer| !self.is_cut(node, peer))
+    }
+
+    /// Whether the node reaches a majority only if slow or lossy links are included.
+    pub(crate) fn needs_impaired_links(&self, node: &str) -> bool {
+        self.reaches_quorum(node) && !self.is_majority(|peer| self.is_clear(node, peer))
+    }
+
+    fn is_majority(&self, includes: impl Fn(&str) -> bool) -> bool {
+        let included = self
+            .members
+            .iter()
+            .filter(|peer| self.is_up(peer) && includes(peer));
+        included.count() * 2 > self.members.len()
+    }
+
+    /// Whether a majority is up with clear links between all its members. The search is greedy; a
+    /// missed majority can only excuse an outage.
+    pub(crate) fn has_meshed_majority(&self) -> bool {
+        let mut members = self.members.clone();
+        members.retain(|node| self.is_up(node));
+        loop {
+            let broken = |node: &&str| {
+                let peers = members.iter();
+                peers.filter(|peer| !self.is_clear(node, peer)).count()
+            };
+            match members.iter().map(broken).zip(0..).max() {
+                Some((1.., worst)) => members.swap_remove(worst),
+                _ => return members.len() * 2 > self.members.len(),
+            };
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The client functions that each checker understands.
+//!
+//! An operation that a checker skips may hide a violation or explain one, so a history with such
+//! operations gets no verdict until the user maps them.
+
+use history::{FUNCTIONS, History, Meaning, Outcome};
+use rustc_hash::FxHashSet;
+use serde_json::Value;
+use verdict::params::{FAILS, READS};
+
+use crate::shared::hints;
+use crate::shared::registry::CHECKERS;
+use crate::{Checked, Checker, Functions, Reason, Verdict};
+
+/// The functions of [`Functions::Locks`] that need no declared meaning.
+const LOCKS: &[&str] = &[
+    "acquire",
+    "renew",
+    "release",
+    "lead",
+    "resign",
+    "lost",
+    "put",
+    "delete",
+    "act",
+    "fence",
+    "get",
+    "read",
+    "final-read",
+    "list",
+];
+
+/// The names of functions, if a declaration lists them.
+fn listed(functions: Functions) -> Option<&'static [&'static str]> {
+    match functions {
+        Functions::Locks => Some(LOCKS),
+        Functions::Named(names) => Some(names),
+        _ => None,
+    }
+}
+
+/// Every function that some checker understands, sorted.
+pub fn functions() -> Vec<&'static str> {
+    let lists = CHECKERS
+        .iter()
+        .filter_map(|checker| listed(checker.declaration()?.functions));
+    let mut all: Vec<&str> = lists.flatten().copied().collect();
+    all.sort_unstable();
+    all.dedup();
+    all
+}
+
+/// The functions that a checker understands; `None` if it skips none.
+fn of_checker(checker: &dyn Checker, history: &History) -> Option<Vec<&'static str>> {
+    match checker.functions_of(&history.header) {
+        Functions::Any => None,
+        declared => Some(listed(declared).map_or_else(functions, <[_]>::to_vec)),
+    }
+}
+
+/// The functions of the operations that may have taken effect, in order of first use.
+pub(crate) fn effective(history: &History, is_wanted: impl Fn(&str) -> bool) -> Vec<&str> {
+    let mut wanted: Vec<bool> = history.functions().map(is_wanted).collect();
+    if !wanted.contains(&true) {
+        return Vec::new();
+    }
+    let failures_count = FAILS.word(&history.header) == "uncertain";
+    let ops = history
+        .ops()
+        .filter(|op| failures_count || op.outcome() != Outcome::Fail);
+    let first_uses = ops.filter(|op| std::mem::take(&mut wanted[op.invoke.f_id() as usize]));
+    first_uses.map(|op| op.f()).collect()
+}
+
+/// Whether the header tells this checker what a function does.
+fn is_declared(checker: &dyn Checker, history: &History, function: &str) -> bool {
+    let header = &history.header;
+    let reads = header.params.get(READS.name).and_then(Value::as_array);
+    let is_read = reads.is_some_and(|reads| reads.iter().any(|read| read == function));
+    let has_meaning = header
+        .params
+        .get(FUNCTIONS)
+        .is_some_and(|all| all.get(function).is_some());
+    let reads_meanings = matches!(
+        checker.functions_of(header),
+        Functions::Locks | Functions::ByMeaning
+    );
+    let is_passive = matches!(header.meaning(function), Meaning::Read | Meaning::Other);
+    is_read || has_meaning && (reads_meanings || is_passive)
+}
+
+/// Whether operations of `function` cannot explain a violation among those that are `known`:
+/// they use other keys, or the checker that interprets them uses none of the known functions.
+fn is_separate(history: &History, function: &str, theirs: &[&str], known: &[&str]) -> bool {
+    let keys: FxHashSet<_> = history.ops_of(&[function]).map(|op| op.key_id()).collect();
+    let shared = history.ops().filter(|op| keys.contains(&op.key_id()));
+    !shared
+        .map(|op| op.f())
+        .any(|f| known.contains(&f) && theirs.contains(&f))
+}
+
+/// Withholds the verdict if the checker skipped operations that no other `requested` one interprets.
+pub(crate) fn guard(
+    checker: &dyn Checker,
+    requested: &[&dyn Checker],
+    history: &History,
+    found: Checked,
+) -> Checked {
+    // The workload of a run declares its functions and chooses what is checked.
+    if history.header.is_of_run() {
+        return found;
+    }
+    let is_open = matches!(
+        found.verdict,
+        Verdict::Unknown(Reason::NotApplicable(_) | Reason::Coverage(_))
+    );
+    let known = match found.verdict {
+        Verdict::Valid | Verdict::Invalid => of_checker(checker, history),
+        _ if is_open && history.is_imported() => of_checker(checker, history),
+        _ => None,
+    };
+    let Some(known) = known else { return found };
+    let is_covered = |f: &str| {
+        let mut lists = requested
+            .iter()
+            .filter_map(|other| listed(other.functions_of(&history.header)));
+        lists.any(|theirs| {
+            theirs.contains(&f)
+                && (found.verdict != Verdict::Invalid || is_separate(history, f, theirs, &known))
+        })
+    };
+    let skipped = effective(history, |f| {
+        !known.contains(&f) && !is_declared(checker, history, f) && !is_covered(f)
+    });
+    if skipped.is_empty() {
+        return found;
+    }
+    let found = Checked {
+        counterexample: None,
+        ..found
+    };
+    found.open(format!(
+        "cannot interpret `{}`; try --map {}",
+        skipped.join("`, `"),
+        hints::rules(history, &skipped)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Budget, script};
+
+    #[test]
+    fn no_checker_decides_after_skipping_an_operation() {
+        for &checker in CHECKERS
+            .iter()
+            .filter(|checker| checker.declaration().unwrap().functions != Functions::Any)
+        {
+            let example = checker.example();
+            let broken = example
+                .history
+                .replacen(example.change.0, example.change.1, 1);
+            for text in [example.history, &broken] {
+                let with =
+                    |result| script::history("", &format!("{text}\n0-1 Z mystery - 1 -> {result}"));
+                let is_decided = |history: &History| {
+                    let found = crate::run(checker, history, &Budget::unlimited());
+                    !matches!(found.verdict, Verdict::Unknown(_))
+                };
+                let name = checker.name();
+                assert!(!is_decided(&with("1")), "{name}");
+                assert!(!is_decided(&with("info timeout")), "{name}");
+                assert!(
+                    is_decided(&with("fail refused")),
+                    "{name}: list its functions in its declaration"
+                );
+                let mut of_run = with("1");
+                of_run.header = of_run.header.with_end();
+                assert!(is_decided(&of_run), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_function_of_another_requested_checker_is_not_skipped() {
+        let [linearizable, ids] =
+            ["linearizable", "unique-ids"].map(|name| crate::find(name).unwrap());
+        for (read, verdict) in [(1, Verdict::Valid), (2, Verdict::Invalid)] {
+            let text = format!(
+                "0-1 A write x 1 -> 1\n2-3 A generate - null -> 7\n4-5 A read x null -> {read}"
+            );
+            let history = script::history("register", &text);
+            let check = |requested: &[&dyn Checker]| {
+                crate::run_beside(linearizable, requested, &history, &Budget::unlimited()).verdict
+            };
+            assert!(matches!(check(&[linearizable]), Verdict::Unknown(_)));
+            assert_eq!(check(&[linearizable, ids]), verdict);
+        }
+    }
+}
