@@ -5,13 +5,13 @@
 
 use history::{EventRef, History, MopKind, MopValue, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
+use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements;
 use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Metric, Reason};
-use verdict::numbers::{NULL, Numbers};
 
 const FUNCTIONS: &[&str] = &["txn", "read", "write"];
 

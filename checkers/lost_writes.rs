@@ -10,10 +10,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params;
 
 use crate::ident::Ident;
+use crate::shared::elements::{self, event_index};
+use crate::shared::host;
 use crate::shared::membership::undisturbed_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_of_nodes};
-use crate::shared::{elements, host};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -357,8 +358,11 @@ fn writes_by_register(history: &History, reads: &[Op<'_>]) -> Vec<Writes> {
     }
     for (op, value) in writes() {
         let writes = &mut registers[elements::place(op.key_id())];
-        let asked = number(op.invoke);
-        let answered = op.completion.filter(|_| op.is_ok()).map_or(NONE, number);
+        let asked = event_index(op.invoke);
+        let answered = op
+            .completion
+            .filter(|_| op.is_ok())
+            .map_or(NONE, event_index);
         let value = Ident::of(value);
         if are_read.contains(&value) {
             let writers = writes.producers.entry(value).or_default();
@@ -378,10 +382,6 @@ fn writes_by_register(history: &History, reads: &[Op<'_>]) -> Vec<Writes> {
         }
     }
     registers
-}
-
-fn number(event: EventRef<'_>) -> u32 {
-    u32::try_from(event.index()).unwrap_or(NONE)
 }
 
 /// The value that a write leaves behind.
@@ -436,7 +436,7 @@ fn check_read<'h>(
     };
     let writers = writes.producers.get(&Ident::of(value));
     let produced = writers.and_then(|writers| {
-        let before = writers.partition_point(|&(asked, _)| asked < number(answer));
+        let before = writers.partition_point(|&(asked, _)| asked < event_index(answer));
         Some(writers[before.checked_sub(1)?].1)
     });
     let Some(last_produced) = produced.or(is_initial.then_some(0)) else {
@@ -451,7 +451,7 @@ fn check_read<'h>(
     };
     let before = writes
         .happened
-        .partition_point(|&(answered, _)| answered < number(read.invoke));
+        .partition_point(|&(answered, _)| answered < event_index(read.invoke));
     let overwritten = before.checked_sub(1).map(|at| writes.happened[at].1);
     let never_written = produced.is_none();
     if let Some(asked) = overwritten

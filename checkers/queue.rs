@@ -25,7 +25,7 @@ pub(crate) static QUEUE: Property = Property {
      `at-least-once`. Indeterminate enqueues count; failed ones count only if `fails` is \
      `uncertain`. A `dequeue` of null means the queue was empty. O(n). Source: Jepsen's \
      `queue` checker with its unordered queue model.",
-    declaration: Declaration::reading(Functions::Named(crate::shared::deliveries::FUNCTIONS)),
+    declaration: Declaration::reading(Functions::Named(FUNCTIONS)),
     params: &[
         DELIVERY,
         params::STARTS_EMPTY,

@@ -76,9 +76,9 @@ pub(crate) static STALE_WRITES: Property = Property {
             4-5 A put r {"v":3,"token":33} -> fail stale-token"#,
         change: ("fail stale-token", r#"{"v":3}"#),
     },
-    laws: // Not `ByKey`: keys may share one `seq`. Not `Longer`: a read of an old value convicts only
-    // a write that overlaps the newer one.
-    &[Law::Lasting],
+    // Not `ByKey`: keys may share one `seq`. Not `Longer`: a read of an old value proves a write
+    // stale only if that write overlaps the newer one.
+    laws: &[Law::Lasting],
     check,
     violations: Some(violations),
 };

@@ -30,7 +30,7 @@ pub(crate) static TOTAL_QUEUE: Property = Property {
      not lost, and the rest are checked. O(n). Source: Jepsen's `total-queue` checker, which \
      allows duplicates and fails on crashed drains (yugabyte/jepsen issue 135, jepsen issue \
      282).",
-    declaration: Declaration::reading(Functions::Named(crate::shared::deliveries::FUNCTIONS)),
+    declaration: Declaration::reading(Functions::Named(FUNCTIONS)),
     params: &[
         DELIVERY,
         params::STARTS_EMPTY,

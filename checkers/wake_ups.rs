@@ -53,8 +53,8 @@ pub(crate) static WAKE_UPS: Property = Property {
             3-6 C wait E null -> null"#,
         change: ("-> null", r#"-> {"token":1}"#),
     },
-    laws: // Not `Lasting`, which would stop a run before it has measured a whole failover.
-    &[Law::Longer],
+    // Not `Lasting`, which would stop a run before it has measured a whole failover.
+    laws: &[Law::Longer],
     check,
     violations: None,
 };

@@ -11,6 +11,7 @@ use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
 use crate::shared::host;
+use crate::shared::host_problems::workload_stop;
 use crate::shared::membership::undisturbed_reads;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
@@ -48,9 +49,7 @@ pub(super) fn check(history: &History) -> Option<Checked> {
         accounts: accounts.filter_map(|name| name.as_str()).collect(),
         opening: header.param_u64("opening_balance")?.into(),
     };
-    let mut events = history.events();
-    let stopped = events.rfind(|event| event.is_observer() && event.f() == "asked")?;
-    Some(ledger.check(stopped))
+    Some(ledger.check(workload_stop(history)?))
 }
 
 impl<'h> Ledger<'h> {

@@ -4,11 +4,11 @@ use std::collections::hash_map::Entry;
 
 use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::numbers::Numbers;
+use verdict::params;
 
 use super::operations::{FUNCTIONS, ISOLATION, Part, came, parts};
 use crate::shared::deliveries::DELIVERY;
-use verdict::numbers::Numbers;
-use verdict::params;
 
 /// A message of a log.
 #[derive(Clone, Copy)]

@@ -19,12 +19,11 @@
 mod story;
 mod walk;
 
-use history::History;
-
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::Registers;
-use crate::{Budget, Checked, Exhausted};
+use crate::{Budget, Exhausted};
 
+pub(crate) use story::explain;
 pub(crate) use walk::Sessions;
 
 /// Why one access comes before another; all by their places.
@@ -97,14 +96,4 @@ pub(crate) fn explore(
     }
     found.broken = found.constraints.cycle(budget)?.map(Violation::Cycle);
     Ok(found)
-}
-
-/// Tells what contradicts causality.
-pub(crate) fn explain(
-    history: &History,
-    registers: &Registers,
-    sessions: &Sessions,
-    broken: &Violation,
-) -> Checked {
-    story::explain(history, registers, sessions, broken)
 }

@@ -3,7 +3,7 @@
 //! A history may contain several collections, distinguished by key; an element is a value in one of
 //! them.
 
-use history::{EventRef, History, Kind, ValueRef};
+use history::{EventRef, History, Kind, NONE, ValueRef};
 use rustc_hash::FxHashMap;
 
 use verdict::numbers::Numbers;
@@ -88,10 +88,13 @@ pub(crate) fn place(key: Option<u32>) -> usize {
     key.map_or(0, |key| key as usize + 1)
 }
 
+/// The index of an event, narrowed for compact tables.
+pub(crate) fn event_index(event: EventRef<'_>) -> u32 {
+    u32::try_from(event.index()).unwrap_or(NONE)
+}
+
 #[cfg(test)]
 mod tests {
-    use history::NONE;
-
     use super::*;
     use crate::script;
 

@@ -389,13 +389,4 @@ mod tests {
         assert_eq!(fates.awake(0, span, &Spans::new()), 20_000_000);
         assert_eq!(fates.awake(0, span, &vec![(0, 95_000_000)]), 15_000_000);
     }
-
-    #[test]
-    fn spans_are_joined_and_measured() {
-        let spans = join(vec![(5, 9), (0, 3), (2, 4), (9, 10)]);
-        assert_eq!(spans, [(0, 4), (5, 10)]);
-        assert_eq!(covered(&spans, 3, 6), 2);
-        assert_eq!(covered(&spans, 4, 5), 0);
-        assert_eq!(covered(&spans, 0, 100), 9);
-    }
 }

@@ -22,6 +22,7 @@ use history::{EventRef, History, Meaning, Op, Outcome, ValueRef, is_grant};
 use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
+use crate::shared::error_codes::error_code;
 use crate::shared::faults::ClientFaults;
 use crate::shared::intervals::{Furthest, Interval};
 use crate::ties::CLOCK_ERROR;
@@ -389,7 +390,7 @@ fn begun(
 pub(crate) fn says_held(op: &Op<'_>) -> bool {
     match op.outcome() {
         Outcome::Ok => op.output().is_some_and(|answer| !is_grant(answer)),
-        Outcome::Fail => matches!(error_code(*op), None | Some("held" | "busy" | "locked")),
+        Outcome::Fail => matches!(error_code(op), None | Some("held" | "busy" | "locked")),
         Outcome::Info => false,
     }
 }
@@ -413,11 +414,6 @@ pub(crate) fn nothing_to_check(history: &History, why: &str) -> Checked {
     } else {
         Reason::NotApplicable(why.to_owned())
     })
-}
-
-/// The code of an operation's error, without the details that may follow a colon.
-pub(crate) fn error_code(op: Op<'_>) -> Option<&str> {
-    op.error()?.split(':').next()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, MemberRead, ValueRef};
 
 use crate::shared::exits::unexplained;
-use crate::shared::host_problems::troubles;
+use crate::shared::host_problems::{troubles, workload_end};
 use crate::shared::spans::{Spans, covered, join};
 use crate::{Checked, Counterexample, Reason, Verdict, words};
 
@@ -210,7 +210,7 @@ pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Check
 /// final reads count only if the nodes then ran undisturbed for [`AFTERMATH`], and for at least four
 /// fifths of the time since the workload stopped.
 pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checked {
-    let end = HostTimeline::of(history).end.unwrap_or(0);
+    let end = workload_end(history).unwrap_or(0);
     let may_lag = |told: &Counterexample| {
         let shown = told.rows.iter().map(|row| history.event(row.event));
         let reads = shown.filter(|event| matches!(event.f(), "final-read" | "read"));
@@ -286,9 +286,7 @@ impl HostTimeline {
                 }
             }
         }
-        let mut events = history.events();
-        let asked = events.rfind(|event| event.is_observer() && event.f() == "asked");
-        seen.end = asked.and_then(|event| event.value().get("until_ns")?.as_u64());
+        seen.end = workload_end(history);
         let pauses = std::mem::take(&mut seen.stopped);
         seen.stopped = join(pauses.clone());
         seen.standstills = standstills(&seen.stopped, pauses);

@@ -1,4 +1,4 @@
-//! Parses the `host` events of a history. [`super::host`] describes them and their effect on bounds.
+//! Parses the `host` and `asked` events of a history. [`super::host`] describes their effect on bounds.
 
 use history::{EventRef, History, ValueRef};
 
@@ -51,4 +51,15 @@ pub(crate) fn stalls(history: &History) -> Spans {
 pub(crate) fn suspended_at(event: EventRef<'_>) -> Option<u64> {
     let trouble = HostProblem::of(event).filter(|trouble| trouble.why == "suspended")?;
     Some(trouble.from)
+}
+
+/// The last `asked` event, which records that the workload stopped.
+pub(crate) fn workload_stop(history: &History) -> Option<EventRef<'_>> {
+    let mut events = history.events();
+    events.rfind(|event| event.is_observer() && event.f() == "asked")
+}
+
+/// When the workload stopped sending requests, if the history records it.
+pub(crate) fn workload_end(history: &History) -> Option<u64> {
+    workload_stop(history)?.value().get("until_ns")?.as_u64()
 }

@@ -2,13 +2,13 @@
 
 use std::ops::Index;
 
-use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
+use history::{History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
+use verdict::params;
 
 use crate::ident::Ident;
-use crate::shared::elements::{Elements, at};
+use crate::shared::elements::{Elements, at, event_index};
 use crate::ties::Ties;
-use verdict::params;
 
 /// What is known of the adds of one element.
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +73,7 @@ impl Removals {
         let fails = params::FAILS.word(&history.header) == "certain";
         let span = |op: Op<'_>| {
             let answer = op.completion.filter(|_| op.is_ok());
-            (number(op.invoke), answer.map_or(NONE, number))
+            (event_index(op.invoke), answer.map_or(NONE, event_index))
         };
         let mut removals = Removals {
             of: FxHashMap::default(),
@@ -111,7 +111,10 @@ impl Removals {
         if self.are_none() {
             return false;
         }
-        let (began, answered) = (number(read.invoke), read.completion.map_or(NONE, number));
+        let (began, answered) = (
+            event_index(read.invoke),
+            read.completion.map_or(NONE, event_index),
+        );
         let element = Ident::of(element);
         let adds = self.adds.get(&(set, element.clone()));
         let by_any = self.of.get(&(set, None)).into_iter().flatten();
@@ -147,7 +150,7 @@ impl Sets {
             let element = sets.elements.number(key, op.input());
             let adds = at(&mut sets.adds, element);
             if adds.asked == NONE {
-                adds.asked = number(op.invoke);
+                adds.asked = event_index(op.invoke);
                 sets.of_set.entry(key).or_default().push(element as u32);
             }
             adds.best = Some(match (adds.best, op.outcome()) {
@@ -156,7 +159,7 @@ impl Sets {
                 _ => Outcome::Fail,
             });
             if let Some(answer) = op.completion.filter(|_| op.is_ok()) {
-                adds.acknowledged = adds.acknowledged.min(number(answer));
+                adds.acknowledged = adds.acknowledged.min(event_index(answer));
             }
         }
         sets
@@ -193,8 +196,4 @@ impl Index<usize> for Sets {
     fn index(&self, element: usize) -> &Adds {
         &self.adds[element]
     }
-}
-
-fn number(event: EventRef<'_>) -> u32 {
-    u32::try_from(event.index()).unwrap_or(NONE)
 }

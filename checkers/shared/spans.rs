@@ -45,3 +45,17 @@ pub(crate) fn complement(spans: &Spans) -> Spans {
     }
     between
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_are_joined_and_measured() {
+        let spans = join(vec![(5, 9), (0, 3), (2, 4), (9, 10)]);
+        assert_eq!(spans, [(0, 4), (5, 10)]);
+        assert_eq!(covered(&spans, 3, 6), 2);
+        assert_eq!(covered(&spans, 4, 5), 0);
+        assert_eq!(covered(&spans, 0, 100), 9);
+    }
+}

@@ -10,6 +10,7 @@ use super::sequence::{Sequence, Sequences};
 use super::writes::{Suspect, Write};
 use crate::shared::faults::faults;
 use crate::shared::holds::Holds;
+use crate::shared::host_problems::workload_end;
 use crate::shared::spans::{Spans, join};
 use crate::words;
 
@@ -138,14 +139,10 @@ impl Horizon {
             .into_iter()
             .filter(|fault| !fault.is_transparent())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let asked = history
-            .events()
-            .rfind(|event| event.is_observer() && event.f() == "asked");
-        let stopped = asked.and_then(|event| event.value().get("until_ns")?.as_u64());
         let last_write = writes.last().map(|write| write.op.start());
         Horizon {
             faults: join(spans.collect()),
-            workload_end: stopped.max(last_write).unwrap_or(0),
+            workload_end: workload_end(history).max(last_write).unwrap_or(0),
         }
     }
 

@@ -6,6 +6,7 @@ use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::ident::{Ident, integer_at, token};
+use crate::shared::error_codes::error_code;
 
 /// A guarded operation, whatever its outcome.
 pub(super) struct Write<'h> {
@@ -27,8 +28,7 @@ impl<'h> Write<'h> {
 
     /// Whether the resource rejected its token.
     pub(super) fn is_refused(&self) -> bool {
-        self.op.outcome() == Outcome::Fail
-            && crate::shared::holds::error_code(self.op) == Some("stale-token")
+        self.op.outcome() == Outcome::Fail && error_code(&self.op) == Some("stale-token")
     }
 
     /// Whether it replaces what reads return. A `fence` or an `act` need not.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use history::{History, Op, Outcome};
 
 use crate::ident::{integer, integer_at};
+use crate::shared::error_codes::error_code;
 use crate::words;
 
 /// An open watch that has yet to deliver the marker.
@@ -73,7 +74,7 @@ pub(super) fn ends_watch(poll: Op<'_>) -> bool {
             let mut messages = messages.into_iter().flatten();
             messages.any(|message| message.get("oldest").is_some())
         }
-        Outcome::Fail => poll.error().and_then(|error| error.split(':').next()) != Some("empty"),
+        Outcome::Fail => error_code(&poll) != Some("empty"),
         Outcome::Info => true,
     }
 }

@@ -36,9 +36,7 @@ struct Watch<'h> {
 /// The first watch that was silent for longer than the bound, and never delivered again.
 pub(super) fn silent_watch(history: &History) -> Option<Counterexample> {
     // A watch may still deliver while the workload runs.
-    history
-        .events()
-        .rfind(|event| event.is_observer() && event.f() == "asked")?;
+    host_problems::workload_stop(history)?;
     let bound_ms = history.header.param_u64(SILENCE_BOUND.name);
     let bound_ns = bound_ms
         .unwrap_or(DEFAULT_BOUND_MS)

@@ -6,9 +6,10 @@
 use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, ValueRef, is_grant};
 use rustc_hash::FxHashMap;
 
-use super::{End, Hold, Holds, Renewal, error_code, ttl_of};
+use super::{End, Hold, Holds, Renewal, ttl_of};
 use crate::actors::Actors;
 use crate::ident::{integer_at, token};
+use crate::shared::error_codes::error_code;
 use crate::shared::faults::{ClientFaults, faults};
 use crate::shared::host_problems;
 
@@ -219,7 +220,7 @@ impl<'h> Reader<'h> {
         if ended_before {
             return;
         }
-        match (op.outcome(), error_code(op)) {
+        match (op.outcome(), error_code(&op)) {
             (Outcome::Ok, _) if hold.end.is_none() => {
                 let ttl = hold.ttl_after(op).or(hold.ttl);
                 let thread = |op: Op<'_>| self.actors.of_process(op.process_id());
@@ -286,14 +287,14 @@ impl<'h> Reader<'h> {
         if op.outcome() != Outcome::Fail {
             self.holds[index].last_act = Some(op);
         }
-        if op.is_ok() || error_code(op) == Some("stale-token") {
+        if op.is_ok() || error_code(&op) == Some("stale-token") {
             self.holds[index].last_certain_act = Some(op);
         }
     }
 
     /// The answer to a guarded operation; some failures tell the holder that it is none.
     fn answered(&mut self, op: Op<'h>, event: EventRef<'h>) {
-        let end = match error_code(op) {
+        let end = match error_code(&op) {
             Some("stale-token") => End::TokenRefused,
             Some("not-held" | "deadline-passed") => End::Lost,
             _ => return,
