@@ -2,7 +2,7 @@
 
 use history::History;
 use verdict::gravity::{self, InForce};
-use verdict::{Budget, Checked, Count, Exhausted, Reason, ties};
+use verdict::{Budget, Checked, Count, Reason, ties};
 
 use crate::decide::{self, Decision, DecisionSummary};
 use crate::machine::NEVER;
@@ -36,16 +36,13 @@ fn as_ordered<M: Model>(history: &History, budget: &Budget) -> Checked {
         Some((at, Decision::Exhausted { limit, decided })) => {
             let part = &parts[at];
             let text = format!(
-                "{limit}; {} of {} keys decided, and {} checked up to completion {decided} of {}",
+                "{} of {} keys decided, and {} checked up to completion {decided} of {}",
                 counts.known + counts.searched,
                 parts.len(),
                 parts::name(history, part.key),
                 part.ops.iter().filter(|timed| timed.ret != NEVER).count()
             );
-            Checked::unknown(match limit {
-                Exhausted::Memory(_) => Reason::Memory(text),
-                Exhausted::Steps | Exhausted::Time => Reason::Budget(text),
-            })
+            Checked::unknown(Reason::exhausted(limit, text))
         }
         Some((at, failure)) => gravest(history, &model, &parts, budget)
             .unwrap_or_else(|| explain::explain(history, &model, &parts[at], &failure, budget)),

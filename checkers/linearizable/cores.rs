@@ -32,6 +32,7 @@ use rustc_hash::FxHashMap;
 
 use super::tokens::{self, Grant};
 use crate::model::{NEVER, Timed};
+use crate::ranks::to_u32;
 
 /// What an operation does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -176,10 +177,6 @@ fn wrong(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
     overlap(holds).or_else(|| token(holds, ops))
 }
 
-fn number(place: usize) -> u32 {
-    u32::try_from(place).unwrap_or(NEVER - 1)
-}
-
 struct Walk<'o> {
     ops: &'o [Timed<OwnedOp>],
     depth_max: u64,
@@ -230,7 +227,7 @@ impl Walk<'_> {
                 if owner.held.is_empty() {
                     owner.hold = self.holds.len();
                     self.holds.push(Hold {
-                        acquire: number(place),
+                        acquire: to_u32(place),
                         release: NEVER,
                         from: timed.ret,
                         to: NEVER,
@@ -248,8 +245,8 @@ impl Walk<'_> {
                 };
                 self.shown.add(timed.op.owner, timed.call, timed.ret);
                 self.holds.push(Hold {
-                    acquire: number(acquire),
-                    release: number(place),
+                    acquire: to_u32(acquire),
+                    release: to_u32(place),
                     from: timed.ret,
                     to: timed.call,
                     sure_to: NEVER,
@@ -258,7 +255,7 @@ impl Walk<'_> {
             Kind::Release => {
                 if owner.held.is_empty() {
                     let hold = &mut self.holds[owner.hold];
-                    hold.release = number(place);
+                    hold.release = to_u32(place);
                     hold.to = timed.call;
                     if self.depth_max > 1 || !owner.acquires.is_empty() {
                         hold.sure_to = owner.first_release(self.ops).min(hold.sure_to);
@@ -296,7 +293,7 @@ impl Owner {
         let last_call = self.last.map_or(0, |last| ops[last].call);
         let hold = &mut holds[self.hold];
         let release = self.releases.drain(..self.held.len()).next_back();
-        hold.release = release.map_or(NEVER, number);
+        hold.release = release.map_or(NEVER, to_u32);
         let release = release.map_or(NEVER, |release| ops[release].call);
         hold.to = release.max(last_call);
         self.held.clear();

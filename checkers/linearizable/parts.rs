@@ -61,8 +61,8 @@ fn parts<M: Model>(
     let ops: u64 = counts.iter().copied().map(u64::from).sum();
     let bytes = ops * size_of::<Timed<M::Op>>() as u64;
     if let Err(limit) = budget.hold(bytes) {
-        let text = format!("{limit}; loading {ops} operations needs {bytes} bytes");
-        return Err(Reason::Memory(text));
+        let text = format!("loading {ops} operations needs {bytes} bytes");
+        return Err(Reason::exhausted(limit, text));
     }
     let reader = Reader::of(history);
     type Read<O> = Result<Vec<Part<O>>, (u32, String)>;

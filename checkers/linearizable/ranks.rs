@@ -6,6 +6,11 @@ use crate::model::{NEVER, Timed};
 /// A table may have so many times as many places as there is to sort.
 const PLACES_PER_ITEM: usize = 8;
 
+/// An index as `u32`, saturating below [`NEVER`].
+pub(crate) fn to_u32(index: usize) -> u32 {
+    u32::try_from(index).unwrap_or(NEVER - 1)
+}
+
 /// Sorts by the first of each pair, of which no two are equal. None of the second is [`NEVER`].
 pub(crate) fn sort(pairs: &mut [(u32, u32)]) {
     let ranks = pairs.iter().map(|&(rank, _)| rank);

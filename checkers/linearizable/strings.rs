@@ -13,6 +13,7 @@ use verdict::numbers::Numbers;
 
 use super::order::{self, Clash, FIRST, StagedOp, known_order};
 use crate::model::{Core, ExplainFn, NEVER, Shortcut, Timed};
+use crate::ranks::to_u32;
 
 /// A value that was put or returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -260,9 +261,9 @@ impl<'o> Blocks<'o> {
         }
         for place in 0..self.ops.len() {
             let (block, stage) = match &self.ops[place].op {
-                KvOp::Put(_) => (number(place) + 1, 0),
+                KvOp::Put(_) => (to_u32(place) + 1, 0),
                 // One that nobody saw may be the last that was appended to anything.
-                KvOp::Append(_) => self.appended[place].unwrap_or((number(place) + 1, 0)),
+                KvOp::Append(_) => self.appended[place].unwrap_or((to_u32(place) + 1, 0)),
                 KvOp::Get(_) | KvOp::Cas(..) | KvOp::Delete => continue,
             };
             if self.block(block).is_some() || self.ops[place].ret != NEVER {
@@ -357,7 +358,7 @@ impl<'o> Blocks<'o> {
             stage,
             call: self.ops[place].call,
             ret: self.ops[place].ret,
-            place: number(place),
+            place: to_u32(place),
         });
     }
 
@@ -368,7 +369,7 @@ impl<'o> Blocks<'o> {
 
     /// Where the block of this number is, which is a new one if nothing was seen of it yet.
     fn block_or(&mut self, number: u32, new: impl FnOnce() -> Block<'o>) -> usize {
-        let next = self::number(self.blocks.len());
+        let next = to_u32(self.blocks.len());
         let at = *self.block_at[number as usize].get_or_insert(next);
         if at == next {
             self.blocks.push(new());
@@ -394,7 +395,7 @@ impl<'o> Blocks<'o> {
             // It may have been appended to nothing.
             self.chosen |= !self.written.appends(first).is_empty();
         }
-        let number = put.map_or(FIRST, |put| number(put.place) + 1);
+        let number = put.map_or(FIRST, |put| to_u32(put.place) + 1);
         let begun = put.map_or("", |put| put.text.text);
         let new = || Block {
             text: begun,
@@ -420,7 +421,7 @@ impl<'o> Blocks<'o> {
                 format!("{} returned what nobody put and appended", told[0])
             })
         })?;
-        self.place(place, number, 2 * self::number(appends) + 1);
+        self.place(place, number, 2 * to_u32(appends) + 1);
         Ok(())
     }
 
@@ -438,7 +439,7 @@ impl<'o> Blocks<'o> {
                 }));
             };
             at += append.text.text.len();
-            let stage = 2 * self::number(block.lengths.len());
+            let stage = 2 * to_u32(block.lengths.len());
             block.lengths.push(at);
             if appends.len() > 1 {
                 self.shared.push(Shared {
@@ -477,14 +478,10 @@ impl<'o> Blocks<'o> {
             reader: place,
             lengths: Vec::new(),
         };
-        self.block_or(number(put) + 1, new);
-        self.place(place, number(put) + 1, 1);
+        self.block_or(to_u32(put) + 1, new);
+        self.place(place, to_u32(put) + 1, 1);
         Ok(())
     }
-}
-
-fn number(place: usize) -> u32 {
-    u32::try_from(place).unwrap_or(NEVER - 1)
 }
 
 fn core(places: Vec<usize>, why: ExplainFn) -> Core {

@@ -22,9 +22,9 @@ impl Model for FencedMutex {
                                   between holds and leave one for each grant whose response was \
                                   lost: single-machine unit-job scheduling (Lawler 1973).";
 
-    /// Who holds it, and the largest token of a grant so far, or the least that it can be.
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
+    /// Who holds it, and the largest token of a grant so far, or the least that it can be.
     type State = (Option<u32>, Option<i64>);
     type Op = OwnedOp;
 

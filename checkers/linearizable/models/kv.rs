@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use history::symbols::Strings;
-use history::{Header, History, ValueRef};
+use history::{Header, History};
 use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
+use super::register::pair;
 use crate::model::{CounterexampleOp, Effect, Model, RecordedOp, Shortcut, Timed};
 use crate::strings::{self, Datum, KvOp};
 use crate::zones::{self, Action, INITIAL};
@@ -63,15 +64,9 @@ impl Model for Kv {
                 Some(KvOp::Append(text.ok_or("its argument is not a string")?))
             }
             ("cas", _) => {
-                let pair = asked
-                    .input
-                    .as_list()
-                    .map(Iterator::collect::<Vec<ValueRef<'_>>>);
-                let Some([old, new]) = pair.as_deref() else {
-                    return Err("its argument is not [old, new]".to_owned());
-                };
-                let new = Datum::of(*new, numbers).ok_or("its new value is null")?;
-                Some(KvOp::Cas(Datum::of(*old, numbers), new))
+                let (old, new) = pair(asked.input).ok_or("its argument is not [old, new]")?;
+                let new = Datum::of(new, numbers).ok_or("its new value is null")?;
+                Some(KvOp::Cas(Datum::of(old, numbers), new))
             }
             ("delete", _) => Some(KvOp::Delete),
             _ => return asked.unknown("`get`, `put`, `append`, `cas` and `delete`"),

@@ -160,11 +160,14 @@ pub(super) fn effect(op: Action) -> Effect<Val> {
 
 /// The argument of a cas, from its invocation; the completion of an unanswered one says nothing.
 fn old_and_new(input: ValueRef<'_>) -> Result<(ValueRef<'_>, ValueRef<'_>), String> {
-    let pair = input.as_list().and_then(|mut items| {
-        let pair = (items.next()?, items.next()?);
-        items.next().is_none().then_some(pair)
-    });
-    pair.ok_or_else(|| format!("takes {input}, expected [old, new]"))
+    pair(input).ok_or_else(|| format!("takes {input}, expected [old, new]"))
+}
+
+/// The items of a list of exactly two values.
+pub(super) fn pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
+    let mut items = value.as_list()?;
+    let pair = (items.next()?, items.next()?);
+    items.next().is_none().then_some(pair)
 }
 
 /// A read or cas in words, without its result: `read by c3`.

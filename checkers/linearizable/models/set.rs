@@ -23,9 +23,9 @@ impl Model for Set {
                                   real time: O(n log n) in the size of the reads, exact. Otherwise \
                                   by search.";
 
-    /// Sorted.
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
+    /// Sorted.
     type State = Arc<[u32]>;
     type Op = SetOp;
 
@@ -185,7 +185,7 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
     }
     let mut stages = Stages::new(ops, 2 * level as usize + 3);
     for (&(_, place), level) in reads.iter().zip(levels) {
-        stages.put(2 * level + 1, rank(place));
+        stages.put(2 * level + 1, ranks::to_u32(place));
     }
     let mut again: Vec<(u32, usize)> = Vec::new();
     for (place, timed) in ops.iter().enumerate() {
@@ -199,10 +199,10 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
             Some(seen) if seen.is_added => again.push((2 * seen.level, place)),
             Some(seen) => {
                 seen.is_added = true;
-                stages.put(2 * seen.level, rank(place));
+                stages.put(2 * seen.level, ranks::to_u32(place));
             }
             None if timed.ret == NEVER => {}
-            None => stages.put(2 * level + 2, rank(place)),
+            None => stages.put(2 * level + 2, ranks::to_u32(place)),
         }
     }
     let added = |&value: &u32| values[value as usize].is_added;
@@ -230,10 +230,6 @@ struct ElementState {
     level: u32,
     /// Whether its first add was seen.
     is_added: bool,
-}
-
-fn rank(place: usize) -> u32 {
-    u32::try_from(place).unwrap_or(NEVER)
 }
 
 /// The values of a sorted list that are not in another.

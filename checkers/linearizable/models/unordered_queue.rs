@@ -28,10 +28,10 @@ impl Model for UnorderedQueue {
                                   permits; with distinct values, by patterns as for `fifo-queue`: \
                                   O(n log n), exact. Otherwise by search.";
 
-    /// All that may be inside, each as a sorted list: it is not known what an unanswered dequeue
-    /// took.
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
+    /// All that may be inside, each as a sorted list: it is not known what an unanswered dequeue
+    /// took.
     type State = BTreeSet<Vec<u32>>;
     type Op = QueueOp;
 

@@ -4,6 +4,7 @@ use history::{Header, History, ValueRef};
 use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param};
 
+use super::register::pair;
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 use crate::revisions;
 use crate::versioned::{Expected, Revision, State, VersionedOp};
@@ -108,12 +109,6 @@ impl Model for VersionedRegister {
     fn shortcut(&self, ops: &[Timed<VersionedOp>]) -> Shortcut {
         revisions::decide(ops)
     }
-}
-
-fn pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
-    let mut items = value.as_list()?;
-    let pair = (items.next()?, items.next()?);
-    items.next().is_none().then_some(pair)
 }
 
 fn expected(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<(Expected, u32)> {

@@ -1,7 +1,8 @@
 //! Tests that a lock violation among many operations, some indeterminate, yields a short
 //! counterexample without search, and that the counterexample alone is a violation.
 
-use history::{Event, Header, History, HistoryBuilder, Kind, Process};
+use history::{Event, Header, History, Kind, Process};
+use linearizable::Linearizable;
 use linearizable::models::MODELS;
 use serde_json::{Value, json};
 use verdict::{Budget, Checked, Verdict};
@@ -80,16 +81,11 @@ fn history(model: &str, wrong: SeededBug) -> History {
 fn build(model: &str, events: Vec<Event>) -> History {
     let mut header = Header::new(model, &[]);
     header.params.insert("threads".to_owned(), json!(THREADS));
-    let mut builder = HistoryBuilder::new(header);
-    for event in events {
-        builder.push(&event).expect("a consistent history");
-    }
-    builder.finish()
+    crate::made::build(header, events)
 }
 
 fn check(history: &History) -> Checked {
-    let checker = crate::find("linearizable").expect("the checker");
-    verdict::run(checker, history, &Budget::unlimited())
+    verdict::run(&Linearizable, history, &Budget::unlimited())
 }
 
 #[test]
@@ -109,13 +105,7 @@ fn a_violation_of_a_lock_is_told_without_search() {
             assert!(!bad.notes.iter().any(are_left_out), "{model}");
             let told = bad.counterexample.expect("a counterexample");
             assert!(told.rows.len() <= 10, "{model}: {told:?}");
-            let shown = |event: &history::EventRef<'_>| {
-                let partner = event.partner().map(|partner| partner.index());
-                let is_shown = |at: usize| told.rows.iter().any(|row| row.event == at);
-                is_shown(event.index()) || partner.is_some_and(is_shown)
-            };
-            let part = history.events().filter(shown);
-            let part = build(model, part.map(|event| event.to_event()).collect());
+            let part = crate::counterexample_history(&history, &told);
             assert_eq!(check(&part).verdict, Verdict::Invalid, "{model}: {told:?}");
         }
     }

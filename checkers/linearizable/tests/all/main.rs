@@ -7,12 +7,16 @@ mod models;
 mod oracles;
 mod public_bugs;
 
-use linearizable::Linearizable;
+use history::History;
 use testing::{made, script};
-use verdict::Checker;
+use verdict::Counterexample;
 
-/// The checker of this name.
-fn find(name: &str) -> Option<&'static dyn Checker> {
-    let checkers: [&dyn Checker; 1] = [&Linearizable];
-    checkers.into_iter().find(|checker| checker.name() == name)
+/// The subhistory of the operations that a counterexample names.
+fn counterexample_history(history: &History, counterexample: &Counterexample) -> History {
+    let is_named = |index| counterexample.rows.iter().any(|row| row.event == index);
+    let events = history.events().filter(|event| {
+        is_named(event.index()) || event.partner().is_some_and(|other| is_named(other.index()))
+    });
+    let events = events.map(|event| event.to_event());
+    made::build(history.header.clone(), events.collect())
 }

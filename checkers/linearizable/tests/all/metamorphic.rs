@@ -1,16 +1,16 @@
 //! Metamorphic tests: transformations of register histories with a known effect on the verdict.
 
 use history::{Event, History, Kind, Process};
+use linearizable::Linearizable;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Budget, Checked, Verdict};
 
-use crate::find;
 use crate::made::{Step, build, cases, events, header, may_come_later, register_steps};
 
 fn linearizable(history: &History, threads: usize) -> Checked {
     let budget = Budget::unlimited().on_threads(threads);
-    verdict::run(find("linearizable").expect("the checker"), history, &budget)
+    verdict::run(&Linearizable, history, &budget)
 }
 
 fn made(events: &[Event]) -> History {
@@ -144,12 +144,11 @@ fn too_little_memory_is_unknown() {
     let all = asked.chain((0..42).map(|client| event(client, Kind::Ok)));
     let params = json!({"model": "multi-register"});
     let history = build(header("register", params), all.collect());
-    let checker = find("linearizable").expect("the checker");
     // Too little to read it, and enough for that but not for a search.
     for bytes in [64, 10_000] {
         let told = [1, 4].map(|threads| {
             let budget = Budget::new(u64::MAX, bytes).on_threads(threads);
-            verdict::run(checker, &history, &budget)
+            verdict::run(&Linearizable, &history, &budget)
         });
         assert_eq!(told[0], told[1]);
         let verdict = &told[0].verdict;

@@ -1,16 +1,19 @@
 //! Tests each model on a valid history, on an invalid one with its explanation, and on malformed
 //! operations.
 
+use linearizable::Linearizable;
 use linearizable::models::MODELS;
 use verdict::{Budget, Checked, Reason, Verdict};
 
-use crate::find;
 use crate::script;
 
 pub fn check(model: &str, text: &str) -> Checked {
     let text = format!("param model \"{model}\"\n{text}");
-    let checker = find("linearizable").expect("the checker");
-    verdict::run(checker, &script::history("", &text), &Budget::unlimited())
+    verdict::run(
+        &Linearizable,
+        &script::history("", &text),
+        &Budget::unlimited(),
+    )
 }
 
 /// A model, a good history, what is replaced in it to make it bad, and what is said then.
@@ -268,9 +271,8 @@ fn every_model_accepts_the_good_one_and_reports_the_bad_one() {
 /// A model is chosen by the workload if its name is that of a model.
 #[test]
 fn the_model_is_that_of_the_workload_or_a_register() {
-    let checker = find("linearizable").expect("the checker");
     let text = "0-1 A enqueue q 1 -> null\n2-3 A dequeue q null -> 2";
-    let run = |history| verdict::run(checker, &history, &Budget::unlimited());
+    let run = |history| verdict::run(&Linearizable, &history, &Budget::unlimited());
     let found = run(script::history("fifo-queue", text));
     assert_eq!(found.verdict, Verdict::Invalid);
     let found = run(script::history(

@@ -8,19 +8,16 @@ mod models;
 mod registers;
 
 use history::{EventRef, History, Op};
-use verdict::{Budget, Checked, Verdict};
+use linearizable::Linearizable;
+use verdict::{Budget, Checked, Checker, Verdict};
 
-use crate::find;
-
-/// What the checker of this name says.
-fn check(name: &str, history: &History) -> Checked {
-    let checker = find(name).expect("a checker of this name");
-    checker.check(history, &Budget::unlimited())
+fn check(history: &History) -> Checked {
+    Linearizable.check(history, &Budget::unlimited())
 }
 
 /// Whether it reports a violation; the oracles decide everything that applies.
-fn reports(name: &str, history: &History) -> bool {
-    check(name, history).verdict == Verdict::Invalid
+fn reports(history: &History) -> bool {
+    check(history).verdict == Verdict::Invalid
 }
 
 /// Where an operation was answered, in the order of the history; `usize::MAX` if never.

@@ -1,6 +1,7 @@
 //! Checks published bugs in locks, queues, counters and revisions against their models.
 
 use history::{Event, Header, HistoryBuilder, Kind, Process};
+use linearizable::Linearizable;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
@@ -162,6 +163,9 @@ fn unanswered_revisions(wrong: Option<u64>) -> verdict::Checked {
         let seen = json!({"value": seen, "revision": revision});
         push(0, Kind::Ok, "read", seen);
     }
-    let checker = crate::find("linearizable").expect("the checker");
-    verdict::run(checker, &builder.finish(), &verdict::Budget::unlimited())
+    verdict::run(
+        &Linearizable,
+        &builder.finish(),
+        &verdict::Budget::unlimited(),
+    )
 }

@@ -94,16 +94,7 @@ fn begun(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
 
 /// The grant, by its place, under which an invocation or an unasked event is done.
 fn under(answers: &[EventRef<'_>], event: EventRef<'_>) -> Option<usize> {
-    let before = |at: &usize| answers[*at].index() < event.index();
-    let places = || (0..answers.len()).rev().filter(before);
-    let own = |at: &usize| answers[*at].process_id() == event.process_id();
-    let Some(token) = int(event.value(), "token") else {
-        return places().find(|at| own(at) && same_key(answers[*at], event));
-    };
-    let with_token = |at: &usize| int(answers[*at].value(), "token") == Some(token);
-    places()
-        .find(|at| with_token(at) && same_key(answers[*at], event))
-        .or_else(|| places().find(|at| with_token(at) && own(at)))
+    under_at(answers, event, event.index())
 }
 
 /// Whether an event ends the grant at this place, and why.
@@ -122,12 +113,7 @@ fn ends(answers: &[EventRef<'_>], at: usize, event: EventRef<'_>) -> Option<&'st
     } else {
         event
     };
-    let under = if event.is_unasked() || event.kind() == Kind::Invoke {
-        under(answers, event)
-    } else {
-        under_at(answers, asked, event.index())
-    };
-    if under != Some(at) {
+    if under_at(answers, asked, event.index()) != Some(at) {
         return None;
     }
     match (event.f(), event.kind(), event.error()) {
@@ -331,7 +317,7 @@ fn two_hold(history: &History) -> bool {
             other(a, b) && (of_a.0.max(of_b.0)).saturating_add(error) < of_a.1.min(of_b.1)
         })
     });
-    let acts = ops(history, &["act"]).into_iter().filter(Op::is_ok_ref);
+    let acts = ops(history, &["act"]).into_iter().filter(|op| op.is_ok());
     clash
         || acts.into_iter().any(|act| {
             let (from, to) = (ms(act.invoke), ms(act.completion.expect("answered")));
@@ -344,17 +330,6 @@ fn two_hold(history: &History) -> bool {
                     && since + error < until
             })
         })
-}
-
-/// `Op::is_ok` takes the operation by value, which a filter cannot.
-trait IsOk {
-    fn is_ok_ref(&self) -> bool;
-}
-
-impl IsOk for Op<'_> {
-    fn is_ok_ref(&self) -> bool {
-        self.is_ok()
-    }
 }
 
 /// Whether one event may have been before another of another process.
@@ -544,7 +519,7 @@ fn stale(history: &History, is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bo
     };
     let guarded: Vec<Op<'_>> = ops(history, &GUARDED);
     let mut gets = ops(history, &["get"]);
-    gets.retain(Op::is_ok_ref);
+    gets.retain(|op| op.is_ok());
     let content = |op: &Op<'_>| {
         let value = op
             .output()

@@ -89,7 +89,7 @@ fn has_order(history: &History, acts: &[Act<'_>], initial: &Value) -> bool {
 /// of which process that is decided.
 fn agrees(history: &History, acts: &[Act<'_>], initial: &Value) -> Result<(), TestCaseError> {
     let expected = has_order(history, acts, initial);
-    let found = check("linearizable", history);
+    let found = check(history);
     match &found.verdict {
         Verdict::Valid => prop_assert!(expected, "accepted"),
         Verdict::Invalid => prop_assert!(!expected, "reported: {:?}", found.counterexample),
@@ -100,7 +100,7 @@ fn agrees(history: &History, acts: &[Act<'_>], initial: &Value) -> Result<(), Te
             as_recorded.params.remove("ties");
             as_recorded.params.remove("clock_error_ms");
             let all = history.events().map(|event| event.to_event());
-            prop_assert!(reports("linearizable", &build(as_recorded, all.collect())));
+            prop_assert!(reports(&build(as_recorded, all.collect())));
             let mut asked: Vec<u32> = history.ops().map(|op| op.process_id()).collect();
             asked.sort_unstable();
             prop_assert!(asked.windows(2).any(|pair| pair[0] == pair[1]));

@@ -109,7 +109,7 @@ fn params() -> impl Strategy<Value = Value> {
 
 /// The checker says what all orders say, without search.
 fn agrees(history: &History) -> Result<(), TestCaseError> {
-    let found = check("linearizable", history);
+    let found = check(history);
     if !matches!(found.verdict, Verdict::Unknown(_)) {
         prop_assert_eq!(found.verdict == Verdict::Invalid, !linearizable(history));
         prop_assert_eq!(found.counted("keys_by_shortcut"), Some(1));
@@ -155,7 +155,7 @@ proptest! {
     ) {
         let params = json!({"cas_fail": "observation"});
         let history = made(&params, steps, &luck);
-        prop_assert_eq!(reports("linearizable", &history), !linearizable(&history));
+        prop_assert_eq!(reports(&history), !linearizable(&history));
     }
 
     /// What is counted of one register does not depend on how it is decided.
@@ -174,7 +174,7 @@ proptest! {
             events.push(write.with_key("y"));
         }
         let two = build(one.header.clone(), events);
-        let (one, two) = (check("linearizable", &one), check("linearizable", &two));
+        let (one, two) = (check(&one), check(&two));
         if one.verdict == Verdict::Valid {
             prop_assert_eq!(&one.verdict, &two.verdict);
             for (name, more) in [("keys", 1), ("unanswered", 0)] {
@@ -206,7 +206,7 @@ fn an_old_value_is_told_by_what_overwrote_it() {
     };
     let rounds: String = (0..2_000).map(round).collect();
     let made = crate::script::history("register", &format!("{rounds}9000-9001 C read x null -> 1"));
-    let told = check("linearizable", &made).counterexample;
+    let told = check(&made).counterexample;
     let told = told.expect("a counterexample");
     assert_eq!(told.rows.len(), 3, "{told:?}");
 }

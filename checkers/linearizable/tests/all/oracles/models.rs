@@ -98,7 +98,7 @@ fn made(object: &str, params: &Value, events: Vec<Event>) -> History {
 fn agrees(object: &str, params: Value, play: &Play) -> Result<(), TestCaseError> {
     let history = made(object, &params, simulated::events(object, &params, play));
     let expected = linearizable(object, &params, &history);
-    let found = check("linearizable", &history);
+    let found = check(&history);
     match &found.verdict {
         Verdict::Valid => prop_assert!(expected, "accepted"),
         Verdict::Invalid => prop_assert!(!expected, "reported: {:?}", found.counterexample),
@@ -112,30 +112,14 @@ fn agrees(object: &str, params: Value, play: &Play) -> Result<(), TestCaseError>
         return Ok(());
     };
     prop_assert!(told.rows.len() <= 10);
-    let mut events: Vec<usize> = Vec::new();
-    for row in &told.rows {
-        events.push(row.event);
-        events.extend(
-            history
-                .event(row.event)
-                .partner()
-                .map(|partner| partner.index()),
-        );
-    }
-    events.sort_unstable();
-    events.dedup();
-    let part = events
-        .into_iter()
-        .map(|at| history.event(at).to_event())
-        .collect();
-    let part = made(object, &params, part);
+    let part = crate::counterexample_history(&history, &told);
     prop_assert!(!linearizable(object, &params, &part), "{told:?}");
     // Alone, operations of etcd may name revisions that they cannot have come to.
-    let is_older = match check("linearizable", &part).verdict {
+    let is_older = match check(&part).verdict {
         Verdict::Unknown(reason) => reason.to_string().contains("was not new"),
         _ => false,
     };
-    prop_assert!(is_older || reports("linearizable", &part), "{told:?}");
+    prop_assert!(is_older || reports(&part), "{told:?}");
     Ok(())
 }
 

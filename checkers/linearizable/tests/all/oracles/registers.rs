@@ -1,14 +1,14 @@
 //! Compares `linearizable` with a brute-force oracle on up to twenty operations.
 
+use linearizable::Linearizable;
 use std::collections::HashSet;
 
 use history::{Event, History, Kind, Outcome, Process};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use verdict::{Budget, Verdict};
+use verdict::{Budget, Checker, Verdict};
 
 use super::{answered, check, reports};
-use crate::find;
 use crate::made::{Answer, build, cases, events, header, history, register_steps};
 
 /// What an operation does to the value; `None` if it cannot happen there.
@@ -111,20 +111,20 @@ proptest! {
     #[test]
     fn registers_with_few_values(steps in register_steps(9)) {
         let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports("linearizable", &made), !linearizable(&made));
+        prop_assert_eq!(reports(&made), !linearizable(&made));
     }
 
     /// The same with more of them at once.
     #[test]
     fn registers_with_many_operations(steps in register_steps(20)) {
         let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports("linearizable", &made), !linearizable(&made));
+        prop_assert_eq!(reports(&made), !linearizable(&made));
     }
 
     #[test]
     fn a_failed_cas_that_observes(steps in register_steps(14)) {
         let made = history(header("register", json!({"cas_fail": "observation"})), &steps);
-        prop_assert_eq!(reports("linearizable", &made), !linearizable(&made));
+        prop_assert_eq!(reports(&made), !linearizable(&made));
     }
 
     /// The same with most writes and cas unanswered.
@@ -134,33 +134,24 @@ proptest! {
             step.answer = Answer::Info;
         }
         let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports("linearizable", &made), !linearizable(&made));
+        prop_assert_eq!(reports(&made), !linearizable(&made));
     }
 
     /// What failed may have happened, if that is declared: it is as if nobody had answered.
     #[test]
     fn an_uncertain_failure_is_no_answer(steps in register_steps(10)) {
         let made = history(header("register", json!({"fails": "uncertain"})), &steps);
-        prop_assert_eq!(reports("linearizable", &made), !linearizable(&made));
+        prop_assert_eq!(reports(&made), !linearizable(&made));
     }
 
     /// The events that a counterexample names are enough to report by themselves.
     #[test]
     fn a_counterexample_reports(steps in register_steps(16)) {
         let made = history(header("register", Value::Null), &steps);
-        let found = check("linearizable", &made);
+        let found = check(&made);
         let Some(told) = found.counterexample else { return Ok(()) };
-        let keep: Vec<usize> = told.rows.iter().flat_map(|row| {
-            let event = made.event(row.event);
-            let partner = event.partner().map(|partner| partner.index());
-            std::iter::once(row.event).chain(partner)
-        }).collect();
-        let events = keep.iter().copied().collect::<std::collections::BTreeSet<_>>();
-        let part = crate::made::build(
-            header("register", Value::Null),
-            events.into_iter().map(|at| made.event(at).to_event()).collect(),
-        );
-        prop_assert!(reports("linearizable", &part), "{told:?}");
+        let part = crate::counterexample_history(&made, &told);
+        prop_assert!(reports(&part), "{told:?}");
         prop_assert!(!linearizable(&part));
     }
 
@@ -168,9 +159,8 @@ proptest! {
     #[test]
     fn a_small_budget_is_honoured(steps in register_steps(14), limit in 0u64..40) {
         let made = history(header("register", Value::Null), &steps);
-        let checker = find("linearizable").expect("the checker");
-        let limited = checker.check(&made, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
-        let full = check("linearizable", &made).verdict;
+        let limited = Linearizable.check(&made, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
+        let full = check(&made).verdict;
         prop_assert!(limited == full || matches!(limited, Verdict::Unknown(_)));
     }
 }
@@ -192,17 +182,11 @@ proptest! {
         });
         let made = build(header("register", Value::Null), quiet.chain(late.clone()).collect());
         let only_late = build(header("register", Value::Null), late);
-        let found = check("linearizable", &made);
+        let found = check(&made);
         prop_assert_eq!(found.verdict == Verdict::Invalid, !linearizable(&only_late));
         let Some(told) = found.counterexample else { return Ok(()) };
         prop_assert!(told.rows.len() <= 10);
-        let named = told.rows.iter().flat_map(|row| {
-            let partner = made.event(row.event).partner().map(|partner| partner.index());
-            std::iter::once(row.event).chain(partner)
-        });
-        let named: std::collections::BTreeSet<usize> = named.collect();
-        let part = named.into_iter().map(|at| made.event(at).to_event()).collect();
-        prop_assert!(!linearizable(&build(header("register", Value::Null), part)), "{told:?}");
+        prop_assert!(!linearizable(&crate::counterexample_history(&made, &told)), "{told:?}");
     }
 }
 
@@ -215,7 +199,7 @@ fn many_operations_at_once() {
         let writes: String = (0..width).map(write).collect();
         for (value, reported) in [(7, false), (8, true)] {
             let made = crate::script::history("register", &(writes.clone() + &reads(value)));
-            assert_eq!(reports("linearizable", &made), reported, "{width} {value}");
+            assert_eq!(reports(&made), reported, "{width} {value}");
         }
     }
 }
@@ -230,9 +214,9 @@ fn the_one_that_must_return_first_goes_first() {
         21-30 C read x null -> 2
         31-40 C read x null -> 1"#;
     let made = crate::script::history("register", text);
-    assert!(!reports("linearizable", &made));
+    assert!(!reports(&made));
     let early = crate::script::history("register", &text.replace("1-100 B", "1-10 B"));
-    assert!(reports("linearizable", &early));
+    assert!(reports(&early));
 }
 
 /// Two ways lead to one value, and each uses up another unanswered cas: both must be remembered.
@@ -257,6 +241,6 @@ fn what_was_used_on_the_way_is_remembered() {
             text += &format!("\n{}-{} C read x null -> 5", at + 10, at + 11);
         }
         let made = crate::script::history("register", &text);
-        assert_eq!(reports("linearizable", &made), reported, "{value} {reads}");
+        assert_eq!(reports(&made), reported, "{value} {reads}");
     }
 }
