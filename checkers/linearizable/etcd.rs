@@ -321,7 +321,7 @@ pub(crate) fn decide(ops: &[Timed<EtcdOp>]) -> Shortcut {
     if let Some(pair) = known.windows(2).find(|pair| made_one(pair)) {
         let places = pair.iter().map(|known| known.place as usize).collect();
         return Shortcut::not_linearizable(places, |told| {
-            format!("{} and {} made one and the same revision", told[0], told[1])
+            format!("{} and {} created the same revision", told[0], told[1])
         });
     }
     let slots: Vec<&[RevisionedOp]> = known.chunk_by(|a, b| a.revision == b.revision).collect();
@@ -368,7 +368,7 @@ impl Replay<'_> {
                     let places = std::iter::once(first.place as usize).chain(last);
                     return Shortcut::not_linearizable(places.collect(), |told| {
                         format!(
-                            "{} names a revision that takes more changes than were asked for",
+                            "{} reports a revision that implies more changes than were requested",
                             told[0]
                         )
                     });
@@ -471,8 +471,8 @@ impl Replay<'_> {
         let places = std::iter::once(known).chain(maker.copied());
         let places = places.map(|known| known.place as usize).collect();
         Shortcut::not_linearizable(places, |told| match told {
-            [wrong, maker] => format!("{wrong} does not show what was there after {maker}"),
-            _ => format!("{} does not show what was there", told[0]),
+            [wrong, maker] => format!("{wrong} does not match the store's state after {maker}"),
+            _ => format!("{} does not match the store's state", told[0]),
         })
     }
 }

@@ -73,10 +73,10 @@ fn explain_any(
 
 fn no_order(told: &[CounterexampleOp<()>]) -> String {
     match told {
-        [] => "no order explains the answers".to_owned(),
-        [one] => format!("nothing explains {}", one.words),
+        [] => "no order of the operations is consistent with their results".to_owned(),
+        [one] => format!("{} cannot be linearized", one.words),
         [.., last] => format!(
-            "{} cannot be explained: no order of these {} operations has all their answers",
+            "{} cannot be linearized: no order of these {} operations gives their results",
             last.words,
             told.len()
         ),
@@ -148,23 +148,41 @@ fn op(history: &History, timed: Timed<()>) -> Op<'_> {
     history.event(timed.call as usize).op()
 }
 
-/// An operation in words: `A dequeue -> 4`.
+/// Describes an operation: `A's enqueue of 4`, `B's dequeue (returned 4)`.
+///
+/// Stored results constrain this text and every summary that is built from it. A fingerprint lists
+/// the functions that occur in the summary as whitespace-separated words, so no punctuation may
+/// follow a description directly. `schism verify` compares the numbers in reports of other
+/// versions, so they must keep their order.
 fn in_words(op: Op<'_>) -> String {
-    let mut text = format!("{} {}", words::who(op.invoke), op.f());
+    let mut text = format!("{}'s {}", words::who(op.invoke), op.f());
     if !op.input().is_null() {
-        text += &format!(" {}", words::value(op.input()));
+        text += &format!(" of {}", words::value(op.input()));
     }
-    match op.output() {
-        Some(output) if output != op.input() => text += &format!(" -> {}", words::value(output)),
-        Some(output) if output.is_null() && !is_change(op.f()) => text += " -> null",
-        _ => {}
+    let output = op.output().filter(|&output| match output.is_null() {
+        true => !is_change(op.f()),
+        false => output != op.input(),
+    });
+    if let Some(output) = output {
+        text += &format!(" (returned {})", words::value(output));
     }
     text
 }
 
-/// Whether it is plain that nothing is returned.
+/// Whether the function has no result, so that a null result is not worth showing.
 fn is_change(f: &str) -> bool {
-    matches!(f, "acquire" | "release" | "add" | "delete" | "remove")
+    matches!(
+        f,
+        "acquire"
+            | "release"
+            | "add"
+            | "delete"
+            | "remove"
+            | "enqueue"
+            | "append"
+            | "put"
+            | "write"
+    )
 }
 
 fn write_down(
@@ -182,13 +200,13 @@ fn write_down(
             .error()
             .map_or_else(String::new, |error| format!(" ({error})"));
         let what = format!(
-            "{} recorded this as failed{error}",
+            "{} recorded this operation as failed{error}",
             words::who(failed.invoke)
         );
         story.add(failed.completion.unwrap_or(failed.invoke), what);
         why += &format!(
-            "; {} had asked for it and was told that it failed{error}, which a client may say only of what \
-             certainly did not happen",
+            "; {} submitted that value in an operation recorded as failed{error}, but a \
+             client may report a failure only if the operation had no effect",
             words::who(failed.invoke)
         );
     }

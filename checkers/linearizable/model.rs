@@ -182,7 +182,7 @@ pub struct CounterexampleOp<O> {
     pub call: u32,
     /// When it returned.
     pub ret: u32,
-    /// The same in words: `A dequeue -> 4`.
+    /// The same in words: `A's dequeue (returned 4)`.
     pub words: String,
     /// The client.
     pub who: String,

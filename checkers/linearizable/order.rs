@@ -55,7 +55,7 @@ pub(crate) fn known_order(clash: Clash, evidence: impl IntoIterator<Item = usize
         Clash::Stages(later, earlier) => {
             (vec![later.place as usize, earlier.place as usize], |told| {
                 format!(
-                    "{} was over before {} began, which it must follow",
+                    "{} completed before {} was invoked, but the results imply the opposite order",
                     told[0], told[1]
                 )
             })
@@ -68,7 +68,7 @@ pub(crate) fn known_order(clash: Clash, evidence: impl IntoIterator<Item = usize
             places.extend(first(within));
             (places, |told| {
                 format!(
-                    "{} still speaks of what must have been replaced by then, because of {}",
+                    "{} depends on a value that must already have been overwritten, given {}",
                     told[0], told[1]
                 )
             })

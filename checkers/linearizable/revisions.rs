@@ -43,10 +43,7 @@ pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
         };
         if revision == 0 && (written || value != NULL) {
             return Shortcut::not_linearizable(vec![place as usize], |told| {
-                format!(
-                    "{} speaks of revision 0, which is before all writes",
-                    told[0]
-                )
+                format!("{} reports revision 0, which precedes all writes", told[0])
             });
         }
         let slot = slots.of_revision(revision);
@@ -56,7 +53,7 @@ pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
                 vec![version.seen as usize, place as usize],
                 |told| {
                     format!(
-                        "{} and {} say different things of one revision",
+                        "{} and {} report conflicting results for the same revision",
                         told[0], told[1]
                     )
                 },
@@ -158,7 +155,7 @@ fn told(gap: &Gap) -> Shortcut {
             places.extend(gap.before_seen);
             Shortcut::not_linearizable(places, |told| {
                 format!(
-                    "{} succeeded, although what it expected was not there",
+                    "{} succeeded although its expected value or revision was not current",
                     told[0]
                 )
             })
@@ -166,7 +163,7 @@ fn told(gap: &Gap) -> Shortcut {
         VersionedOp::Read(..) | VersionedOp::Write(..) => {
             Shortcut::not_linearizable(vec![gap.seen], |told| {
                 format!(
-                    "{} returned a value and revision that nobody can have written",
+                    "{} observed a value and revision that no operation can have written",
                     told[0]
                 )
             })

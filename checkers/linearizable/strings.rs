@@ -408,7 +408,7 @@ impl<'o> Blocks<'o> {
             if !text.starts_with(block.text) {
                 return Err(core(vec![block.reader, place], |told| {
                     format!(
-                        "neither of {} and {} goes on from the other",
+                        "{} and {} diverge: neither result is a prefix of the other",
                         told[0], told[1]
                     )
                 }));
@@ -418,7 +418,10 @@ impl<'o> Blocks<'o> {
         let lengths = &self.blocks[at].lengths;
         let appends = lengths.binary_search(&text.len()).map_err(|_| {
             core(vec![place], |told| {
-                format!("{} returned what nobody put and appended", told[0])
+                format!(
+                    "{} observed a string that no sequence of puts and appends produces",
+                    told[0]
+                )
             })
         })?;
         self.place(place, number, 2 * to_u32(appends) + 1);
@@ -435,7 +438,10 @@ impl<'o> Blocks<'o> {
             let appends = next.map_or(&[][..], |next| self.written.appends(next));
             let (Some(next), Some(append)) = (next, appends.first()) else {
                 return Err(core(vec![place], |told| {
-                    format!("{} returned what nobody put and appended", told[0])
+                    format!(
+                        "{} observed a string that no sequence of puts and appends produces",
+                        told[0]
+                    )
                 }));
             };
             at += append.text.text.len();
@@ -455,7 +461,7 @@ impl<'o> Blocks<'o> {
                 places.extend(self.block(other).map(|block| block.reader));
                 return Err(core(places, |told| {
                     format!(
-                        "{} is seen at two places, in {}",
+                        "{} appears at two different positions, in {}",
                         told[0],
                         told[1..].join(" and ")
                     )
@@ -470,7 +476,7 @@ impl<'o> Blocks<'o> {
     fn read_other(&mut self, place: usize, value: u32) -> Result<(), Core> {
         let Some(&put) = self.written.others.get(&value) else {
             return Err(core(vec![place], |told| {
-                format!("{} returned what nobody put", told[0])
+                format!("{} observed a value that was never written", told[0])
             }));
         };
         let new = || Block {

@@ -137,12 +137,15 @@ fn decide(
             let life = &mut lives[*value as usize];
             if !life.is_appended {
                 return Shortcut::not_linearizable(vec![reader], |told| {
-                    format!("{} returned a value that nobody appended", told[0])
+                    format!("{} observed a value that was never appended", told[0])
                 });
             }
             if std::mem::replace(&mut life.place, place) != 0 {
                 return Shortcut::not_linearizable(vec![reader], |told| {
-                    format!("{} returned a value twice that was appended once", told[0])
+                    format!(
+                        "{} contains a duplicate of a value that was appended once",
+                        told[0]
+                    )
                 });
             }
         }
@@ -163,7 +166,7 @@ fn decide(
                     && !whole.starts_with(list)
                 {
                     return Shortcut::not_linearizable(vec![place as usize, reader], |told| {
-                        format!("{} returned what is no beginning of {}", told[0], told[1])
+                        format!("{} is not a prefix of {}", told[0], told[1])
                     });
                 }
                 2 * u32::try_from(list.len()).unwrap_or(NEVER)

@@ -102,10 +102,13 @@ impl Model for Counter {
         let (last, others) = ops.split_last()?;
         let others: Vec<&str> = others.iter().map(|told| told.words.as_str()).collect();
         Some(if others.is_empty() {
-            format!("{} is not what can have been added by then", last.words)
+            format!(
+                "{} is not a possible sum of the increments up to that point",
+                last.words
+            )
         } else {
             format!(
-                "{} does not agree with {}",
+                "{} is inconsistent with {}",
                 last.words,
                 words::all_of(&others)
             )

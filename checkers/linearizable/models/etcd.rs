@@ -23,8 +23,8 @@ impl Model for Etcd {
         `{\"key\": k}`, with `end` for a range, `limit` and `keys_only`, which returns `{\"revision\": r, \
         \"kvs\": [{\"key\", \"value\", \"revision\", \"version\"}], \"count\": n}`; `put` of `{\"key\", \
         \"value\"}`; `delete`, which returns how many it `deleted`; `txn` of `{\"compare\", \"success\", \
-        \"failure\"}`, which returns `succeeded` and `results`; `revoke` of a `lease`. A `get` that names \
-        a revision of its own need not be up to date, and is not checked.";
+        \"failure\"}`, which returns `succeeded` and `results`; `revoke` of a `lease`. A `get` at an \
+    explicit revision may be stale, and is not checked.";
     const METHOD: &'static str = "By revision order: each response is compared with the store's \
                                   state at its revision. A revision that no response accounts for \
                                   is attributed to an indeterminate operation or a lease expiry; \

@@ -17,7 +17,7 @@ impl Model for FencedMutex {
     const NAME: &'static str = "fenced-mutex";
     const ABOUT: &'static str = "A lock as `owner-aware-mutex`, whose every grant carries a larger \
         token than the one before: `acquire` returns an integer, `{\"token\": ...}`, or `{\"fence\": ...}` \
-        as Hazelcast does, where 0 is a fence that is not known.";
+        as Hazelcast does, where 0 means unknown.";
     const METHOD: &'static str = "By cores, as for `owner-aware-mutex`. Tokens must increase \
                                   between holds and leave one for each grant whose response was \
                                   lost: single-machine unit-job scheduling (Lawler 1973).";

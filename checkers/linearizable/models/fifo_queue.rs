@@ -123,20 +123,17 @@ pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: Queue) -> Shortcut {
 fn core(pattern: Pattern) -> Core {
     let (places, why): (Vec<u32>, ExplainFn) = match pattern {
         Pattern::Unknown { taken, put: None } => (vec![taken], |told| {
-            format!("{} returned what nobody enqueued", told[0])
+            format!("{} delivered a value that was never enqueued", told[0])
         }),
         Pattern::Unknown {
             taken,
             put: Some(put),
         } => (vec![taken, put], |told| {
-            format!(
-                "{} returned the value of {} before that was asked for",
-                told[0], told[1]
-            )
+            format!("{} completed before {} was invoked", told[0], told[1])
         }),
         Pattern::Twice { first, second } => (vec![first, second], |told| {
             format!(
-                "{} and {} took the same value, which was enqueued once",
+                "{} and {} delivered the same value, which was enqueued once",
                 told[0], told[1]
             )
         }),
@@ -151,15 +148,16 @@ fn core(pattern: Pattern) -> Core {
             if first_taken.is_some() {
                 (places, |told| {
                     format!(
-                        "{} came out before {} was asked for, although {} was over before {} began",
+                        "{} completed before {} was invoked, although {} completed before {} \
+                         was invoked",
                         told[2], told[3], told[0], told[1]
                     )
                 })
             } else {
                 (places, |told| {
                     format!(
-                        "{} came out and nothing can have taken what went in first: {} was over \
-                         before {} began",
+                        "{} skipped an older value that no other operation can have removed: {} \
+                         completed before {} was invoked",
                         told[2], told[0], told[1]
                     )
                 })
@@ -173,7 +171,7 @@ fn core(pattern: Pattern) -> Core {
             }
             (places, |told| {
                 format!(
-                    "{} found nothing, although something was there all the time",
+                    "{} found the queue empty, although it held a value throughout",
                     told[0]
                 )
             })

@@ -142,7 +142,7 @@ impl Model for Kv {
         let is_lost = append.ret < get.call && !seen.contains(text);
         is_lost.then(|| {
             format!(
-                "{} began after {} had been answered, and does not have it",
+                "{} began after {} was acknowledged, but lacks the appended string",
                 get.words, append.words
             )
         })

@@ -48,7 +48,7 @@ impl Model for Mutex {
     }
 
     fn why(&self, ops: &[CounterexampleOp<LockOp>], _: &[Timed<LockOp>]) -> Option<String> {
-        why(ops, |op| *op)
+        why(ops, "the lock", |op| *op)
     }
 }
 
@@ -78,22 +78,27 @@ pub(super) fn took_nothing(asked: &RecordedOp<'_>) -> bool {
 }
 
 /// Why these have no order: the last takes what the others hold, or gives what nobody has.
-pub(super) fn why<O>(ops: &[CounterexampleOp<O>], kind: impl Fn(&O) -> LockOp) -> Option<String> {
+pub(super) fn why<O>(
+    ops: &[CounterexampleOp<O>],
+    resource: &str,
+    kind: impl Fn(&O) -> LockOp,
+) -> Option<String> {
     let (last, others) = ops.split_last()?;
     let all_take = others.iter().all(|told| kind(&told.op) == LockOp::Acquire);
     let others: Vec<&str> = others.iter().map(|told| told.words.as_str()).collect();
     match kind(&last.op) {
         LockOp::Acquire if others.is_empty() => {
-            Some(format!("{} took more than there is", last.words))
+            Some(format!("{} exceeded the number of permits", last.words))
         }
         LockOp::Acquire if all_take => Some(format!(
-            "{} was granted although {} had been and nothing was given back since",
+            "{} succeeded while {} still held {resource}",
             last.words,
             words::all_of(&others)
         )),
-        LockOp::Release if others.is_empty() => {
-            Some(format!("{} gave back what nobody had taken", last.words))
-        }
+        LockOp::Release if others.is_empty() => Some(format!(
+            "{} succeeded although nothing was held",
+            last.words
+        )),
         LockOp::Acquire | LockOp::Release => None,
     }
 }
@@ -113,7 +118,7 @@ pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> L
         return Shortcut::Linearizable;
     };
     permits::stretch(&units, permits, wrong).map_or(Shortcut::At(wrong), |stretch| {
-        told(kind(&ops[wrong].op), wrong, stretch)
+        told(kind(&ops[wrong].op), wrong, stretch, permits)
     })
 }
 
@@ -121,26 +126,30 @@ pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> L
 const FEW: usize = 4;
 
 /// Why an operation cannot be explained by what happened shortly before.
-fn told(op: LockOp, wrong: usize, stretch: Stretch) -> Shortcut {
+fn told(op: LockOp, wrong: usize, stretch: Stretch, permits: u64) -> Shortcut {
     let others = stretch.happened.iter().filter(|&&place| place != wrong);
     let mut places: Vec<usize> = others.copied().collect();
     places.sort_unstable();
     places.insert(0, wrong);
     let why: ExplainFn = match (op, stretch.possible.is_empty()) {
         _ if places.len() == 1 && stretch.possible.is_empty() => match op {
-            LockOp::Acquire => |told| format!("{} took more than there is", told[0]),
-            LockOp::Release => |told| format!("{} gave back what nobody had taken", told[0]),
+            LockOp::Acquire => |told| format!("{} exceeded the number of permits", told[0]),
+            LockOp::Release => |told| format!("{} succeeded although nothing was held", told[0]),
+        },
+        (LockOp::Acquire, true) if permits == 1 => |told| {
+            let holders = words::all_of(&told[1..]);
+            format!("{} succeeded while {holders} still held the lock", told[0])
         },
         (LockOp::Acquire, true) => |told| {
+            let holders = words::all_of(&told[1..]);
             format!(
-                "{} was granted although {} had been and nothing was given back since",
-                told[0],
-                words::all_of(&told[1..])
+                "{} succeeded while {holders} still held the permits",
+                told[0]
             )
         },
         (LockOp::Release, true) => |told| {
             format!(
-                "{} gave back what nobody had taken since {}",
+                "{} succeeded although nothing was left to release after {}",
                 told[0],
                 words::all_of(&told[1..])
             )
@@ -151,22 +160,22 @@ fn told(op: LockOp, wrong: usize, stretch: Stretch) -> Shortcut {
                 .filter(|op| op.contains(" acquire"))
                 .count();
             format!(
-                "{} was granted although nothing was left: shortly before it had been granted {granted} \
-                 times and given back at most {} times",
+                "{} succeeded although no permit was free: it closely followed {granted} \
+                 grants and at most {} releases",
                 told[0],
                 told.len() - 1 - granted
             )
         },
         (LockOp::Acquire, false) => |told| {
             format!(
-                "{} was granted although {} leave nothing to take",
+                "{} succeeded although no permit was free, given {}",
                 told[0],
                 words::all_of(&told[1..])
             )
         },
         (LockOp::Release, false) => |told| {
             format!(
-                "{} gave back more than {} leave",
+                "{} released more than was held, given {}",
                 told[0],
                 words::all_of(&told[1..])
             )

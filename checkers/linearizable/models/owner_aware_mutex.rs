@@ -141,7 +141,7 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             places: vec![last, release],
             why: |told| {
                 format!(
-                    "{} although its owner had nothing after {}",
+                    "{} succeeded although its owner did not hold the lock after {}",
                     told[1], told[0]
                 )
             },
@@ -151,14 +151,19 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             last: None,
         } => Core {
             places: vec![release],
-            why: |told| format!("{} although its owner never took it", told[0]),
+            why: |told| {
+                format!(
+                    "{} succeeded although its owner never acquired the lock",
+                    told[0]
+                )
+            },
         },
         LockViolation::TooOften { held, again } => Core {
             places: std::iter::once(again).chain(held).collect(),
             why: |told| {
-                let since = told.get(1).map(|held| format!(", since {held}"));
+                let since = told.get(1).map(|held| format!(", starting with {held}"));
                 format!(
-                    "{} was granted although its owner held it as often as it may{}",
+                    "{} succeeded although its owner had reached the maximum hold count{}",
                     told[0],
                     since.unwrap_or_default()
                 )
@@ -171,7 +176,12 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             places.extend(first.release);
             Core {
                 places,
-                why: |told| format!("{} gave back what {} held all the time", told[1], told[0]),
+                why: |told| {
+                    format!(
+                        "{} succeeded while {} held the lock throughout",
+                        told[1], told[0]
+                    )
+                },
             }
         }
         LockViolation::Overlap { first, second } => {
@@ -181,14 +191,14 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             let why: ExplainFn = if first.release.is_some() {
                 |told| {
                     format!(
-                        "{} was granted while {} held: {} had not been asked for",
+                        "{} succeeded while {} still held the lock: {} had not been invoked yet",
                         told[1], told[0], told[2]
                     )
                 }
             } else {
                 |told| {
                     format!(
-                        "{} was granted while {} held, which was never given back",
+                        "{} succeeded while {} still held the lock, which was never released",
                         told[1], told[0]
                     )
                 }
@@ -202,7 +212,7 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
                 .collect(),
             why: |told| {
                 format!(
-                    "{} got a token that is not larger than that of {}",
+                    "{} received a fencing token no larger than that of the earlier grant, {}",
                     told[0], told[1]
                 )
             },
@@ -216,7 +226,8 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
                 .collect(),
             why: |told| {
                 format!(
-                    "{} was not answered but happened, and the tokens of the others leave none for it",
+                    "{} had no response but took effect, and the other grants leave no fencing \
+                     token for it",
                     told[0]
                 )
             },

@@ -195,11 +195,11 @@ fn unwritten(reader: &CounterexampleOp<Action>, all: &[Timed<Action>]) -> Option
         (Action::Read(_), None) if reader.denied.is_some() => format!("{what} returned {output}"),
         (Action::Read(_), None) => format!("{what} returned {output}, which nobody wrote"),
         (Action::Read(_), Some(_)) => {
-            format!("{what} returned {output} before anybody had been asked to write it")
+            format!("{what} returned {output} before any write of that value was invoked")
         }
         (_, None) => format!("{what} succeeded on a value that nobody wrote"),
         (_, Some(_)) => {
-            format!("{what} succeeded on a value before anybody had been asked to write it")
+            format!("{what} succeeded on a value before any write of that value was invoked")
         }
     })
 }
@@ -254,7 +254,8 @@ fn taken(
         _ => writers.nth(1).is_none(),
     };
     let (other, reader) = (what(other), what(reader));
-    is_once.then(|| format!("{other} and {reader} both succeeded on a value that was there once"))
+    is_once
+        .then(|| format!("{other} and {reader} both succeeded on a value that occurred only once"))
 }
 
 /// Only a cas left the value that it saw, and a write that was over by then came neither before
@@ -284,8 +285,9 @@ fn beside(
         return None;
     }
     Some(format!(
-        "{} returned {}, which only {} left there; write {} by {} was over by then, and came neither after \
-         that cas, as the value was still there, nor before it, as it found what it expected",
+        "{} returned {}, which only {} wrote; write {} by {} had completed earlier, but fits \
+         neither after that cas, whose value was still present, nor before it, as the cas found \
+         its expected value",
         what(reader),
         reader.output,
         what(source),

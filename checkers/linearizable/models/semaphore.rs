@@ -82,6 +82,6 @@ impl Model for Semaphore {
         ops: &[CounterexampleOp<(LockOp, u64)>],
         _: &[Timed<(LockOp, u64)>],
     ) -> Option<String> {
-        mutex::why(ops, |op| op.0)
+        mutex::why(ops, "the permits", |op| op.0)
     }
 }

@@ -174,7 +174,7 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
             if new + before.len() != all.len() {
                 return Shortcut::not_linearizable(vec![place, reads[at - 1].1], |told| {
                     format!(
-                        "neither of {} and {} returned all that the other did",
+                        "{} and {} each observed a value that the other lacks",
                         told[0], told[1]
                     )
                 });
@@ -208,7 +208,7 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
     let added = |&value: &u32| values[value as usize].is_added;
     if let Some((_, reader)) = reads.iter().find(|(all, _)| !all.iter().all(added)) {
         return Shortcut::not_linearizable(vec![*reader], |told| {
-            format!("{} returned a value that nobody added", told[0])
+            format!("{} observed a value that was never added", told[0])
         });
     }
     let clash = stages.clash().or_else(|| added_again(&stages, &again));

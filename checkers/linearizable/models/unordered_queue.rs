@@ -150,9 +150,9 @@ fn taken_too_often(ops: &[Timed<QueueOp>]) -> Shortcut {
     let others = stretch.happened.into_iter().filter(|&at| at != wrong);
     let all = std::iter::once(wrong).chain(others).chain(stretch.possible);
     Shortcut::not_linearizable(all.map(|at| places[at]).collect(), |told| match told {
-        [one] => format!("{one} took a value that was not there any more, or never was"),
+        [one] => format!("{one} delivered a value that was not in the queue"),
         [one, others @ ..] => format!(
-            "{one} took a value more often than it was there, given {}",
+            "{one} delivered a value more often than it was enqueued, given {}",
             words::all_of(others)
         ),
         [] => String::new(),

@@ -21,8 +21,8 @@ impl Model for VersionedRegister {
     const ABOUT: &'static str = "A register whose every write has a larger revision than all before, \
         as etcd's `mod_revision`. `write` of a value, which returns `{\"revision\": r}`; `read`, which \
         returns `{\"value\": v, \"revision\": r}`, or null or revision 0 before the first write; `cas` \
-        of `[old, new]` or of `{\"revision\": r, \"value\": new}`, which returns as a write does. Or every value is \
-        `[revision, value]`, as in Jepsen's test of etcd, the revision null as long as it is not known.";
+        of `[old, new]` or of `{\"revision\": r, \"value\": new}`, which returns as a write does. Alternatively, \
+    every value is `[revision, value]`, as in Jepsen's etcd test, with a null revision until it is known.";
     const METHOD: &'static str = "By revision order: O(n). Observed values that no acknowledged \
                                   operation can have written are assigned to indeterminate \
                                   operations, each used once; exact. By search only if there are \

@@ -72,8 +72,8 @@ fn the_first_answer_may_be_wrong() {
     let told = found.counterexample.expect("a counterexample");
     assert_eq!(
         told.summary,
-        "key x: read by P1 returned 3; P2 had asked for it and was told that it failed (refused), which \
-         a client may say only of what certainly did not happen"
+        "key x: read by P1 returned 3; P2 submitted that value in an operation recorded as failed \
+         (refused), but a client may report a failure only if the operation had no effect"
     );
     assert_eq!(told.rows.len(), 2);
 }

@@ -52,7 +52,7 @@ const TWINS: &[Twin] = &[
             2-9 B cas x [1,2] -> [1,2]
             2-9 C cas x [2,3] -> [2,3]"#,
         replace: ("cas x [2,3] -> [2,3]", "cas x [1,3] -> [1,3]"),
-        says: "key x: cas of [1,2] by B and cas of [1,3] by C both succeeded on a value that was there once",
+        says: "key x: cas of [1,2] by B and cas of [1,3] by C both succeeded on a value that occurred only once",
     },
     Twin {
         model: "register",
@@ -62,7 +62,8 @@ const TWINS: &[Twin] = &[
             4-5 C cas x [2,3] -> [2,3]
             6-9 D read x null -> 3"#,
         replace: ("read x null -> 3", "read x null -> 2"),
-        says: "key x: D read -> 2 cannot be explained: no order of these 3 operations has all their answers",
+        says: "key x: D's read (returned 2) cannot be linearized: no order of these 3 operations \
+               gives their results",
     },
     Twin {
         model: "register",
@@ -80,8 +81,8 @@ const TWINS: &[Twin] = &[
             0-9 A cas x [null,1] -> [null,1]
             0-9 B cas x [1,2] -> [1,2]"#,
         replace: ("cas x [null,1] -> [null,1]", "cas x [2,1] -> [2,1]"),
-        says: "key x: B cas [1,2] cannot be explained: no order of these 2 operations has all their \
-               answers",
+        says: "key x: B's cas of [1,2] cannot be linearized: no order of these 2 operations gives \
+               their results",
     },
     Twin {
         model: "multi-register",
@@ -89,8 +90,8 @@ const TWINS: &[Twin] = &[
             0-9 A txn - [["w",1,5],["w",2,5]] -> [["w",1,5],["w",2,5]]
             2-3 B txn - [["r",1,null],["r",2,null]] -> [["r",1,5],["r",2,5]]"#,
         replace: ("[[\"r\",1,5]", "[[\"r\",1,null]"),
-        says: "the object: nothing explains \
-               B txn [[\"r\",1,null],[\"r\",2,null]] -> [[\"r\",1,null],[\"r\",2,5]]",
+        says: "the object: B's txn of [[\"r\",1,null],[\"r\",2,null]] \
+               (returned [[\"r\",1,null],[\"r\",2,5]]) cannot be linearized",
     },
     Twin {
         model: "versioned-register",
@@ -102,8 +103,9 @@ const TWINS: &[Twin] = &[
             "10-11 C read k null -> {\"value\":5,\"revision\":3}",
             "10-11 C read k null -> {\"value\":6,\"revision\":2}",
         ),
-        says: "key k: A write 5 -> {\"revision\":3} was over before C read -> \
-               {\"revision\":2,\"value\":6} began, which it must follow",
+        says: "key k: A's write of 5 (returned {\"revision\":3}) completed before C's read \
+               (returned {\"revision\":2,\"value\":6}) was invoked, but the results imply the \
+               opposite order",
     },
     Twin {
         model: "etcd",
@@ -115,9 +117,9 @@ const TWINS: &[Twin] = &[
             r#""value":5,"revision":2,"v"#,
             r#""value":7,"revision":2,"v"#,
         ),
-        says: "the object: B get {\"key\":\"k\"} -> {\"count\":1,\"kvs\":[{\"key\":\"k\",\"revision\":2,\
-               \"value\":7,\"version... does not show what was there after A put \
-               {\"key\":\"k\",\"value\":5} -> {\"revision\":2}",
+        says: "the object: B's get of {\"key\":\"k\"} (returned {\"count\":1,\"kvs\":[{\"key\":\"k\",\
+               \"revision\":2,\"value\":7,\"version...) does not match the store's state after \
+               A's put of {\"key\":\"k\",\"value\":5} (returned {\"revision\":2})",
     },
     // Equal strings: which of them is where is told by time.
     Twin {
@@ -128,7 +130,7 @@ const TWINS: &[Twin] = &[
             8-9 B append k "y" -> "y"
             10-11 C get k null -> "yy""#,
         replace: ("6-7 C get k null -> \"y\"", "6-7 C get k null -> \"yy\""),
-        says: "key k: nothing explains C get -> yy",
+        says: "key k: C's get (returned yy) cannot be linearized",
     },
     Twin {
         model: "kv",
@@ -138,7 +140,8 @@ const TWINS: &[Twin] = &[
             6-9 C append k "z" -> "z"
             10-11 D get k null -> "xzy""#,
         replace: ("6-9 C", "10-11 C"),
-        says: "key k: B append y was over before C append z began, which it must follow",
+        says: "key k: B's append of y completed before C's append of z was invoked, but the \
+               results imply the opposite order",
     },
     Twin {
         model: "mutex",
@@ -147,7 +150,7 @@ const TWINS: &[Twin] = &[
             2-9 B release L null -> null
             3-4 C acquire L null -> null"#,
         replace: ("2-9 B", "5-9 B"),
-        says: "key L: C acquire was granted although A acquire had been and nothing was given back since",
+        says: "key L: C's acquire succeeded while A's acquire still held the lock",
     },
     Twin {
         model: "owner-aware-mutex",
@@ -156,7 +159,8 @@ const TWINS: &[Twin] = &[
             2-9 A release L null -> null
             3-4 C acquire L null -> null"#,
         replace: ("2-9 A", "5-9 A"),
-        says: "key L: C acquire was granted while A acquire held: A release had not been asked for",
+        says: "key L: C's acquire succeeded while A's acquire still held the lock: A's release \
+               had not been invoked yet",
     },
     Twin {
         model: "reentrant-mutex",
@@ -167,7 +171,8 @@ const TWINS: &[Twin] = &[
             6-7 A release L null -> null
             8-9 B acquire L null -> null"#,
         replace: ("6-7 A release L null -> null", ""),
-        says: "key L: B acquire was granted while A acquire held, which was never given back",
+        says: "key L: B's acquire succeeded while A's acquire still held the lock, which was \
+               never released",
     },
     Twin {
         model: "fenced-mutex",
@@ -176,8 +181,8 @@ const TWINS: &[Twin] = &[
             2-3 A release L null -> null
             4-5 B acquire L null -> {"token":9}"#,
         replace: (":9", ":7"),
-        says: "key L: B acquire -> {\"token\":7} got a token that is not larger than that of \
-               A acquire -> {\"token\":7}",
+        says: "key L: B's acquire (returned {\"token\":7}) received a fencing token no larger \
+               than that of the earlier grant, A's acquire (returned {\"token\":7})",
     },
     Twin {
         model: "semaphore",
@@ -188,8 +193,8 @@ const TWINS: &[Twin] = &[
             4-9 A release S 1 -> null
             5-6 C acquire S 1 -> null"#,
         replace: ("4-9 A", "7-9 A"),
-        says: "key S: C acquire 1 -> null was granted although A acquire 1 -> null and \
-               B acquire 1 -> null had been and nothing was given back since",
+        says: "key S: C's acquire of 1 succeeded while A's acquire of 1 and B's acquire of 1 \
+               still held the permits",
     },
     Twin {
         model: "fifo-queue",
@@ -199,8 +204,8 @@ const TWINS: &[Twin] = &[
             10-11 C dequeue q null -> 2
             12-13 C dequeue q null -> 1"#,
         replace: ("0-9", "0-1"),
-        says: "key q: C dequeue -> 2 came out before C dequeue -> 1 was asked for, although \
-               A enqueue 1 -> null was over before B enqueue 2 -> null began",
+        says: "key q: C's dequeue (returned 2) completed before C's dequeue (returned 1) was \
+               invoked, although A's enqueue of 1 completed before B's enqueue of 2 was invoked",
     },
     Twin {
         model: "unordered-queue",
@@ -211,7 +216,8 @@ const TWINS: &[Twin] = &[
             6-9 C dequeue q null -> 1
             7-8 B dequeue q null -> null"#,
         replace: ("6-9 C", "9-10 C"),
-        says: "key q: B dequeue -> null found nothing, although something was there all the time",
+        says: "key q: B's dequeue (returned null) found the queue empty, although it held a value \
+               throughout",
     },
     Twin {
         model: "set",
@@ -221,7 +227,8 @@ const TWINS: &[Twin] = &[
             3-4 C read s null -> [2,1]
             5-6 D read s null -> [1,2]"#,
         replace: ("[1,2]", "[1]"),
-        says: "key s: C read -> [2,1] was over before D read -> [1] began, which it must follow",
+        says: "key s: C's read (returned [2,1]) completed before D's read (returned [1]) was \
+               invoked, but the results imply the opposite order",
     },
     Twin {
         model: "counter",
@@ -230,7 +237,7 @@ const TWINS: &[Twin] = &[
             1-2 B read n null -> 0
             3-4 C read n null -> 1"#,
         replace: ("3-4 C read n null -> 1", "3-4 C read n null -> 2"),
-        says: "key n: C read -> 2 is not what can have been added by then",
+        says: "key n: C's read (returned 2) is not a possible sum of the increments up to that point",
     },
     Twin {
         model: "append-log",
@@ -240,7 +247,7 @@ const TWINS: &[Twin] = &[
             3-4 C read l null -> [1]
             5-6 D read l null -> [1,2]"#,
         replace: ("[1,2]", "[2,1]"),
-        says: "key l: C read -> [1] returned what is no beginning of D read -> [2,1]",
+        says: "key l: C's read (returned [1]) is not a prefix of D's read (returned [2,1])",
     },
 ];
 

@@ -21,7 +21,7 @@ fn a_lock_that_another_gave_back() {
         let told = found.counterexample.expect("a counterexample");
         assert_eq!(
             told.summary,
-            "key L: P2 release although its owner never took it"
+            "key L: P2's release succeeded although its owner never acquired the lock"
         );
     }
 }
@@ -73,7 +73,7 @@ fn a_queue_that_delivers_twice() {
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
         let told = found.counterexample.expect("a counterexample");
         assert!(
-            told.summary.contains("took the same value"),
+            told.summary.contains("delivered the same value"),
             "{}",
             told.summary
         );
