@@ -7,16 +7,16 @@ use rustc_hash::FxHashMap;
 
 use super::machine::State;
 
-/// Slots of pending operations, as bits.
+/// A bit set of the slots of pending operations.
 pub(crate) type Mask<const W: usize> = [u64; W];
 
-/// No slot.
-pub(crate) const fn none<const W: usize>() -> Mask<W> {
+/// The empty mask.
+pub(crate) const fn empty_mask<const W: usize>() -> Mask<W> {
     [0; W]
 }
 
 /// Whether the slot is in the mask.
-pub(crate) fn has<const W: usize>(mask: &Mask<W>, slot: usize) -> bool {
+pub(crate) fn has_slot<const W: usize>(mask: &Mask<W>, slot: usize) -> bool {
     mask[slot / 64] >> (slot % 64) & 1 == 1
 }
 
@@ -30,32 +30,31 @@ pub(crate) fn remove<const W: usize>(mask: &mut Mask<W>, slot: usize) {
     mask[slot / 64] &= !(1 << (slot % 64));
 }
 
-/// The slots of either.
-pub(crate) fn or<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+/// The union of two masks.
+pub(crate) fn union<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a |= b;
     }
     a
 }
 
-/// The slots of both.
-pub(crate) fn and<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+/// The intersection of two masks.
+pub(crate) fn intersection<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a &= b;
     }
     a
 }
 
-/// The slots of the first that are not in the second.
-pub(crate) fn minus<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
+/// The slots of `a` that are not in `b`.
+pub(crate) fn difference<const W: usize>(mut a: Mask<W>, b: &Mask<W>) -> Mask<W> {
     for (a, b) in a.iter_mut().zip(b) {
         *a &= !b;
     }
     a
 }
 
-/// Whether there is no slot in it.
-pub(crate) fn is_none<const W: usize>(mask: &Mask<W>) -> bool {
+pub(crate) fn is_empty_mask<const W: usize>(mask: &Mask<W>) -> bool {
     mask.iter().all(|word| *word == 0)
 }
 
@@ -72,28 +71,28 @@ pub(crate) fn slots<const W: usize>(mask: Mask<W>) -> impl Iterator<Item = usize
     })
 }
 
-/// How many unanswered operations of each class were used.
+/// How many indeterminate operations of each class a configuration has used.
 pub(crate) trait Used: Clone + Eq + Hash {
-    /// None, of so many classes.
-    fn none(classes: usize) -> Self;
-    /// How many of this class.
+    /// A zero count for each of `classes` classes.
+    fn zero(classes: usize) -> Self;
+    /// The number of used operations of a class.
     fn count(&self, class: usize) -> u32;
-    /// One more of this class.
+    /// Increments the count of a class.
     fn add(&mut self, class: usize);
-    /// None of this class.
-    fn forget(&mut self, class: usize);
-    /// How many of all classes together.
+    /// Resets the count of a class to zero.
+    fn reset(&mut self, class: usize);
+    /// The sum over all classes.
     fn total(&self) -> u64;
-    /// Whether the second used at least as many of each class.
-    fn at_most(&self, other: &Self) -> bool;
-    /// Bytes besides its own size.
+    /// Whether `other` used at least as many operations of each class.
+    fn is_at_most(&self, other: &Self) -> bool;
+    /// Heap memory in bytes.
     fn heap_bytes(&self) -> usize {
         0
     }
 }
 
 impl<const K: usize> Used for [u16; K] {
-    fn none(_: usize) -> Self {
+    fn zero(_: usize) -> Self {
         [0; K]
     }
 
@@ -105,7 +104,7 @@ impl<const K: usize> Used for [u16; K] {
         self[class] += 1;
     }
 
-    fn forget(&mut self, class: usize) {
+    fn reset(&mut self, class: usize) {
         self[class] = 0;
     }
 
@@ -113,17 +112,17 @@ impl<const K: usize> Used for [u16; K] {
         self.iter().map(|&count| u64::from(count)).sum()
     }
 
-    fn at_most(&self, other: &Self) -> bool {
+    fn is_at_most(&self, other: &Self) -> bool {
         self.iter().zip(other).all(|(a, b)| a <= b)
     }
 }
 
-/// As if there were any number of unanswered operations of a class once there is one.
+/// Counts nothing: once a class has one indeterminate operation, it has an unlimited supply.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Uncounted;
 
 impl Used for Uncounted {
-    fn none(_: usize) -> Self {
+    fn zero(_: usize) -> Self {
         Uncounted
     }
 
@@ -133,19 +132,19 @@ impl Used for Uncounted {
 
     fn add(&mut self, _: usize) {}
 
-    fn forget(&mut self, _: usize) {}
+    fn reset(&mut self, _: usize) {}
 
     fn total(&self) -> u64 {
         0
     }
 
-    fn at_most(&self, _: &Self) -> bool {
+    fn is_at_most(&self, _: &Self) -> bool {
         true
     }
 }
 
 impl Used for Box<[u32]> {
-    fn none(classes: usize) -> Self {
+    fn zero(classes: usize) -> Self {
         vec![0; classes].into()
     }
 
@@ -157,7 +156,7 @@ impl Used for Box<[u32]> {
         self[class] += 1;
     }
 
-    fn forget(&mut self, class: usize) {
+    fn reset(&mut self, class: usize) {
         self[class] = 0;
     }
 
@@ -165,7 +164,7 @@ impl Used for Box<[u32]> {
         self.iter().map(|&count| u64::from(count)).sum()
     }
 
-    fn at_most(&self, other: &Self) -> bool {
+    fn is_at_most(&self, other: &Self) -> bool {
         self.iter().zip(other).all(|(a, b)| a <= b)
     }
 
@@ -174,62 +173,62 @@ impl Used for Box<[u32]> {
     }
 }
 
-/// What may be true.
+/// A possible configuration: the object's state and the operations that have taken effect.
 #[derive(Debug, Clone)]
 pub(crate) struct Config<U, const W: usize> {
     pub(crate) state: State,
     /// Pending operations that changed the state.
     pub(crate) taken: Mask<W>,
-    /// Pending operations that need not take effect any more: those that did, and writes that may
-    /// have been overwritten at once.
+    /// Pending operations that no longer need to take effect: the linearized ones, and writes that
+    /// may have been overwritten immediately.
     pub(crate) settled: Mask<W>,
     pub(crate) used: U,
 }
 
 impl<U: Used, const W: usize> Config<U, W> {
-    /// Whether the two differ in nothing but what they used.
-    fn is_like(&self, other: &Config<U, W>) -> bool {
+    /// Whether the two configurations are equal except for their `used` counts.
+    fn equals_except_used(&self, other: &Config<U, W>) -> bool {
         self.state == other.state && self.taken == other.taken && self.settled == other.settled
     }
 
-    /// Whether whatever follows the other can also follow this one.
-    fn covers(&self, other: &Config<U, W>) -> bool {
+    /// Whether every continuation of `other` is also possible from this configuration.
+    fn subsumes(&self, other: &Config<U, W>) -> bool {
         self.state == other.state
-            && is_none(&minus(other.settled, &self.settled))
-            && is_none(&minus(self.taken, &other.taken))
-            && self.used.at_most(&other.used)
+            && is_empty_mask(&difference(other.settled, &self.settled))
+            && is_empty_mask(&difference(self.taken, &other.taken))
+            && self.used.is_at_most(&other.used)
     }
 
-    /// Whether it makes the other superfluous, or is kept in its place.
-    fn goes_before(&self, other: &Config<U, W>, thrifty: bool) -> bool {
-        self.covers(other)
-            || (thrifty && self.is_like(other) && self.used.total() <= other.used.total())
+    /// Whether this configuration subsumes `other` or, in a greedy search, is preferred to it.
+    fn supersedes(&self, other: &Config<U, W>, greedy: bool) -> bool {
+        self.subsumes(other)
+            || (greedy && self.equals_except_used(other) && self.used.total() <= other.used.total())
     }
 }
 
-/// Up to so many configurations are compared each with each.
+/// Sets up to this size are compared pairwise, without an index.
 const FEW: usize = 16;
 
 /// Ends a chain of configurations with the same key.
 const END: u32 = u32::MAX;
 
-/// Configurations, without those that another makes superfluous. When they are many, only those
-/// with the same state and settled operations are compared.
+/// A set of configurations that drops subsumed ones. In a large set, only configurations with the
+/// same state and settled operations are compared.
 pub(crate) struct Set<U, const W: usize> {
-    /// Whether of those that differ only in what they used one is kept, that which used least.
-    thrifty: bool,
+    /// Whether to keep only the configuration with the lowest total `used` count among those that
+    /// are otherwise equal.
+    greedy: bool,
     configs: Vec<Config<U, W>>,
-    /// For each, another of the same key.
+    /// For each configuration, the next one with the same key.
     next: Vec<u32>,
     first: FxHashMap<(State, Mask<W>), u32>,
     heap_bytes: usize,
 }
 
 impl<U: Used, const W: usize> Set<U, W> {
-    /// None.
-    pub(crate) fn new(thrifty: bool) -> Set<U, W> {
+    pub(crate) fn new(greedy: bool) -> Set<U, W> {
         Set {
-            thrifty,
+            greedy,
             configs: Vec::new(),
             next: Vec::new(),
             first: FxHashMap::default(),
@@ -237,7 +236,6 @@ impl<U: Used, const W: usize> Set<U, W> {
         }
     }
 
-    /// Removes all.
     pub(crate) fn clear(&mut self) {
         self.configs.clear();
         self.next.clear();
@@ -247,71 +245,72 @@ impl<U: Used, const W: usize> Set<U, W> {
         }
     }
 
-    /// Adds a configuration; says whether it was not superfluous.
+    /// Adds a configuration. Returns `false` if an existing one supersedes it.
     pub(crate) fn add(&mut self, config: Config<U, W>) -> bool {
         if self.configs.len() <= FEW {
-            let thrifty = self.thrifty;
+            let greedy = self.greedy;
             let mut known = self.configs.iter();
-            if known.any(|known| known.goes_before(&config, thrifty)) {
+            if known.any(|known| known.supersedes(&config, greedy)) {
                 return false;
             }
-            self.configs
-                .retain(|known| !(config.covers(known) || thrifty && config.is_like(known)));
+            self.configs.retain(|known| {
+                !(config.subsumes(known) || greedy && config.equals_except_used(known))
+            });
             self.heap_bytes += config.used.heap_bytes();
             self.configs.push(config);
             if self.configs.len() > FEW {
-                self.index();
+                self.build_index();
             }
             return true;
         }
         self.add_indexed(config)
     }
 
-    fn index(&mut self) {
+    fn build_index(&mut self) {
         self.next.clear();
-        for (place, config) in self.configs.iter().enumerate() {
-            let place = number(place);
-            let first = self.first.insert((config.state, config.settled), place);
+        for (index, config) in self.configs.iter().enumerate() {
+            let index = to_link(index);
+            let first = self.first.insert((config.state, config.settled), index);
             self.next.push(first.unwrap_or(END));
         }
     }
 
     fn add_indexed(&mut self, config: Config<U, W>) -> bool {
-        let place = number(self.configs.len());
+        let index = to_link(self.configs.len());
         let first = self.first.entry((config.state, config.settled));
         let first = first.or_insert(END);
         let mut at = *first;
         while at != END {
             let known = &mut self.configs[at as usize];
-            if known.goes_before(&config, self.thrifty) {
+            if known.supersedes(&config, self.greedy) {
                 return false;
             }
-            if config.covers(known) || (self.thrifty && config.is_like(known)) {
+            if config.subsumes(known) || (self.greedy && config.equals_except_used(known)) {
                 *known = config;
                 return true;
             }
             at = self.next[at as usize];
         }
-        self.next.push(std::mem::replace(first, place));
+        self.next.push(std::mem::replace(first, index));
         self.heap_bytes += config.used.heap_bytes();
         self.configs.push(config);
         true
     }
 
-    /// About how many bytes it holds.
+    /// Approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let each = size_of::<Config<U, W>>() + size_of::<u32>();
         let keys = self.first.capacity() * (size_of::<(State, Mask<W>)>() + 5);
         (self.configs.capacity() * each + keys + self.heap_bytes) as u64
     }
 
-    /// Moves all of them to the end of a list.
+    /// Moves all configurations to the end of `list`.
     pub(crate) fn drain_into(&mut self, list: &mut Vec<Config<U, W>>) {
         list.append(&mut self.configs);
         self.clear();
     }
 }
 
-fn number(place: usize) -> u32 {
-    u32::try_from(place).expect("memory ends before there are 2^32 configurations")
+fn to_link(index: usize) -> u32 {
+    u32::try_from(index).expect("fewer than 2^32 configurations fit in memory")
 }

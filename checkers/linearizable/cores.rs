@@ -34,16 +34,16 @@ use super::tokens::{self, Grant};
 use crate::model::{NEVER, Timed};
 use crate::ranks::to_u32;
 
-/// What an operation does.
+/// The kind of a lock operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// Takes the lock once more, and gets this token, where there are tokens.
+    /// Increments the hold count, with the fencing token if the lock has tokens.
     Acquire(Option<i64>),
-    /// Gives it back once.
+    /// Decrements the hold count.
     Release,
 }
 
-/// What is done with a lock that has owners, and by whom.
+/// An operation on a lock that has owners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OwnedOp {
     pub(crate) owner: u32,
@@ -53,15 +53,15 @@ pub struct OwnedOp {
 /// A lock violation, with the indices of the operations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LockViolation {
-    /// A release of what its owner does not hold; what its owner did last, if anything.
+    /// A release by an owner that does not hold the lock, and that owner's previous operation.
     NotHeld { release: usize, last: Option<usize> },
-    /// An acquire by an owner that holds it as often as it may, by these acquires.
+    /// An acquire beyond the maximum hold count, and the acquires that reached the maximum.
     TooOften { held: Vec<usize>, again: usize },
     /// The second hold was within the core of the first.
     Overlap { first: Ends, second: Ends },
     /// The second hold came later, and its token is not larger.
     Token { first: Ends, second: Ends },
-    /// The tokens of some holds leave none for others between them.
+    /// The known tokens leave no room for the holds whose tokens were not observed.
     Room { known: Vec<Ends>, unseen: Vec<Ends> },
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Ends {
     pub(crate) release: Option<usize>,
 }
 
-/// Whether there is an order.
+/// The result of checking a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Answer {
     Linearizable,
@@ -80,22 +80,21 @@ pub(crate) enum Answer {
     Undecided,
 }
 
-/// A hold and its core, which fits into a moment between its ends if it ends before it begins.
+/// A hold and its core. If `to` is before `from`, the core is an instant between the two.
 #[derive(Debug, Clone, Copy)]
 struct Hold {
-    /// The place of its first acquire.
+    /// The index of the first acquire.
     acquire: u32,
-    /// That of its last release; [`NEVER`] if there is none.
+    /// The index of the last release; [`NEVER`] if there is none.
     release: u32,
     from: u32,
     to: u32,
-    /// From when on its owner may have been without the lock in the meantime; [`NEVER`] if it was
-    /// not.
-    sure_to: u32,
+    /// The earliest time at which the hold may have been interrupted; [`NEVER`] if it was not.
+    definite_until: u32,
 }
 
 impl Hold {
-    fn ends(&self) -> Ends {
+    fn endpoints(&self) -> Ends {
         Ends {
             acquire: self.acquire as usize,
             release: (self.release != NEVER).then_some(self.release as usize),
@@ -109,16 +108,16 @@ impl Hold {
         }
     }
 
-    fn is_moment(&self) -> bool {
+    fn is_instant(&self) -> bool {
         self.to < self.from
     }
 
-    /// What is certain of it, if anything is.
-    fn sure(mut self) -> Option<Hold> {
-        if self.sure_to != NEVER {
-            self.to = self.to.min(self.sure_to);
+    /// The part of the hold that was definitely uninterrupted, if any.
+    fn definite_part(mut self) -> Option<Hold> {
+        if self.definite_until != NEVER {
+            self.to = self.to.min(self.definite_until);
         }
-        (self.sure_to > self.from).then_some(self)
+        (self.definite_until > self.from).then_some(self)
     }
 
     fn start(&self) -> u32 {
@@ -130,78 +129,78 @@ impl Hold {
     }
 }
 
-/// What is known of an owner.
+/// The state of one owner during the sweep.
 #[derive(Debug, Clone, Default)]
 struct Owner {
-    /// The acquires of what it holds.
+    /// Indices of the acquires that are not yet released.
     held: Vec<usize>,
-    /// Its last hold.
+    /// The index of the owner's latest hold.
     hold: usize,
     last: Option<usize>,
     free_from: u32,
-    /// What was not answered and need not have happened yet, in the order of calls.
+    /// Indeterminate acquires that are still unused, in invocation order; `releases` likewise.
     acquires: VecDeque<usize>,
     releases: VecDeque<usize>,
 }
 
-/// Decides a lock that an owner may hold at most so many times at once.
+/// Checks a lock whose maximum hold count is `depth_max`.
 pub(crate) fn decide(ops: &[Timed<OwnedOp>], depth_max: u64) -> Answer {
-    let mut walk = Walk {
+    let mut sweep = Sweep {
         ops,
         depth_max,
         owners: FxHashMap::default(),
         holds: Vec::with_capacity(ops.len() / 2),
-        shown: RecentHolders::default(),
-        loses: ops.iter().any(|timed| timed.ret == NEVER),
+        holders: RecentHolders::default(),
+        has_indeterminate: ops.iter().any(|timed| timed.ret == NEVER),
     };
-    for place in 0..ops.len() {
-        match walk.step(place) {
+    for index in 0..ops.len() {
+        match sweep.step(index) {
             Ok(()) => {}
-            Err(Some(wrong)) => return Answer::None(wrong),
+            Err(Some(violation)) => return Answer::None(violation),
             Err(None) => return Answer::Undecided,
         }
     }
-    walk.finish();
-    let mut holds = walk.holds;
+    sweep.finish();
+    let mut holds = sweep.holds;
     holds.sort_unstable_by_key(Hold::start);
-    if wrong(&holds, ops).is_none() {
+    if find_violation(&holds, ops).is_none() {
         return Answer::Linearizable;
     }
-    let mut sure: Vec<Hold> = holds.into_iter().filter_map(Hold::sure).collect();
+    let mut sure: Vec<Hold> = holds.into_iter().filter_map(Hold::definite_part).collect();
     sure.sort_unstable_by_key(Hold::start);
-    wrong(&sure, ops).map_or(Answer::Undecided, Answer::None)
+    find_violation(&sure, ops).map_or(Answer::Undecided, Answer::None)
 }
 
-/// What must not be, of holds that are sorted by their starts.
-fn wrong(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
-    overlap(holds).or_else(|| token(holds, ops))
+/// Finds overlapping holds or inconsistent tokens. `holds` are sorted by start.
+fn find_violation(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
+    find_overlap(holds).or_else(|| find_token_violation(holds, ops))
 }
 
-struct Walk<'o> {
+struct Sweep<'o> {
     ops: &'o [Timed<OwnedOp>],
     depth_max: u64,
     owners: FxHashMap<u32, Owner>,
     holds: Vec<Hold>,
-    shown: RecentHolders,
-    /// Whether anything was not answered.
-    loses: bool,
+    holders: RecentHolders,
+    /// Whether any operation is indeterminate.
+    has_indeterminate: bool,
 }
 
-impl Walk<'_> {
-    /// Takes the next operation into account.
+impl Sweep<'_> {
+    /// Processes the next operation.
     ///
     /// # Errors
-    /// What must not be; nothing if the owner does more than one thing at once.
-    fn step(&mut self, place: usize) -> Result<(), Option<LockViolation>> {
-        let timed = &self.ops[place];
+    /// The violation, or `None` if the owner has concurrent operations.
+    fn step(&mut self, index: usize) -> Result<(), Option<LockViolation>> {
+        let timed = &self.ops[index];
         let owner = self.owners.entry(timed.op.owner).or_default();
         if timed.call < owner.free_from {
             return Err(None);
         }
         if timed.ret == NEVER {
             match timed.op.kind {
-                Kind::Acquire(_) => owner.acquires.push_back(place),
-                Kind::Release => owner.releases.push_back(place),
+                Kind::Acquire(_) => owner.acquires.push_back(index),
+                Kind::Release => owner.releases.push_back(index),
             }
             return Ok(());
         }
@@ -209,66 +208,68 @@ impl Walk<'_> {
         if (1..=owner.releases.len()).contains(&owner.held.len())
             && !(needs_acquire && owner.acquires.is_empty())
             && self
-                .shown
+                .holders
                 .is_interrupted(timed.op.owner, self.holds[owner.hold].from, timed.call)
         {
-            owner.end_by_unanswered(&mut self.holds, self.ops);
+            owner.end_by_indeterminate_releases(&mut self.holds, self.ops);
         }
         match timed.op.kind {
             Kind::Acquire(_) => {
                 if owner.held.len() as u64 == self.depth_max {
                     owner
-                        .give_back_once(&mut self.holds, self.ops, place)
+                        .use_indeterminate_release(&mut self.holds, self.ops, index)
                         .map_err(Some)?;
                 }
-                if self.loses {
-                    self.shown.add(timed.op.owner, timed.ret, timed.ret);
+                if self.has_indeterminate {
+                    self.holders.add(timed.op.owner, timed.ret, timed.ret);
                 }
                 if owner.held.is_empty() {
                     owner.hold = self.holds.len();
                     self.holds.push(Hold {
-                        acquire: to_u32(place),
+                        acquire: to_u32(index),
                         release: NEVER,
                         from: timed.ret,
                         to: NEVER,
-                        sure_to: NEVER,
+                        definite_until: NEVER,
                     });
                 }
-                owner.held.push(place);
+                owner.held.push(index);
             }
             Kind::Release if owner.held.pop().is_none() => {
                 let Some(acquire) = owner.acquires.pop_front() else {
                     return Err(Some(LockViolation::NotHeld {
-                        release: place,
+                        release: index,
                         last: owner.last,
                     }));
                 };
-                self.shown.add(timed.op.owner, timed.call, timed.ret);
+                self.holders.add(timed.op.owner, timed.call, timed.ret);
                 self.holds.push(Hold {
                     acquire: to_u32(acquire),
-                    release: to_u32(place),
+                    release: to_u32(index),
                     from: timed.ret,
                     to: timed.call,
-                    sure_to: NEVER,
+                    definite_until: NEVER,
                 });
             }
             Kind::Release => {
                 if owner.held.is_empty() {
                     let hold = &mut self.holds[owner.hold];
-                    hold.release = to_u32(place);
+                    hold.release = to_u32(index);
                     hold.to = timed.call;
                     if self.depth_max > 1 || !owner.acquires.is_empty() {
-                        hold.sure_to = owner.first_release(self.ops).min(hold.sure_to);
+                        hold.definite_until = owner
+                            .first_indeterminate_release(self.ops)
+                            .min(hold.definite_until);
                     }
                 }
             }
         }
         owner.free_from = timed.ret;
-        owner.last = Some(place);
+        owner.last = Some(index);
         Ok(())
     }
 
-    /// Ends what may have ended by releases that were not answered.
+    /// Ends the remaining holds that indeterminate releases may have ended.
     fn finish(&mut self) {
         for owner in self
             .owners
@@ -277,19 +278,21 @@ impl Walk<'_> {
         {
             if self.depth_max > 1 {
                 let hold = &mut self.holds[owner.hold];
-                hold.sure_to = owner.first_release(self.ops).min(hold.sure_to);
+                hold.definite_until = owner
+                    .first_indeterminate_release(self.ops)
+                    .min(hold.definite_until);
             }
             if owner.held.len() <= owner.releases.len() {
-                owner.end_by_unanswered(&mut self.holds, self.ops);
+                owner.end_by_indeterminate_releases(&mut self.holds, self.ops);
             }
         }
     }
 }
 
 impl Owner {
-    /// Ends its hold as soon as its releases without an answer may have ended it, of which there
-    /// are enough.
-    fn end_by_unanswered(&mut self, holds: &mut [Hold], ops: &[Timed<OwnedOp>]) {
+    /// Ends the current hold as early as the owner's indeterminate releases allow. There must be
+    /// enough of them.
+    fn end_by_indeterminate_releases(&mut self, holds: &mut [Hold], ops: &[Timed<OwnedOp>]) {
         let last_call = self.last.map_or(0, |last| ops[last].call);
         let hold = &mut holds[self.hold];
         let release = self.releases.drain(..self.held.len()).next_back();
@@ -299,15 +302,15 @@ impl Owner {
         self.held.clear();
     }
 
-    /// The first call of a release that may have happened at any time since.
-    fn first_release(&self, ops: &[Timed<OwnedOp>]) -> u32 {
+    /// The invocation of the earliest unused indeterminate release; [`NEVER`] if there is none.
+    fn first_indeterminate_release(&self, ops: &[Timed<OwnedOp>]) -> u32 {
         self.releases
             .front()
             .map_or(NEVER, |&release| ops[release].call)
     }
 
-    /// Uses one release without an answer, since its owner holds the lock as often as it may.
-    fn give_back_once(
+    /// Uses one indeterminate release to make room for an acquire at the maximum hold count.
+    fn use_indeterminate_release(
         &mut self,
         holds: &mut [Hold],
         ops: &[Timed<OwnedOp>],
@@ -320,10 +323,12 @@ impl Owner {
             });
         }
         if self.held.len() == 1 {
-            self.end_by_unanswered(holds, ops);
+            self.end_by_indeterminate_releases(holds, ops);
         } else {
             let hold = &mut holds[self.hold];
-            hold.sure_to = self.first_release(ops).min(hold.sure_to);
+            hold.definite_until = self
+                .first_indeterminate_release(ops)
+                .min(hold.definite_until);
             self.releases.pop_front();
             self.held.pop();
         }
@@ -334,26 +339,26 @@ impl Owner {
 /// The latest definite holders of the lock, used to detect interrupted holds.
 #[derive(Debug, Default)]
 struct RecentHolders {
-    /// What is seen only when an operation returns: that return, a moment at or after which the
-    /// lock was held, and by whom.
-    coming: BinaryHeap<Reverse<(u32, u32, u32)>>,
-    /// The last such moment with its owner, and the last one of any other owner.
+    /// Holds that become known only when an operation completes: the completion, the earliest time
+    /// at which the lock was held, and the owner.
+    pending: BinaryHeap<Reverse<(u32, u32, u32)>>,
+    /// The latest known time of a hold with its owner, and the latest one of any other owner.
     last: [Option<(u32, u32)>; 2],
 }
 
 impl RecentHolders {
-    /// Somebody had the lock at a moment between these two.
+    /// Records that `owner` held the lock at some time between `since` and `until`.
     fn add(&mut self, owner: u32, since: u32, until: u32) {
-        self.coming.push(Reverse((until, since, owner)));
+        self.pending.push(Reverse((until, since, owner)));
     }
 
-    /// Whether anybody but this owner had it between these moments, of which the second never
-    /// decreases.
+    /// Whether another owner held the lock between `from` and `now`. `now` must not decrease
+    /// between calls.
     fn is_interrupted(&mut self, owner: u32, from: u32, now: u32) -> bool {
-        while let Some(&Reverse((until, since, by))) = self.coming.peek()
+        while let Some(&Reverse((until, since, by))) = self.pending.peek()
             && until < now
         {
-            self.coming.pop();
+            self.pending.pop();
             let [last, other] = &mut self.last;
             let is_later = |than: &Option<(u32, u32)>| than.is_none_or(|than| than.0 < since);
             if last.is_none_or(|last| last.1 == by) {
@@ -372,29 +377,29 @@ impl RecentHolders {
 }
 
 /// A hold within the core of another. `holds` are sorted by their starts.
-fn overlap(holds: &[Hold]) -> Option<LockViolation> {
+fn find_overlap(holds: &[Hold]) -> Option<LockViolation> {
     let mut core: Option<&Hold> = None;
     for hold in holds {
         if let Some(first) = core
             && hold.start() < first.end()
-            && (!hold.is_moment() || hold.end() < first.end())
+            && (!hold.is_instant() || hold.end() < first.end())
         {
             return Some(LockViolation::Overlap {
-                first: first.ends(),
-                second: hold.ends(),
+                first: first.endpoints(),
+                second: hold.endpoints(),
             });
         }
-        if !hold.is_moment() {
+        if !hold.is_instant() {
             core = Some(hold);
         }
     }
     None
 }
 
-/// What the tokens of grants do not allow.
-fn token(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
+/// Checks that the fencing tokens of the holds can increase strictly.
+fn find_token_violation(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
     let is_later = |pair: &[Hold]| pair[0].token(ops) < pair[1].token(ops);
-    let is_plain = |hold: &Hold| hold.token(ops).is_some() && !hold.is_moment();
+    let is_plain = |hold: &Hold| hold.token(ops).is_some() && !hold.is_instant();
     let have_none = || holds.iter().all(|hold| hold.token(ops).is_none());
     if (holds.windows(2).all(is_later) && holds.iter().all(is_plain)) || have_none() {
         return None;
@@ -405,8 +410,8 @@ fn token(holds: &[Hold], ops: &[Timed<OwnedOp>]) -> Option<LockViolation> {
         to: hold.to,
     });
     let grants: Vec<Grant> = grants.collect();
-    let ends = |place: usize| holds[place].ends();
-    Some(match tokens::wrong(&grants)? {
+    let ends = |index: usize| holds[index].endpoints();
+    Some(match tokens::find_violation(&grants)? {
         tokens::TokenViolation::Order(first, second) => LockViolation::Token {
             first: ends(first),
             second: ends(second),

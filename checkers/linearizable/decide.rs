@@ -5,101 +5,104 @@ use verdict::{Budget, Exhausted};
 use crate::frontier::SearchOutcome;
 use crate::model::{Core, Model, Shortcut};
 use crate::parts::Part;
-use crate::threads::up_to_first;
+use crate::threads::map_until_first_failure;
 use crate::{ranks, search};
 
-/// What was found out about one part.
+/// The result of checking one part.
 pub(crate) enum Decision {
-    /// There is an order that explains every answer.
+    /// A linearization exists.
     Linearizable,
-    /// These operations alone have none.
+    /// These operations are not linearizable even in isolation.
     NotLinearizable(Core),
-    /// These have none by themselves, and need not be made fewer.
+    /// These operations are not linearizable in isolation, and need no minimization.
     Shown(Vec<usize>),
-    /// The completion of this operation cannot be explained, given what was called before it.
+    /// No linearization includes the completion of the operation at this index.
     At(usize),
-    /// The answers of these operations cannot be explained together, whatever became of all others.
+    /// The responses of these operations are inconsistent, whatever the outcomes of all others.
     Answers(Vec<usize>),
-    /// A limit was reached after so many operations.
+    /// A limit was reached after `decided` operations.
     Exhausted { limit: Exhausted, decided: usize },
 }
 
 /// The combined decisions for the parts of a history.
 pub(crate) struct DecisionSummary {
-    /// How many were decided without search, and by it.
+    /// The number of parts decided by a fast path; `searched` counts those decided by search.
     pub(crate) known: u64,
     pub(crate) searched: u64,
-    /// The first of which there is more to tell than that it has an order.
-    pub(crate) last: Option<(usize, Decision)>,
+    /// The first part that is not linearizable or exhausted the budget.
+    pub(crate) failure_or_limit: Option<(usize, Decision)>,
 }
 
-/// Decides parts, those that need no search first, up to the first of which there is more to tell
-/// than that it has an order.
-pub(crate) fn all<M: Model>(model: &M, parts: &[Part<M::Op>], budget: &Budget) -> DecisionSummary {
+/// Decides the parts, fast paths first, and stops at the first part that is not linearizable or
+/// exhausts the budget.
+pub(crate) fn decide_parts<M: Model>(
+    model: &M,
+    parts: &[Part<M::Op>],
+    budget: &Budget,
+) -> DecisionSummary {
     let lengths: Vec<usize> = parts.iter().map(|part| part.ops.len()).collect();
-    let shortcut = |place: usize| shortcut(model, &parts[place]);
-    let search = |place: usize, budget: &Budget| search(model, &parts[place], budget);
-    all_of(&lengths, &shortcut, &search, budget)
+    let shortcut = |index: usize| shortcut(model, &parts[index]);
+    let search = |index: usize, budget: &Budget| search(model, &parts[index], budget);
+    decide_all_erased(&lengths, &shortcut, &search, budget)
 }
 
-/// The same code for all models.
-fn all_of(
+/// The non-generic body of [`decide_parts`], compiled once for all models.
+fn decide_all_erased(
     lengths: &[usize],
     shortcut: &(dyn Fn(usize) -> Option<Decision> + Sync),
     search: &(dyn Fn(usize, &Budget) -> Decision + Sync),
     budget: &Budget,
 ) -> DecisionSummary {
-    let places: Vec<usize> = (0..lengths.len()).collect();
-    let known = up_to_first(&places, budget.threads(), &|place| {
-        shortcut(place).map(Decision::unless_linearizable)
+    let indices: Vec<usize> = (0..lengths.len()).collect();
+    let known = map_until_first_failure(&indices, budget.threads(), &|index| {
+        shortcut(index).map(Decision::into_failure)
     });
     let mut decided = DecisionSummary {
         known: 0,
         searched: 0,
-        last: None,
+        failure_or_limit: None,
     };
     let mut hard = Vec::new();
-    for (place, known) in known {
+    for (index, known) in known {
         match known {
-            None => hard.push(place),
+            None => hard.push(index),
             Some(failure) => {
                 decided.known += 1;
-                decided.last = failure.map(|failure| (place, failure));
+                decided.failure_or_limit = failure.map(|failure| (index, failure));
             }
         }
     }
-    if decided.last.is_some() {
+    if decided.failure_or_limit.is_some() {
         return decided;
     }
-    ranks::sort_by(&mut hard, &|place| lengths[place]);
+    ranks::sort_by(&mut hard, &|index| lengths[index]);
     let threads = budget.threads().min(hard.len().max(1));
     let mut left = &hard[..];
     for (threads, budget) in [(threads, &budget.divided(threads)), (1, budget)] {
-        let searched = up_to_first(left, threads, &|place| {
-            Some(search(place, budget).unless_linearizable())
+        let searched = map_until_first_failure(left, threads, &|index| {
+            Some(search(index, budget).into_failure())
         });
-        decided.last = None;
-        for (place, found) in searched {
+        decided.failure_or_limit = None;
+        for (index, found) in searched {
             decided.searched += 1;
-            decided.last = found.flatten().map(|found| (place, found));
+            decided.failure_or_limit = found.flatten().map(|found| (index, found));
         }
-        let Some((at, Decision::Exhausted { limit, .. })) = &decided.last else {
+        let Some((at, Decision::Exhausted { limit, .. })) = &decided.failure_or_limit else {
             break;
         };
         decided.searched -= 1;
-        // What did not fit beside others may fit alone.
+        // A search that exceeded its share of the memory may succeed with all of it.
         if threads == 1 || !matches!(limit, Exhausted::Memory(_)) {
             break;
         }
-        let from = left.iter().position(|place| place == at);
+        let from = left.iter().position(|index| index == at);
         left = &left[from.unwrap_or(0)..];
     }
     decided
 }
 
 impl Decision {
-    /// Nothing, if there is an order.
-    fn unless_linearizable(self) -> Option<Decision> {
+    fn into_failure(self) -> Option<Decision> {
         match self {
             Decision::Linearizable => None,
             other => Some(other),
@@ -107,13 +110,13 @@ impl Decision {
     }
 }
 
-/// Decides a part without search, if that can be.
+/// Decides a part by the model's fast path, if one applies.
 fn shortcut<M: Model>(model: &M, part: &Part<M::Op>) -> Option<Decision> {
     match model.shortcut(&part.ops) {
         Shortcut::Linearizable => Some(Decision::Linearizable),
         Shortcut::NotLinearizable(core) => Some(Decision::NotLinearizable(core)),
-        Shortcut::At(place) => Some(Decision::At(place)),
-        Shortcut::Answers(places) => Some(Decision::Answers(places)),
+        Shortcut::At(index) => Some(Decision::At(index)),
+        Shortcut::Answers(indices) => Some(Decision::Answers(indices)),
         Shortcut::None => None,
     }
 }
@@ -124,7 +127,7 @@ fn search<M: Model>(model: &M, part: &Part<M::Op>, budget: &Budget) -> Decision 
     }
     match search::decide(model, &part.ops, &model.initial(), budget) {
         SearchOutcome::Linearizable => Decision::Linearizable,
-        SearchOutcome::At(place) => Decision::At(place),
+        SearchOutcome::At(index) => Decision::At(index),
         SearchOutcome::Exhausted { limit, decided } => Decision::Exhausted { limit, decided },
     }
 }

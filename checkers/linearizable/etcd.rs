@@ -13,30 +13,30 @@ use rustc_hash::FxHashSet;
 use verdict::numbers::NULL;
 
 use crate::model::{Shortcut, Timed};
-use crate::order::{Stages, known_order};
+use crate::order::{Stages, report_order_conflict};
 
-/// What is asked of all keys at one moment.
+/// An atomic operation on the whole store.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct EtcdOp {
-    pub(crate) ask: Arc<Request>,
-    /// What it answered, if anybody knows.
+    pub(crate) request: Arc<Request>,
+    /// The response; `None` for an indeterminate operation.
     pub(crate) answer: Option<Arc<Answer>>,
 }
 
 /// A request to the store.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Request {
-    /// If all keys are as expected the first parts are done, or else the others.
+    /// Runs `then` if all comparisons hold, and `otherwise` if not.
     Txn {
         expected: Vec<Expected>,
         then: Vec<Part>,
         otherwise: Vec<Part>,
     },
-    /// All keys with this lease go.
+    /// Deletes all keys attached to this lease.
     Revoke(i64),
 }
 
-/// What a key should be like; 0 is one that does not exist.
+/// A comparison of a key's revision or version; 0 means that the key does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Expected {
     pub(crate) key: Arc<str>,
@@ -49,7 +49,7 @@ pub(crate) struct Expected {
 pub(crate) enum Part {
     Get {
         from: Arc<str>,
-        /// The first key that is not wanted; one key alone is if there is none.
+        /// The exclusive end of the range; `None` for a single key.
         end: Option<Arc<str>>,
         limit: u64,
         keys_only: bool,
@@ -62,13 +62,13 @@ pub(crate) enum Part {
     Delete(Arc<str>),
 }
 
-/// What was answered.
+/// The response to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Answer {
-    /// That of the store, after it.
+    /// The store's revision after the request.
     pub(crate) revision: i64,
     pub(crate) succeeded: bool,
-    /// For each part.
+    /// The result of each part of the transaction.
     pub(crate) parts: Vec<PartResult>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct PartResult {
     pub(crate) deleted: u64,
 }
 
-/// A key and what it has.
+/// A key and its state.
 pub(crate) type Entry = (Arc<str>, KeyState);
 
 /// The state of a key. In a response, a revision or version of 0 means unknown.
@@ -103,29 +103,29 @@ pub struct Store {
 pub(crate) const NEW: i64 = 1;
 
 impl Request {
-    /// Whether it changes nothing, whatever is there.
-    pub(crate) fn only_looks(&self) -> bool {
-        let looks = |part: &Part| matches!(part, Part::Get { .. });
+    /// Whether the request is read-only in every state.
+    pub(crate) fn is_read_only(&self) -> bool {
+        let is_read = |part: &Part| matches!(part, Part::Get { .. });
         match self {
             Request::Txn {
                 then, otherwise, ..
-            } => then.iter().chain(otherwise).all(looks),
+            } => then.iter().chain(otherwise).all(is_read),
             Request::Revoke(_) => false,
         }
     }
 
-    /// Whether it made a revision, if that can be told by the answer.
-    pub(crate) fn made_revision(&self, answer: &Answer) -> Option<bool> {
+    /// Whether the request created a revision; `None` if the response does not show that.
+    pub(crate) fn created_revision(&self, answer: &Answer) -> Option<bool> {
         match self {
             Request::Txn {
                 then, otherwise, ..
             } => {
                 let done = if answer.succeeded { then } else { otherwise };
                 let mut done = done.iter().zip(&answer.parts);
-                Some(done.any(|(part, said)| match part {
+                Some(done.any(|(part, recorded)| match part {
                     Part::Get { .. } => false,
                     Part::Put { .. } => true,
-                    Part::Delete(_) => said.deleted > 0,
+                    Part::Delete(_) => recorded.deleted > 0,
                 }))
             }
             Request::Revoke(_) => None,
@@ -134,30 +134,29 @@ impl Request {
 }
 
 impl Answer {
-    /// Whether this was said of what is there; it may leave out what was not recorded.
-    pub(crate) fn fits(&self, is: &Answer) -> bool {
-        let known = |said: i64, is: i64| said == 0 || said == is;
-        let entry = |(said, is): (&Entry, &Entry)| {
-            said.0 == is.0
-                // Only keys were asked for.
-                && (is.1.value == NULL || said.1.value == is.1.value)
-                && known(said.1.revision, is.1.revision)
-                && known(said.1.version, is.1.version)
+    /// Whether this recorded response matches the model's response, ignoring unrecorded fields.
+    pub(crate) fn matches(&self, actual: &Answer) -> bool {
+        let known = |recorded: i64, actual: i64| recorded == 0 || recorded == actual;
+        let entry = |(recorded, actual): (&Entry, &Entry)| {
+            recorded.0 == actual.0
+                // A keys-only get returns no values.
+                && (actual.1.value == NULL || recorded.1.value == actual.1.value)
+                && known(recorded.1.revision, actual.1.revision)
+                && known(recorded.1.version, actual.1.version)
         };
-        let part = |(said, is): (&PartResult, &PartResult)| {
-            (said.count, said.deleted, said.entries.len())
-                == (is.count, is.deleted, is.entries.len())
-                && said.entries.iter().zip(&is.entries).all(entry)
+        let part = |(recorded, actual): (&PartResult, &PartResult)| {
+            (recorded.count, recorded.deleted, recorded.entries.len())
+                == (actual.count, actual.deleted, actual.entries.len())
+                && recorded.entries.iter().zip(&actual.entries).all(entry)
         };
-        self.revision == is.revision
-            && self.succeeded == is.succeeded
-            && self.parts.len() == is.parts.len()
-            && self.parts.iter().zip(&is.parts).all(part)
+        self.revision == actual.revision
+            && self.succeeded == actual.succeeded
+            && self.parts.len() == actual.parts.len()
+            && self.parts.iter().zip(&actual.parts).all(part)
     }
 }
 
 impl Store {
-    /// An empty one.
     pub(crate) fn new() -> Store {
         Store {
             revision: NEW,
@@ -165,12 +164,12 @@ impl Store {
         }
     }
 
-    /// The store after something was asked, and the answer.
-    pub(crate) fn after(&self, ask: &Request) -> (Store, Answer) {
+    /// Applies a request, and returns the new store and the response.
+    pub(crate) fn apply(&self, request: &Request) -> (Store, Answer) {
         let mut next = self.clone();
         let mut parts = Vec::new();
         let mut succeeded = true;
-        match ask {
+        match request {
             Request::Txn {
                 expected,
                 then,
@@ -186,7 +185,10 @@ impl Store {
                             .is_none_or(|version| held.version == version)
                 });
                 let done = if succeeded { then } else { otherwise };
-                parts.extend(done.iter().map(|part| next.part(part, self.revision + 1)));
+                parts.extend(
+                    done.iter()
+                        .map(|part| next.apply_part(part, self.revision + 1)),
+                );
             }
             Request::Revoke(lease) => {
                 let before = next.keys.len();
@@ -205,8 +207,8 @@ impl Store {
         (next, answer)
     }
 
-    /// Does a part of a transaction that makes this revision, if it changes anything.
-    fn part(&mut self, part: &Part, revision: i64) -> PartResult {
+    /// Applies one part of a transaction. Any change gets `revision`.
+    fn apply_part(&mut self, part: &Part, revision: i64) -> PartResult {
         match part {
             Part::Get {
                 from,
@@ -252,7 +254,7 @@ impl Store {
                 .get_key_value(from)
                 .into_iter()
                 .collect::<Vec<_>>(),
-            // That is how etcd writes a range without an end.
+            // etcd encodes an unbounded range this way.
             Some(end) if &**end == "\0" => self.keys.range(from.clone()..).collect(),
             Some(end) if end <= from => Vec::new(),
             Some(end) => self.keys.range(from.clone()..end.clone()).collect(),
@@ -274,21 +276,21 @@ impl Store {
         }
     }
 
-    /// The leases of keys.
+    /// The leases that have keys attached.
     fn leases(&self) -> BTreeSet<i64> {
         let leases = self.keys.values().map(|held| held.lease);
         leases.filter(|&lease| lease != 0).collect()
     }
 }
 
-/// More ways to fill the gaps than this are not followed.
-const WAYS_MAX: usize = 4096;
+/// The maximum number of gap assignments to track.
+const ASSIGNMENTS_MAX: usize = 4096;
 
 /// One assignment of operations to the gaps so far.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct GapAssignment {
     store: Store,
-    /// The places of operations without an answer that made a revision, in their order.
+    /// The sorted indices of the indeterminate operations that created a revision.
     used: Vec<u32>,
 }
 
@@ -296,50 +298,53 @@ struct GapAssignment {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct RevisionedOp {
     revision: i64,
-    /// Whether it only saw the revision, as far as the answer tells.
-    looks: bool,
-    place: u32,
+    /// Whether the operation only observed the revision, as far as its response shows.
+    is_read: bool,
+    index: u32,
 }
 
-/// Whether there is an order.
+/// Checks linearizability by replaying the operations in revision order.
 pub(crate) fn decide(ops: &[Timed<EtcdOp>]) -> Shortcut {
     let mut known: Vec<RevisionedOp> = (0u32..)
         .zip(ops)
-        .filter_map(|(place, timed)| {
+        .filter_map(|(index, timed)| {
             let answer = timed.op.answer.as_ref()?;
             Some(RevisionedOp {
                 revision: answer.revision,
-                looks: timed.op.ask.made_revision(answer) != Some(true),
-                place,
+                is_read: timed.op.request.created_revision(answer) != Some(true),
+                index,
             })
         })
         .collect();
     known.sort_unstable();
     let made_one = |pair: &[RevisionedOp]| {
-        pair[0].revision == pair[1].revision && !pair[0].looks && !pair[1].looks
+        pair[0].revision == pair[1].revision && !pair[0].is_read && !pair[1].is_read
     };
     if let Some(pair) = known.windows(2).find(|pair| made_one(pair)) {
-        let places = pair.iter().map(|known| known.place as usize).collect();
-        return Shortcut::not_linearizable(places, |told| {
-            format!("{} and {} created the same revision", told[0], told[1])
+        let indices = pair.iter().map(|known| known.index as usize).collect();
+        return Shortcut::not_linearizable(indices, |ops_text| {
+            format!(
+                "{} and {} created the same revision",
+                ops_text[0], ops_text[1]
+            )
         });
     }
     let slots: Vec<&[RevisionedOp]> = known.chunk_by(|a, b| a.revision == b.revision).collect();
     let mut stages = Stages::new(ops, 2 * slots.len());
     for (slot, all) in (0u32..).zip(&slots) {
         for known in *all {
-            stages.put(2 * slot + u32::from(known.looks), known.place);
+            stages.add(2 * slot + u32::from(known.is_read), known.index);
         }
     }
-    if let Some(clash) = stages.clash() {
-        return known_order(clash, None);
+    if let Some(conflict) = stages.find_conflict() {
+        return report_order_conflict(conflict, None);
     }
-    let follow = Replay {
+    let replay = Replay {
         ops,
         known: &known,
         deadlines: stages.deadlines(),
     };
-    follow.all(&slots)
+    replay.replay(&slots)
 }
 
 /// Replays operations in revision order.
@@ -350,129 +355,140 @@ struct Replay<'o> {
 }
 
 impl Replay<'_> {
-    /// Holds all answers against the store, in the order of revisions.
-    fn all(&self, slots: &[&[RevisionedOp]]) -> Shortcut {
-        let mut ways = vec![GapAssignment {
+    /// Compares every response with the store, in revision order.
+    fn replay(&self, slots: &[&[RevisionedOp]]) -> Shortcut {
+        let mut assignments = vec![GapAssignment {
             store: Store::new(),
             used: Vec::new(),
         }];
         for (slot, all) in slots.iter().enumerate() {
             let first = all[0];
-            let before = first.revision - i64::from(!first.looks);
-            ways = match self.fill(ways, before, self.deadlines[2 * slot], all) {
+            let before = first.revision - i64::from(!first.is_read);
+            assignments = match self.fill_gaps(assignments, before, self.deadlines[2 * slot], all) {
                 None => return Shortcut::None,
-                Some(ways) if ways.is_empty() => {
+                Some(assignments) if assignments.is_empty() => {
                     let last = slot
                         .checked_sub(1)
-                        .map(|last| slots[last][0].place as usize);
-                    let places = std::iter::once(first.place as usize).chain(last);
-                    return Shortcut::not_linearizable(places.collect(), |told| {
+                        .map(|last| slots[last][0].index as usize);
+                    let indices = std::iter::once(first.index as usize).chain(last);
+                    return Shortcut::not_linearizable(indices.collect(), |ops_text| {
                         format!(
                             "{} reports a revision that implies more changes than were requested",
-                            told[0]
+                            ops_text[0]
                         )
                     });
                 }
-                Some(ways) => ways,
+                Some(assignments) => assignments,
             };
             for known in *all {
-                let op = &self.ops[known.place as usize].op;
-                let fitting = |way: &GapAssignment| {
-                    let (store, is) = way.store.after(&op.ask);
-                    let fits = op.answer.as_ref().is_some_and(|said| said.fits(&is));
-                    let used = way.used.clone();
+                let op = &self.ops[known.index as usize].op;
+                let fitting = |assignment: &GapAssignment| {
+                    let (store, actual) = assignment.store.apply(&op.request);
+                    let fits = op
+                        .answer
+                        .as_ref()
+                        .is_some_and(|recorded| recorded.matches(&actual));
+                    let used = assignment.used.clone();
                     fits.then_some(GapAssignment { store, used })
                 };
-                let next: Vec<GapAssignment> = ways.iter().filter_map(fitting).collect();
+                let next: Vec<GapAssignment> = assignments.iter().filter_map(fitting).collect();
                 if next.is_empty() {
-                    return self.misfit(&ways[0].store, *known);
+                    return self.report_mismatch(&assignments[0].store, *known);
                 }
-                ways = next;
+                assignments = next;
             }
         }
         Shortcut::Linearizable
     }
 
-    /// All ways to come to a revision; nothing if there are too many.
-    fn fill(
+    /// Extends the assignments in every way that reaches revision `to`; `None` if there are too
+    /// many.
+    fn fill_gaps(
         &self,
-        ways: Vec<GapAssignment>,
+        assignments: Vec<GapAssignment>,
         to: i64,
         deadline: u32,
         all: &[RevisionedOp],
     ) -> Option<Vec<GapAssignment>> {
-        let is_there = |way: &GapAssignment| way.store.revision == to;
-        if ways.iter().all(is_there) {
-            return Some(ways);
+        let is_there = |assignment: &GapAssignment| assignment.store.revision == to;
+        if assignments.iter().all(is_there) {
+            return Some(assignments);
         }
-        let unanswered: Vec<u32> = (0u32..)
+        let indeterminate: Vec<u32> = (0u32..)
             .zip(self.ops)
             .take_while(|(_, timed)| timed.call < deadline)
             .filter(|(_, timed)| timed.op.answer.is_none())
-            .map(|(place, _)| place)
+            .map(|(index, _)| index)
             .collect();
-        let (mut done, mut open) = ways
+        let (mut done, mut open) = assignments
             .into_iter()
             .partition::<Vec<GapAssignment>, _>(is_there);
         let mut seen: FxHashSet<GapAssignment> = FxHashSet::default();
-        while let Some(way) = open.pop() {
+        while let Some(assignment) = open.pop() {
             let mut add = |store: Store, by: Option<u32>| {
-                let mut used = way.used.clone();
+                let mut used = assignment.used.clone();
                 if let Some(by) = by {
                     used.insert(used.partition_point(|&other| other < by), by);
                 }
                 let next = GapAssignment { store, used };
-                if next.store.revision == way.store.revision + 1 && seen.insert(next.clone()) {
+                if next.store.revision == assignment.store.revision + 1 && seen.insert(next.clone())
+                {
                     match is_there(&next) {
                         true => done.push(next),
                         false => open.push(next),
                     }
                 }
             };
-            for &place in unanswered.iter().filter(|place| !way.used.contains(place)) {
-                let ask = &self.ops[place as usize].op.ask;
-                add(way.store.after(ask).0, Some(place));
+            for &index in indeterminate
+                .iter()
+                .filter(|index| !assignment.used.contains(index))
+            {
+                let request = &self.ops[index as usize].op.request;
+                add(assignment.store.apply(request).0, Some(index));
             }
-            for lease in way.store.leases() {
-                add(way.store.after(&Request::Revoke(lease)).0, None);
+            for lease in assignment.store.leases() {
+                add(assignment.store.apply(&Request::Revoke(lease)).0, None);
             }
-            // One that was answered may have made just this revision.
+            // An acknowledged revoke may have created this revision.
             for known in all
                 .iter()
-                .filter(|known| known.revision == way.store.revision + 1)
+                .filter(|known| known.revision == assignment.store.revision + 1)
             {
-                let ask = &self.ops[known.place as usize].op.ask;
-                if matches!(**ask, Request::Revoke(_)) {
-                    add(way.store.after(ask).0, None);
+                let request = &self.ops[known.index as usize].op.request;
+                if matches!(**request, Request::Revoke(_)) {
+                    add(assignment.store.apply(request).0, None);
                 }
             }
-            if seen.len() > WAYS_MAX {
+            if seen.len() > ASSIGNMENTS_MAX {
                 return None;
             }
         }
         Some(done)
     }
 
-    /// An answer that does not show what was there, and what had left that.
-    fn misfit(&self, store: &Store, known: RevisionedOp) -> Shortcut {
-        let op = &self.ops[known.place as usize].op;
-        let (_, is) = store.after(&op.ask);
-        let said = op.answer.as_ref().map_or(&[][..], |said| &said.parts);
+    /// Reports a response that does not match the store, with the write that produced the state.
+    fn report_mismatch(&self, store: &Store, known: RevisionedOp) -> Shortcut {
+        let op = &self.ops[known.index as usize].op;
+        let (_, actual) = store.apply(&op.request);
+        let recorded = op
+            .answer
+            .as_ref()
+            .map_or(&[][..], |recorded| &recorded.parts);
         let entries = |parts: &[PartResult]| -> Vec<Entry> {
             parts.iter().flat_map(|part| part.entries.clone()).collect()
         };
-        let (said, is) = (entries(said), entries(&is.parts));
-        let mut others = is.iter().filter(|entry| !said.contains(entry));
+        let (recorded, actual) = (entries(recorded), entries(&actual.parts));
+        let mut others = actual.iter().filter(|entry| !recorded.contains(entry));
         let revision = others
             .next()
             .map_or(known.revision, |(_, held)| held.revision);
-        let mut makers = self.known.iter().rev().filter(|other| !other.looks);
-        let maker = makers.find(|other| other.revision <= revision && other.place != known.place);
-        let places = std::iter::once(known).chain(maker.copied());
-        let places = places.map(|known| known.place as usize).collect();
-        Shortcut::not_linearizable(places, |told| match told {
+        let mut makers = self.known.iter().rev().filter(|other| !other.is_read);
+        let maker = makers.find(|other| other.revision <= revision && other.index != known.index);
+        let indices = std::iter::once(known).chain(maker.copied());
+        let indices = indices.map(|known| known.index as usize).collect();
+        Shortcut::not_linearizable(indices, |ops_text| match ops_text {
             [wrong, maker] => format!("{wrong} does not match the store's state after {maker}"),
-            _ => format!("{} does not match the store's state", told[0]),
+            _ => format!("{} does not match the store's state", ops_text[0]),
         })
     }
 }

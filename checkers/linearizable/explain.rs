@@ -7,12 +7,12 @@ use verdict::words::{self, ROWS_MAX, Story};
 use verdict::{Budget, Checked};
 
 use crate::decide::Decision;
-use crate::explained::{Explained, OfModel};
-use crate::forget::Forgetting;
+use crate::erased::{FailingPart, ModelPart};
+use crate::forget::Minimizer;
 use crate::model::{CounterexampleOp, Model, NEVER, Timed};
 use crate::parts::{self, Part};
 
-/// Explains why a part has no order.
+/// Builds the counterexample for a part that is not linearizable.
 pub(crate) fn explain<M: Model>(
     history: &History,
     model: &M,
@@ -20,99 +20,100 @@ pub(crate) fn explain<M: Model>(
     failure: &Decision,
     budget: &Budget,
 ) -> Checked {
-    let part = OfModel {
+    let part = ModelPart {
         history,
         model,
         part,
     };
-    explain_any(history, &part, failure, budget)
+    explain_erased(history, &part, failure, budget)
 }
 
-/// The same code for all models.
-fn explain_any(
+/// The non-generic body of [`explain`], compiled once for all models.
+fn explain_erased(
     history: &History,
-    part: &dyn Explained,
+    part: &dyn FailingPart,
     failure: &Decision,
     budget: &Budget,
 ) -> Checked {
     let mut denied = Vec::new();
-    let (places, why) = match failure {
+    let (indices, why) = match failure {
         Decision::NotLinearizable(core) => {
-            let words: Vec<String> = core
+            let descriptions: Vec<String> = core
                 .places
                 .iter()
-                .map(|&place| in_words(op(history, part.timed(place))))
+                .map(|&index| describe_op(history_op(history, part.timed(index))))
                 .collect();
-            (core.places.clone(), (core.why)(&words))
+            (core.places.clone(), (core.why)(&descriptions))
         }
         Decision::At(_) | Decision::Answers(_) | Decision::Shown(_) => {
             let smallest = |known: Vec<usize>| {
-                let returns = known.iter().map(|&place| part.timed(place).ret);
+                let returns = known.iter().map(|&index| part.timed(index).ret);
                 let end = returns.max().unwrap_or(NEVER);
-                Forgetting::new(&*part.before(end), end).smallest(known, budget)
+                Minimizer::new(&*part.prefix(end), end).minimize(known, budget)
             };
-            let mut places = match failure {
-                Decision::Shown(places) => places.clone(),
-                Decision::Answers(places) => smallest(places.clone()),
-                Decision::At(place) => smallest(vec![*place]),
+            let mut indices = match failure {
+                Decision::Shown(indices) => indices.clone(),
+                Decision::Answers(indices) => smallest(indices.clone()),
+                Decision::At(index) => smallest(vec![*index]),
                 _ => Vec::new(),
             };
-            add_sources(part, &mut places);
-            let told: Vec<CounterexampleOp<()>> = places
+            add_source_writes(part, &mut indices);
+            let shown: Vec<CounterexampleOp<()>> = indices
                 .iter()
-                .map(|&place| told(history, part, place))
+                .map(|&index| counterexample_op(history, part, index))
                 .collect();
-            denied.extend(told.iter().filter_map(|told| told.denied));
-            let why = part.why(&places, &told).unwrap_or_else(|| no_order(&told));
-            (places, why)
+            denied.extend(shown.iter().filter_map(|shown| shown.denied));
+            let why = part
+                .model_explanation(&indices, &shown)
+                .unwrap_or_else(|| generic_explanation(&shown));
+            (indices, why)
         }
         Decision::Linearizable | Decision::Exhausted { .. } => (Vec::new(), String::new()),
     };
-    write_down(history, part, &places, &denied, &why)
+    build_counterexample(history, part, &indices, &denied, &why)
 }
 
-fn no_order(told: &[CounterexampleOp<()>]) -> String {
-    match told {
+fn generic_explanation(shown: &[CounterexampleOp<()>]) -> String {
+    match shown {
         [] => "no order of the operations is consistent with their results".to_owned(),
         [one] => format!("{} cannot be linearized", one.words),
         [.., last] => format!(
             "{} cannot be linearized: no order of these {} operations gives their results",
             last.words,
-            told.len()
+            shown.len()
         ),
     }
 }
 
-/// Adds what left the values that these operations saw, so that nobody wonders where they come
-/// from.
-fn add_sources(part: &dyn Explained, places: &mut Vec<usize>) {
-    let sources = places.iter().filter_map(|&place| {
-        let mut sources = part.sources(place)?;
-        if sources.iter().any(|source| places.contains(source)) {
+/// Adds the writers of the values that these operations observed, to show their origin.
+fn add_source_writes(part: &dyn FailingPart, indices: &mut Vec<usize>) {
+    let sources = indices.iter().filter_map(|&index| {
+        let mut sources = part.source_writes(index)?;
+        if sources.iter().any(|source| indices.contains(source)) {
             return None;
         }
-        let ret = part.timed(place).ret;
+        let ret = part.timed(index).ret;
         sources.retain(|&source| part.timed(source).call < ret);
-        // Of several nobody knows which it was.
+        // With several candidates, the actual writer is unknown.
         match sources[..] {
             [source] => Some(source),
             _ => None,
         }
     });
     for source in sources.collect::<Vec<usize>>() {
-        if !places.contains(&source) {
-            places.insert(0, source);
+        if !indices.contains(&source) {
+            indices.insert(0, source);
         }
     }
 }
 
-/// An operation that was said to have failed, and would explain what this one returned.
-fn denied<'h>(history: &'h History, part: &dyn Explained, place: usize) -> Option<Op<'h>> {
-    if !part.sources(place)?.is_empty() {
+/// Finds an operation recorded as failed that would explain the value that this one returned.
+fn failed_writer<'h>(history: &'h History, part: &dyn FailingPart, index: usize) -> Option<Op<'h>> {
+    if !part.source_writes(index)?.is_empty() {
         return None;
     }
-    let timed = part.timed(place);
-    let read = op(history, timed);
+    let timed = part.timed(index);
+    let read = history_op(history, timed);
     let seen = read
         .output()
         .filter(|value| !value.is_null() && *value != read.input())?;
@@ -127,16 +128,20 @@ fn denied<'h>(history: &'h History, part: &dyn Explained, place: usize) -> Optio
     failed.find(wrote)
 }
 
-fn told(history: &History, part: &dyn Explained, place: usize) -> CounterexampleOp<()> {
-    let timed = part.timed(place);
-    let denied = denied(history, part, place);
-    let op = op(history, timed);
+fn counterexample_op(
+    history: &History,
+    part: &dyn FailingPart,
+    index: usize,
+) -> CounterexampleOp<()> {
+    let timed = part.timed(index);
+    let denied = failed_writer(history, part, index);
+    let op = history_op(history, timed);
     CounterexampleOp {
         denied: denied.map(|failed| failed.invoke.index()),
         op: (),
         call: timed.call,
         ret: timed.ret,
-        words: in_words(op),
+        words: describe_op(op),
         who: words::who(op.invoke),
         f: op.f().to_owned(),
         input: words::value(op.input()),
@@ -144,7 +149,7 @@ fn told(history: &History, part: &dyn Explained, place: usize) -> Counterexample
     }
 }
 
-fn op(history: &History, timed: Timed<()>) -> Op<'_> {
+fn history_op(history: &History, timed: Timed<()>) -> Op<'_> {
     history.event(timed.call as usize).op()
 }
 
@@ -154,13 +159,13 @@ fn op(history: &History, timed: Timed<()>) -> Op<'_> {
 /// the functions that occur in the summary as whitespace-separated words, so no punctuation may
 /// follow a description directly. `schism verify` compares the numbers in reports of other
 /// versions, so they must keep their order.
-fn in_words(op: Op<'_>) -> String {
+fn describe_op(op: Op<'_>) -> String {
     let mut text = format!("{}'s {}", words::who(op.invoke), op.f());
     if !op.input().is_null() {
         text += &format!(" of {}", words::value(op.input()));
     }
     let output = op.output().filter(|&output| match output.is_null() {
-        true => !is_change(op.f()),
+        true => !returns_nothing(op.f()),
         false => output != op.input(),
     });
     if let Some(output) = output {
@@ -170,7 +175,7 @@ fn in_words(op: Op<'_>) -> String {
 }
 
 /// Whether the function has no result, so that a null result is not worth showing.
-fn is_change(f: &str) -> bool {
+fn returns_nothing(f: &str) -> bool {
     matches!(
         f,
         "acquire"
@@ -185,17 +190,17 @@ fn is_change(f: &str) -> bool {
     )
 }
 
-fn write_down(
+fn build_counterexample(
     history: &History,
-    part: &dyn Explained,
-    places: &[usize],
+    part: &dyn FailingPart,
+    indices: &[usize],
     denied: &[usize],
     why: &str,
 ) -> Checked {
-    let mut story = Story::default();
+    let mut rows = Story::default();
     let mut why = why.to_owned();
-    for &asked in denied {
-        let failed = history.event(asked).op();
+    for &invocation in denied {
+        let failed = history.event(invocation).op();
         let error = failed
             .error()
             .map_or_else(String::new, |error| format!(" ({error})"));
@@ -203,36 +208,37 @@ fn write_down(
             "{} recorded this operation as failed{error}",
             words::who(failed.invoke)
         );
-        story.add(failed.completion.unwrap_or(failed.invoke), what);
+        rows.add(failed.completion.unwrap_or(failed.invoke), what);
         why += &format!(
             "; {} submitted that value in an operation recorded as failed{error}, but a \
              client may report a failure only if the operation had no effect",
             words::who(failed.invoke)
         );
     }
-    let mut in_order: Vec<usize> = places.to_vec();
+    let mut in_order: Vec<usize> = indices.to_vec();
     in_order.sort_unstable();
     in_order.dedup();
-    // The last ones first, should there be more than fit.
-    for &place in in_order.iter().rev() {
-        let timed = part.timed(place);
-        let op = op(history, timed);
+    // Add the latest operations first, in case not all fit.
+    for &index in in_order.iter().rev() {
+        let timed = part.timed(index);
+        let op = history_op(history, timed);
         match op.completion.filter(|_| timed.ret != NEVER) {
             Some(completion) => {
-                // Without times, or within the first millisecond, only the order can be told.
+                // Without timestamps, or within the first millisecond, only the event order is
+                // informative.
                 let since = match completion.time() {
                     0..1_000_000 => format!("event {}", op.invoke.recorded()),
                     _ => words::at(op.start()),
                 };
-                story.add(completion, format!("invoked at {since}"));
+                rows.add(completion, format!("invoked at {since}"));
             }
-            None => story.add(
+            None => rows.add(
                 op.invoke,
                 "indeterminate: may take effect at any later time, or never".to_owned(),
             ),
         }
     }
-    let ends = in_order.iter().map(|&place| part.timed(place));
+    let ends = in_order.iter().map(|&index| part.timed(index));
     let from = ends.clone().map(|timed| timed.call).min().unwrap_or(0);
     let to = ends
         .map(|timed| {
@@ -243,9 +249,11 @@ fn write_down(
             }
         })
         .max();
-    story.add_faults(history, from as usize..to.unwrap_or(0) as usize);
-    let result =
-        Checked::invalid(story.finish(format!("{}: {why}", parts::name(history, part.key()))));
+    rows.add_faults(history, from as usize..to.unwrap_or(0) as usize);
+    let result = Checked::invalid(rows.finish(format!(
+        "{}: {why}",
+        parts::describe_key(history, part.key())
+    )));
     if in_order.len() > ROWS_MAX {
         result.note(format!(
             "the counterexample has {} operations; the last {ROWS_MAX} are shown",

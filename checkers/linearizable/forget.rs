@@ -12,51 +12,51 @@ use rustc_hash::FxHashSet;
 use verdict::Budget;
 use verdict::shrink::ddmin;
 
-use crate::explained::Known;
+use crate::erased::Prefix;
 use crate::model::Timed;
 use crate::ranks;
 
-/// How many sets of answers are tried to make a counterexample small.
+/// The maximum number of response subsets to test during minimization.
 const TESTS_MAX: usize = 1_000;
-/// How many steps each of them may take, and all together.
+/// The step limit for one test; `STEPS_MAX_ALL` limits all tests together.
 const STEPS_MAX: u64 = 200_000;
 const STEPS_MAX_ALL: u64 = 20_000_000;
-/// How many answers before the failure are looked at first.
+/// The initial number of responses to keep before the violation.
 const WINDOW_FIRST: usize = 8;
-/// What has more operations is cut off.
-const LONG: usize = 500;
-/// How many of the last places for a cut are all tried, for the one that leaves the least to tell.
-const CUTS_NEAR: usize = 8;
-/// How many operations may come after a cut.
+/// Histories with more operations are minimized from a checkpoint.
+const LONG_HISTORY_OPS: usize = 500;
+/// How many of the latest checkpoints are all tried, to find the smallest counterexample.
+const CHECKPOINTS_NEAR: usize = 8;
+/// The maximum number of operations after a checkpoint.
 const LATER_MAX: usize = 20_000;
 
-/// What was known when an operation returned.
-pub(crate) struct Forgetting<'k> {
-    known: &'k dyn Known,
-    /// When each operation that was called by then was open.
+/// Minimizes the prefix of a history that ends with a violation.
+pub(crate) struct Minimizer<'k> {
+    known: &'k dyn Prefix,
+    /// The invocation and completion of each operation in the prefix.
     ops: Vec<Timed<()>>,
-    /// The places of those that were answered, in the order of their answers.
-    answered: Vec<usize>,
+    /// Indices of the completed operations, in completion order.
+    completed: Vec<usize>,
 }
 
-impl<'k> Forgetting<'k> {
-    pub(crate) fn new(known: &'k dyn Known, end: u32) -> Forgetting<'k> {
+impl<'k> Minimizer<'k> {
+    pub(crate) fn new(known: &'k dyn Prefix, end: u32) -> Minimizer<'k> {
         let ops = known.timed();
-        let answered = ranks::returns(&ops).into_iter();
-        let answered = answered.take_while(|&(ret, _)| ret <= end);
-        Forgetting {
+        let completed = ranks::completion_order(&ops).into_iter();
+        let completed = completed.take_while(|&(ret, _)| ret <= end);
+        Minimizer {
             known,
-            answered: answered.map(|(_, place)| place as usize).collect(),
+            completed: completed.map(|(_, index)| index as usize).collect(),
             ops,
         }
     }
 
-    /// The places of as few operations as possible whose answers have no order, which may be among
-    /// these.
-    pub(crate) fn smallest(&self, known: Vec<usize>, budget: &Budget) -> Vec<usize> {
+    /// Indices of a minimal set of operations whose responses are not linearizable. `candidates` is
+    /// the first set to try.
+    pub(crate) fn minimize(&self, candidates: Vec<usize>, budget: &Budget) -> Vec<usize> {
         let all = Budget::new(STEPS_MAX_ALL, Budget::DEFAULT_BYTES);
-        if self.ops.len() > LONG
-            && let Some(found) = self.since_a_cut(budget, &all)
+        if self.ops.len() > LONG_HISTORY_OPS
+            && let Some(found) = self.minimize_from_checkpoints(budget, &all)
         {
             return found;
         }
@@ -69,53 +69,57 @@ impl<'k> Forgetting<'k> {
             failed.then(|| kept.to_vec())
         };
         let mut length = WINDOW_FIRST;
-        let mut window = known;
+        let mut window = candidates;
         while fails(&window).is_none() {
-            let start = self.answered.len().saturating_sub(length);
-            window = self.answered[start..].to_vec();
+            let start = self.completed.len().saturating_sub(length);
+            window = self.completed[start..].to_vec();
             if start == 0 {
                 break;
             }
             length *= 2;
         }
-        self.minimise(window, fails)
+        self.minimize_window(window, fails)
     }
 
-    fn minimise(
+    fn minimize_window(
         &self,
         window: Vec<usize>,
         fails: impl FnMut(&[usize]) -> Option<Vec<usize>>,
     ) -> Vec<usize> {
-        // What only looks is forgotten first: a story is better told by what was done.
-        let looks = |&at: &usize| self.known.looks(at);
-        let (looking, doing): (Vec<usize>, Vec<usize>) = window.into_iter().partition(looks);
-        let mut smallest = ddmin([looking, doing].concat(), TESTS_MAX, fails);
+        // Forget reads first, because writes make a clearer counterexample.
+        let is_read = |&at: &usize| self.known.is_read_only(at);
+        let (reads, writes): (Vec<usize>, Vec<usize>) = window.into_iter().partition(is_read);
+        let mut smallest = ddmin([reads, writes].concat(), TESTS_MAX, fails);
         ranks::sort_by(&mut smallest, &|at| self.ops[at].ret as usize);
         smallest
     }
 
-    /// The same for a long history, of which only what came after some operation need be looked at:
-    /// one after which the state is known. What was over before it was called came before it, and
-    /// whatever was open meanwhile may come after it or not at all.
-    fn since_a_cut(&self, budget: &Budget, all: &Budget) -> Option<Vec<usize>> {
-        let last = &self.ops[*self.answered.last()?];
-        let before = self.answered.iter().rev().copied();
+    /// Minimizes a long history from a checkpoint: an operation that leaves a known state.
+    /// Operations that completed before its invocation are dropped; concurrent ones may take effect
+    /// after it or never.
+    fn minimize_from_checkpoints(&self, budget: &Budget, all: &Budget) -> Option<Vec<usize>> {
+        let last = &self.ops[*self.completed.last()?];
+        let before = self.completed.iter().rev().copied();
         let before = before.filter(|&at| self.ops[at].ret < last.call);
-        let mut cuts = before.filter(|&at| self.known.leaves_known(at));
+        let mut checkpoints = before.filter(|&at| self.known.leaves_known_state(at));
         let mut found: Option<Vec<usize>> = None;
         let (mut tried, mut skipped) = (0, 0);
-        while let Some(cut) = cuts.nth(skipped) {
-            let later = self.later(cut);
+        while let Some(checkpoint) = checkpoints.nth(skipped) {
+            let later = self.ops_after_checkpoint(checkpoint);
             if later.len() > LATER_MAX {
                 break;
             }
-            let told = self.smallest_after(cut, &later, [budget, all]);
-            let cost = |told: &Vec<usize>| (told.len(), self.known.looks(told[0]));
-            let is_better =
-                |told: &Vec<usize>| found.as_ref().is_none_or(|found| cost(told) < cost(found));
-            found = told.filter(is_better).or(found);
+            let candidate = self.minimize_from_checkpoint(checkpoint, &later, [budget, all]);
+            let cost =
+                |candidate: &Vec<usize>| (candidate.len(), self.known.is_read_only(candidate[0]));
+            let is_better = |candidate: &Vec<usize>| {
+                found
+                    .as_ref()
+                    .is_none_or(|found| cost(candidate) < cost(found))
+            };
+            found = candidate.filter(is_better).or(found);
             tried += 1;
-            if tried >= CUTS_NEAR {
+            if tried >= CHECKPOINTS_NEAR {
                 if found.is_some() {
                     break;
                 }
@@ -125,16 +129,16 @@ impl<'k> Forgetting<'k> {
         found
     }
 
-    /// The places of what may come after a cut.
-    fn later(&self, cut: usize) -> Vec<usize> {
-        let call = self.ops[cut].call;
-        let is_later = |&at: &usize| at != cut && self.ops[at].ret > call;
+    /// Indices of the operations that may take effect after a checkpoint.
+    fn ops_after_checkpoint(&self, checkpoint: usize) -> Vec<usize> {
+        let call = self.ops[checkpoint].call;
+        let is_later = |&at: &usize| at != checkpoint && self.ops[at].ret > call;
         (0..self.ops.len()).filter(is_later).collect()
     }
 
-    fn smallest_after(
+    fn minimize_from_checkpoint(
         &self,
-        cut: usize,
+        checkpoint: usize,
         later: &[usize],
         [budget, all]: [&Budget; 2],
     ) -> Option<Vec<usize>> {
@@ -143,15 +147,18 @@ impl<'k> Forgetting<'k> {
             all.spend(later.len() as u64).ok()?;
             let answers = FxHashSet::from_iter(kept.iter().copied());
             let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
-            let failed = self.known.fails_after(cut, later, &answers, &limits);
+            let failed = self
+                .known
+                .fails_from_checkpoint(checkpoint, later, &answers, &limits);
             failed.then(|| kept.to_vec())
         };
-        let end = self.ops[*self.answered.last()?].ret;
-        // Of what was open at the cut the answer does not count.
-        let counts = |&at: &usize| self.ops[at].call > self.ops[cut].ret && self.ops[at].ret <= end;
-        let answered: Vec<usize> = later.iter().copied().filter(counts).collect();
-        let mut smallest = self.minimise(fails(&answered)?, fails);
-        smallest.insert(0, cut);
+        let end = self.ops[*self.completed.last()?].ret;
+        // Ignore the responses of operations concurrent with the checkpoint.
+        let counts =
+            |&at: &usize| self.ops[at].call > self.ops[checkpoint].ret && self.ops[at].ret <= end;
+        let completed: Vec<usize> = later.iter().copied().filter(counts).collect();
+        let mut smallest = self.minimize_window(fails(&completed)?, fails);
+        smallest.insert(0, checkpoint);
         Some(smallest)
     }
 }

@@ -24,41 +24,42 @@
 use verdict::{Budget, Exhausted};
 
 use super::configs::{
-    Config, Mask, Set, Uncounted, Used, and, has, insert, is_none, minus, none, or, remove, slots,
+    Config, Mask, Set, Uncounted, Used, difference, empty_mask, has_slot, insert, intersection,
+    is_empty_mask, remove, slots, union,
 };
 use super::machine::{Effect, Machine, NEVER, START, State, Timed};
 use super::needs::{Need, Needs};
 use super::pending::{Pending, RelevantOps, Slot};
 
-/// How many configurations are carried on between two looks at the budget.
-const STEPS_AT_ONCE: u64 = 1024;
+/// How many configurations are expanded between budget checks.
+const STEPS_PER_BUDGET_CHECK: u64 = 1024;
 
-/// The same in classes of unanswered operations that were looked at.
-const LOOKS_AT_ONCE: usize = 1 << 20;
+/// How many classes of indeterminate operations are examined between budget checks.
+const CLASSES_PER_BUDGET_CHECK: usize = 1 << 20;
 
 /// The outcome of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SearchOutcome {
-    /// There is an order that explains every answer.
+    /// A linearization exists.
     Linearizable,
-    /// The completion of the operation at this place cannot be explained, given what was called
-    /// before it.
+    /// No linearization includes the completion of the operation at this index.
     At(usize),
-    /// A limit was reached after so many completions.
+    /// A limit was reached after `decided` completions.
     Exhausted { limit: Exhausted, decided: usize },
 }
 
-/// Searches for an order of operations that are sorted by their calls.
+/// Searches for a linearization of `ops`, which are sorted by invocation.
 ///
-/// Where counting the unanswered operations takes long, two searches that hardly count come first.
-/// If there is no order even with any number of each, there is none. If there is one that is found
-/// by keeping, of all that differ only in what they used, the one that used least, there is one.
+/// If counting indeterminate operations exactly is slow, two approximations run first. The
+/// uncounted search allows unlimited operations of each class, so its failures are real. The greedy
+/// search keeps one of the configurations that differ only in their counts, so its linearizations
+/// are real.
 pub(crate) fn decide(machine: &mut Machine<'_>, ops: &[Timed], budget: &Budget) -> SearchOutcome {
     let needs = Needs::of(machine, ops);
     match needs.concurrency {
-        0..=64 => by_width::<1>(machine, ops, &needs, budget),
-        65..=256 => by_width::<4>(machine, ops, &needs, budget),
-        257..=4096 => by_width::<64>(machine, ops, &needs, budget),
+        0..=64 => search_with_mask_width::<1>(machine, ops, &needs, budget),
+        65..=256 => search_with_mask_width::<4>(machine, ops, &needs, budget),
+        257..=4096 => search_with_mask_width::<64>(machine, ops, &needs, budget),
         _ => SearchOutcome::Exhausted {
             limit: Exhausted::Steps,
             decided: 0,
@@ -66,10 +67,10 @@ pub(crate) fn decide(machine: &mut Machine<'_>, ops: &[Timed], budget: &Budget) 
     }
 }
 
-/// How many steps an operation may take before the searches that hardly count are tried.
+/// The average steps per operation allowed before the approximate searches are tried.
 const STEPS_PER_OP: u64 = 16;
 
-fn by_width<const W: usize>(
+fn search_with_mask_width<const W: usize>(
     machine: &mut Machine<'_>,
     ops: &[Timed],
     needs: &Needs,
@@ -78,19 +79,19 @@ fn by_width<const W: usize>(
     let few = needs.called_max < usize::from(u16::MAX);
     match needs.classes.len() {
         0 => Search::<Uncounted, W>::new(machine, ops, needs, budget, Effort::All).run(),
-        1..=8 if few => counted::<[u16; 8], W>(machine, ops, needs, budget),
-        9..=32 if few => counted::<[u16; 32], W>(machine, ops, needs, budget),
-        _ => counted::<Box<[u32]>, W>(machine, ops, needs, budget),
+        1..=8 if few => search_with_counts::<[u16; 8], W>(machine, ops, needs, budget),
+        9..=32 if few => search_with_counts::<[u16; 32], W>(machine, ops, needs, budget),
+        _ => search_with_counts::<Box<[u32]>, W>(machine, ops, needs, budget),
     }
 }
 
-fn counted<U: Used, const W: usize>(
+fn search_with_counts<U: Used, const W: usize>(
     machine: &mut Machine<'_>,
     ops: &[Timed],
     needs: &Needs,
     budget: &Budget,
 ) -> SearchOutcome {
-    let steps = STEPS_PER_OP * (ops.len() as u64 + STEPS_AT_ONCE);
+    let steps = STEPS_PER_OP * (ops.len() as u64 + STEPS_PER_BUDGET_CHECK);
     let exactly = Effort::Steps(steps);
     let found = Search::<U, W>::new(machine, ops, needs, budget, exactly).run();
     if !matches!(
@@ -106,23 +107,23 @@ fn counted<U: Used, const W: usize>(
     if found != SearchOutcome::Linearizable {
         return found;
     }
-    let found = Search::<U, W>::new(machine, ops, needs, budget, Effort::Thrifty).run();
+    let found = Search::<U, W>::new(machine, ops, needs, budget, Effort::Greedy).run();
     if found == SearchOutcome::Linearizable {
         return found;
     }
     Search::<U, W>::new(machine, ops, needs, budget, Effort::All).run()
 }
 
-/// How thoroughly is searched.
+/// How exhaustive a search is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Effort {
-    /// Until it is decided.
+    /// Exact, until the history is decided.
     All,
-    /// For so many steps.
+    /// Exact, for at most this many steps.
     Steps(u64),
-    /// For one order only among those that differ in the unanswered operations that they use: if
-    /// none is found there may be one.
-    Thrifty,
+    /// Keeps only one of the configurations that differ in the indeterminate operations used. It
+    /// may miss a linearization.
+    Greedy,
 }
 
 struct Search<'a, 'o, U, const W: usize> {
@@ -131,25 +132,25 @@ struct Search<'a, 'o, U, const W: usize> {
     budget: &'a Budget,
     needs: &'a Needs,
     effort: Effort,
-    /// How many classes are of use no more.
-    useless: usize,
-    /// For each class of unanswered operations, how many were called.
+    /// How many classes have expired, because no later completion needs them.
+    expired: usize,
+    /// For each class, the number of indeterminate operations invoked so far.
     called: Vec<u32>,
     slots: Vec<Slot>,
-    /// For each slot, those of its class that must complete before it.
+    /// For each slot, the slots of the same class that complete earlier.
     sooner: Vec<Mask<W>>,
     slot_of: Vec<u16>,
     free: Vec<usize>,
     pending: Pending<W>,
-    matter: RelevantOps<W>,
+    relevant: RelevantOps<W>,
     frontier: Vec<Config<U, W>>,
     reached: Set<U, W>,
     seen: Set<U, W>,
     open: Vec<Config<U, W>>,
-    /// Whether an unanswered operation of which nothing is known was called.
+    /// Whether an indeterminate operation with an unknown precondition was invoked.
     vague_called: bool,
     steps: u64,
-    looks: usize,
+    classes_examined: usize,
 }
 
 impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
@@ -160,8 +161,8 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         budget: &'a Budget,
         effort: Effort,
     ) -> Self {
-        let thrifty = effort == Effort::Thrifty;
-        let used = U::none(needs.classes.len());
+        let greedy = effort == Effort::Greedy;
+        let used = U::zero(needs.classes.len());
         Search {
             machine,
             ops,
@@ -169,53 +170,53 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             called: vec![0; needs.classes.len()],
             needs,
             effort,
-            useless: 0,
+            expired: 0,
             slots: Vec::new(),
             sooner: Vec::new(),
             slot_of: vec![0; ops.len()],
             free: Vec::new(),
             pending: Pending::new(),
-            matter: RelevantOps::nothing(),
+            relevant: RelevantOps::empty(),
             frontier: vec![Config {
                 state: START,
-                taken: none(),
-                settled: none(),
+                taken: empty_mask(),
+                settled: empty_mask(),
                 used,
             }],
-            reached: Set::new(thrifty),
-            seen: Set::new(thrifty),
+            reached: Set::new(greedy),
+            seen: Set::new(greedy),
             open: Vec::new(),
             vague_called: false,
             steps: 0,
-            looks: 0,
+            classes_examined: 0,
         }
     }
 
     fn run(mut self) -> SearchOutcome {
         let mut next = 0;
-        for (decided, &(ret, place)) in self.needs.returns.iter().enumerate() {
+        for (decided, &(ret, index)) in self.needs.returns.iter().enumerate() {
             while next < self.ops.len() && self.ops[next].call < ret {
-                self.call(next);
+                self.on_invocation(next);
                 next += 1;
             }
-            if let Err(limit) = self.complete(place as usize) {
+            if let Err(limit) = self.on_completion(index as usize) {
                 return SearchOutcome::Exhausted { limit, decided };
             }
             if self.frontier.is_empty() {
-                return SearchOutcome::At(place as usize);
+                return SearchOutcome::At(index as usize);
             }
         }
         SearchOutcome::Linearizable
     }
 
-    fn call(&mut self, place: usize) {
-        let op = self.ops[place];
+    fn on_invocation(&mut self, index: usize) {
+        let op = self.ops[index];
         if op.ret == NEVER {
             if let Some(class) = self.needs.class_of(op.class)
                 && self.needs.classes[class].until > op.call
             {
                 self.called[class] += 1;
-                self.vague_called |= self.needs.classes[class].effect.is_vague();
+                self.vague_called |= self.needs.classes[class].effect.has_unknown_precondition();
             }
             return;
         }
@@ -227,11 +228,11 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         };
         let at = self.free.pop().unwrap_or_else(|| {
             self.slots.push(slot);
-            self.sooner.push(none());
+            self.sooner.push(empty_mask());
             self.slots.len() - 1
         });
         self.slots[at] = slot;
-        self.sooner[at] = none();
+        self.sooner[at] = empty_mask();
         for other in slots(self.pending.active) {
             let Slot { class, ret, .. } = self.slots[other];
             if class == slot.class && ret < slot.ret {
@@ -240,8 +241,8 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 insert(&mut self.sooner[other], at);
             }
         }
-        self.slot_of[place] = u16::try_from(at).expect("at most 4096 are pending");
-        self.pending.call(at, effect);
+        self.slot_of[index] = u16::try_from(at).expect("at most 4096 are pending");
+        self.pending.on_invocation(at, effect);
         for config in &mut self.frontier {
             let settled = match effect {
                 Effect::Observes(state) | Effect::Overwrites(state) => config.state == state,
@@ -254,24 +255,25 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         }
     }
 
-    /// Carries every configuration on until the operation at this place has taken effect.
-    fn complete(&mut self, place: usize) -> Result<(), Exhausted> {
-        let at = usize::from(self.slot_of[place]);
+    /// Extends every configuration until the operation at `index` has taken effect.
+    fn on_completion(&mut self, index: usize) -> Result<(), Exhausted> {
+        let at = usize::from(self.slot_of[index]);
         let Slot { effect, ret, .. } = self.slots[at];
-        let forgotten = self.forget_useless(ret);
-        // What a write leaves may be of use later even where it is settled.
-        let of_use = match effect {
-            Effect::Overwrites(state) => self.needs.until(state) > ret,
+        let forgotten = self.drop_expired_classes(ret);
+        // A settled write may still have to supply its value to a later operation.
+        let value_needed = match effect {
+            Effect::Overwrites(state) => self.needs.last_needed(state) > ret,
             _ => false,
         };
-        let done =
-            |config: &Config<U, W>| has(&config.settled, at) && (!of_use || has(&config.taken, at));
+        let done = |config: &Config<U, W>| {
+            has_slot(&config.settled, at) && (!value_needed || has_slot(&config.taken, at))
+        };
         if !forgotten && self.frontier.iter().all(done) {
             for config in &mut self.frontier {
                 remove(&mut config.settled, at);
                 remove(&mut config.taken, at);
             }
-            self.retire(at, effect);
+            self.free_slot(at, effect);
             return Ok(());
         }
         let Search {
@@ -281,43 +283,45 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             needs,
             ..
         } = self;
-        self.matter.to(at, machine, pending, slots, &needs.classes);
+        self.relevant
+            .recompute(at, machine, pending, slots, &needs.classes);
         let mut frontier = std::mem::take(&mut self.frontier);
         for config in frontier.drain(..) {
-            self.take(config, at, of_use);
+            self.record(config, at, value_needed);
         }
         self.frontier = frontier;
         while let Some(config) = self.open.pop() {
             self.steps += 1;
-            self.looks += self.called.len();
-            let is_step = self.steps.is_multiple_of(STEPS_AT_ONCE);
-            if is_step || self.looks >= LOOKS_AT_ONCE {
-                self.looks = 0;
-                self.budget.spend(if is_step { STEPS_AT_ONCE } else { 0 })?;
+            self.classes_examined += self.called.len();
+            let is_step = self.steps.is_multiple_of(STEPS_PER_BUDGET_CHECK);
+            if is_step || self.classes_examined >= CLASSES_PER_BUDGET_CHECK {
+                self.classes_examined = 0;
+                self.budget
+                    .spend(if is_step { STEPS_PER_BUDGET_CHECK } else { 0 })?;
                 if matches!(self.effort, Effort::Steps(most) if self.steps > most) {
                     return Err(Exhausted::Steps);
                 }
                 let bytes = self.reached.bytes() + self.seen.bytes() + self.machine.bytes();
                 self.budget.hold(bytes)?;
             }
-            self.carry_on(&config, at, of_use);
+            self.expand(&config, at, value_needed);
         }
         self.reached.drain_into(&mut self.frontier);
         self.seen.clear();
-        self.retire(at, effect);
+        self.free_slot(at, effect);
         Ok(())
     }
 
-    /// Keeps a configuration: as reached, if the operation that completes has taken effect in it,
-    /// or to be carried on.
-    fn take(&mut self, config: Config<U, W>, at: usize, of_use: bool) {
-        let settled = has(&config.settled, at);
+    /// Records a configuration as reached if the completing operation is settled in it, and queues
+    /// it if it needs further expansion.
+    fn record(&mut self, config: Config<U, W>, at: usize, value_needed: bool) {
+        let settled = has_slot(&config.settled, at);
         if settled {
             let mut reached = config.clone();
             remove(&mut reached.settled, at);
             remove(&mut reached.taken, at);
             self.reached.add(reached);
-            if !of_use || has(&config.taken, at) {
+            if !value_needed || has_slot(&config.taken, at) {
                 return;
             }
         }
@@ -326,39 +330,40 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
         }
     }
 
-    fn retire(&mut self, at: usize, effect: Effect) {
-        self.pending.complete(at, effect);
+    fn free_slot(&mut self, at: usize, effect: Effect) {
+        self.pending.on_completion(at, effect);
         for other in slots(self.pending.active) {
             remove(&mut self.sooner[other], at);
         }
         self.free.push(at);
     }
 
-    /// Forgets the classes that no completion from this one on needs; says whether there were any.
-    fn forget_useless(&mut self, ret: u32) -> bool {
+    /// Drops the classes that no completion from `ret` on needs. Returns whether there were any.
+    fn drop_expired_classes(&mut self, ret: u32) -> bool {
         let mut any = false;
-        while let Some(class) = self.needs.useless(self.useless, ret) {
-            self.useless += 1;
+        while let Some(class) = self.needs.next_expired_class(self.expired, ret) {
+            self.expired += 1;
             if self.called[class] > 0 {
                 any = true;
                 self.called[class] = 0;
                 for config in &mut self.frontier {
-                    config.used.forget(class);
+                    config.used.reset(class);
                 }
             }
         }
         any
     }
 
-    /// All configurations that one more operation leads to, for the sake of the one that completes.
-    fn carry_on(&mut self, config: &Config<U, W>, at: usize, of_use: bool) {
-        let untaken = and(
-            minus(self.pending.active, &config.taken),
-            &self.matter.slots,
+    /// Generates the successors of a configuration that are relevant to the completing operation.
+    fn expand(&mut self, config: &Config<U, W>, at: usize, value_needed: bool) {
+        let untaken = intersection(
+            difference(self.pending.active, &config.taken),
+            &self.relevant.slots,
         );
-        let vague = self.vague_called || !is_none(&minus(self.pending.vague, &config.settled));
+        let vague =
+            self.vague_called || !is_empty_mask(&difference(self.pending.vague, &config.settled));
         for slot in slots(untaken) {
-            if slot != at && !is_none(&and(untaken, &self.sooner[slot])) {
+            if slot != at && !is_empty_mask(&intersection(untaken, &self.sooner[slot])) {
                 continue;
             }
             let Slot { effect, class, .. } = self.slots[slot];
@@ -380,11 +385,11 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             next.state = state;
             insert(&mut next.taken, slot);
             insert(&mut next.settled, slot);
-            self.arrive(next, effect, at, of_use);
+            self.settle_and_record(next, effect, at, value_needed);
         }
-        let unsettled = !is_none(&minus(self.pending.overwriting, &config.settled));
+        let unsettled = !is_empty_mask(&difference(self.pending.overwriting, &config.settled));
         for class in 0..self.called.len() {
-            if !self.matter.classes[class] || config.used.count(class) >= self.called[class] {
+            if !self.relevant.classes[class] || config.used.count(class) >= self.called[class] {
                 continue;
             }
             let Need {
@@ -399,7 +404,7 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                     None => continue,
                 },
             };
-            let useful = vague || effect.leads_to().is_none() || self.is_needed(config, state);
+            let useful = vague || effect.written_state().is_none() || self.is_needed(config, state);
             let settles = matches!(effect, Effect::Overwrites(_)) && unsettled;
             if !useful || (state == config.state && !settles) {
                 continue;
@@ -407,19 +412,25 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
             let mut next = config.clone();
             next.state = state;
             next.used.add(class);
-            self.arrive(next, effect, at, of_use);
+            self.settle_and_record(next, effect, at, value_needed);
         }
     }
 
-    /// Takes a configuration in which an operation of this effect has just taken effect.
-    fn arrive(&mut self, mut next: Config<U, W>, effect: Effect, at: usize, of_use: bool) {
+    /// Settles the pending operations that `effect` satisfies, and records the configuration.
+    fn settle_and_record(
+        &mut self,
+        mut next: Config<U, W>,
+        effect: Effect,
+        at: usize,
+        value_needed: bool,
+    ) {
         if matches!(effect, Effect::Overwrites(_)) {
-            next.settled = or(next.settled, &self.pending.overwriting);
+            next.settled = union(next.settled, &self.pending.overwriting);
         }
         if let Some(harmless) = self.pending.harmless.get(&next.state) {
-            next.settled = or(next.settled, harmless);
+            next.settled = union(next.settled, harmless);
         }
-        for slot in slots(minus(self.pending.passive, &next.settled)) {
+        for slot in slots(difference(self.pending.passive, &next.settled)) {
             if self
                 .machine
                 .step(next.state, self.slots[slot].class)
@@ -428,12 +439,12 @@ impl<'a, 'o, U: Used, const W: usize> Search<'a, 'o, U, W> {
                 insert(&mut next.settled, slot);
             }
         }
-        self.take(next, at, of_use);
+        self.record(next, at, value_needed);
     }
 
-    /// Whether some operation that has not taken effect waits for this state.
+    /// Whether an operation that has not yet taken effect requires this state.
     fn is_needed(&self, config: &Config<U, W>, state: State) -> bool {
-        let waits = |needing: &Mask<W>| !is_none(&minus(*needing, &config.settled));
+        let waits = |needing: &Mask<W>| !is_empty_mask(&difference(*needing, &config.settled));
         self.pending.needing.get(&state).is_some_and(waits)
             || self.needs.moves_from(state, &self.called)
     }
@@ -468,12 +479,12 @@ mod tests {
         }
     }
 
-    fn ops() -> impl Strategy<Value = Vec<Timed>> {
+    fn random_ops() -> impl Strategy<Value = Vec<Timed>> {
         let op = (0u32..14, 0u32..24, 1u32..12, 0u32..3);
         prop::collection::vec(op, 1..24).prop_map(|raw| {
             let mut ends: Vec<(u32, bool, usize)> = Vec::new();
-            for (place, &(_, from, length, _)) in raw.iter().enumerate() {
-                ends.extend([(from, false, place), (from + length, true, place)]);
+            for (index, &(_, from, length, _)) in raw.iter().enumerate() {
+                ends.extend([(from, false, index), (from + length, true, index)]);
             }
             ends.sort_unstable();
             let mut ops: Vec<Timed> = raw
@@ -484,11 +495,11 @@ mod tests {
                     ret: 0,
                 })
                 .collect();
-            for (rank, &(_, returns, place)) in (0..).zip(&ends) {
+            for (rank, &(_, returns, index)) in (0..).zip(&ends) {
                 if returns {
-                    ops[place].ret = rank;
+                    ops[index].ret = rank;
                 } else {
-                    ops[place].call = rank;
+                    ops[index].call = rank;
                 }
             }
             for (op, &(class, .., luck)) in ops.iter_mut().zip(&raw) {
@@ -504,9 +515,10 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(10_000))]
 
-        /// Not counting finds at least every order, being thrifty none that is not there.
+        /// The uncounted search has no false violations, and the greedy one no false
+        /// linearizations.
         #[test]
-        fn what_hardly_counts_errs_on_one_side(ops in ops()) {
+        fn approximate_searches_err_in_only_one_direction(ops in random_ops()) {
             let mut register = Register;
             let machine = &mut Machine::new(&mut register, (0..14).map(effect).collect());
             let (needs, budget) = (Needs::of(machine, &ops), Budget::unlimited());
@@ -516,9 +528,9 @@ mod tests {
             let uncounted = Search::<Uncounted, 1>::new(machine, &ops, &needs, &budget, all);
             let uncounted = uncounted.run();
             prop_assert!(exact != SearchOutcome::Linearizable || uncounted == SearchOutcome::Linearizable);
-            let thrifty = Effort::Thrifty;
-            let thrifty = Search::<[u16; 32], 4>::new(machine, &ops, &needs, &budget, thrifty);
-            prop_assert!(thrifty.run() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
+            let greedy = Effort::Greedy;
+            let greedy = Search::<[u16; 32], 4>::new(machine, &ops, &needs, &budget, greedy);
+            prop_assert!(greedy.run() != SearchOutcome::Linearizable || exact == SearchOutcome::Linearizable);
         }
     }
 }

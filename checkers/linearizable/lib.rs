@@ -21,7 +21,7 @@
 //! let found = linearizable::check::<Register>(&read.history, &Budget::unlimited());
 //! assert_eq!(found.verdict, Verdict::Invalid);
 //! assert_eq!(
-//!     found.counterexample.expect("what shows it").summary,
+//!     found.counterexample.expect("a counterexample").summary,
 //!     "the object: read by process 1 began after write 1 was acknowledged to process 0, and returned null",
 //! );
 //! # Ok::<(), history::Error>(())
@@ -37,11 +37,12 @@ mod check;
 mod configs;
 mod cores;
 mod decide;
+mod erased;
 mod etcd;
 mod explain;
-mod explained;
 mod forget;
 mod frontier;
+mod gaps;
 mod machine;
 mod model;
 pub mod models;
@@ -58,7 +59,6 @@ mod stale;
 mod strings;
 mod threads;
 mod tokens;
-mod unseen;
 mod versioned;
 mod violations;
 mod zones;

@@ -2,49 +2,49 @@
 
 use rustc_hash::FxHashMap;
 
-/// A state of an object; 0 is the one at the beginning.
+/// An interned state of an object; 0 is the initial state.
 pub(crate) type State = u32;
 
-/// The state at the beginning.
+/// The initial state.
 pub(crate) const START: State = 0;
 
-/// A class of operations of equal effect: same function, argument and answer.
+/// A class of operations with equal effect: the same function, argument and response.
 pub(crate) type Class = u32;
 
-/// The return of an operation that was never answered: it may take effect at any later time, or
-/// not at all.
+/// The completion index of an indeterminate operation, which may take effect at any later time, or
+/// never.
 pub const NEVER: u32 = u32::MAX;
 
-/// What operations of a class do, as far as it helps a search.
+/// A summary of an operation's effect, used to prune the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect<S = u32> {
-    /// It changes nothing and is possible in this state only: a read.
+    /// Changes nothing and requires this state: a read.
     Observes(S),
-    /// It changes nothing and is possible in several states.
+    /// Changes nothing and is possible in several states.
     Passive,
-    /// It leads from every state to this one: a write.
+    /// Replaces any state with this one: a write.
     Overwrites(S),
-    /// It is possible in the first state only, and leads to the second: a compare-and-set.
+    /// Requires the first state and produces the second: a compare-and-set.
     Moves(S, S),
-    /// Nothing is known of it.
+    /// The effect is unknown.
     Any,
 }
 
 impl<S> Effect<S> {
-    /// Whether it changes nothing.
+    /// Whether the operation leaves the state unchanged.
     pub(crate) fn is_passive(&self) -> bool {
         matches!(self, Effect::Observes(_) | Effect::Passive)
     }
 
-    /// The one state in which it is possible, if there is only one.
-    pub(crate) fn needs(self) -> Option<S> {
+    /// The state that the operation requires, if it is possible in only one.
+    pub(crate) fn required_state(self) -> Option<S> {
         match self {
             Effect::Observes(state) | Effect::Moves(state, _) => Some(state),
             Effect::Passive | Effect::Overwrites(_) | Effect::Any => None,
         }
     }
 
-    /// The state after it, if that is known without looking at the one before.
+    /// The resulting state, if it is independent of the previous state.
     pub(crate) fn state_after(self) -> Option<S> {
         match self {
             Effect::Observes(state) | Effect::Overwrites(state) | Effect::Moves(_, state) => {
@@ -54,7 +54,7 @@ impl<S> Effect<S> {
         }
     }
 
-    /// The same with other names for the states.
+    /// Maps the states in the effect.
     pub(crate) fn map<T>(self, mut name: impl FnMut(S) -> T) -> Effect<T> {
         match self {
             Effect::Observes(state) => Effect::Observes(name(state)),
@@ -67,41 +67,41 @@ impl<S> Effect<S> {
 }
 
 impl Effect {
-    /// The one state to which it leads, if it is known without looking.
-    pub(crate) fn leads_to(self) -> Option<State> {
+    /// The state that a write or compare-and-set produces.
+    pub(crate) fn written_state(self) -> Option<State> {
         match self {
             Effect::Overwrites(state) | Effect::Moves(_, state) => Some(state),
             Effect::Observes(_) | Effect::Passive | Effect::Any => None,
         }
     }
 
-    /// Whether it may be possible in many states, so that it is not known which it waits for.
-    pub(crate) fn is_vague(self) -> bool {
+    /// Whether the operation may depend on the state without requiring a specific one.
+    pub(crate) fn has_unknown_precondition(self) -> bool {
         matches!(self, Effect::Passive | Effect::Any)
     }
 }
 
-/// A sequential object whose states and operations have numbers.
+/// A sequential object with interned states and operations.
 pub(crate) trait Object {
-    /// The state after an operation; nothing if it cannot happen in this one.
+    /// The state after an operation; `None` if the operation is impossible in `state`.
     fn step(&mut self, state: State, class: Class) -> Option<State>;
 
-    /// Whether operations of two classes can be done in either order in every state.
+    /// Whether operations of two classes commute in every state.
     fn commutes(&self, _a: Class, _b: Class) -> bool {
         false
     }
 
-    /// Bytes that it holds to know its states.
+    /// The memory used by the interned states, in bytes.
     fn bytes(&self) -> u64 {
         0
     }
 }
 
-/// An object of which each step is taken once and remembered. A search sees no more of it, and so
-/// is the same code for all.
+/// An object with memoized transitions. It hides the model's types, so the search is compiled once
+/// for all models.
 pub(crate) struct Machine<'o> {
     object: &'o mut dyn Object,
-    /// What operations do, by their classes.
+    /// The effect of each class.
     effects: Vec<Effect>,
     steps: FxHashMap<(State, Class), Option<State>>,
 }
@@ -115,13 +115,12 @@ impl<'o> Machine<'o> {
         }
     }
 
-    /// What operations of a class do.
     #[inline]
     pub(crate) fn effect(&self, class: Class) -> Effect {
         self.effects[class as usize]
     }
 
-    /// The state after an operation; nothing if it cannot happen in this one.
+    /// The state after an operation; `None` if the operation is impossible in `state`.
     #[inline]
     pub(crate) fn step(&mut self, state: State, class: Class) -> Option<State> {
         let object = &mut *self.object;
@@ -129,23 +128,23 @@ impl<'o> Machine<'o> {
         *step.or_insert_with(|| object.step(state, class))
     }
 
-    /// Whether operations of two classes can be done in either order in every state.
+    /// Whether operations of two classes commute in every state.
     pub(crate) fn commutes(&self, a: Class, b: Class) -> bool {
         self.object.commutes(a, b)
     }
 
-    /// Bytes that it holds to know its states and steps.
+    /// The memory used by the interned states and memoized transitions, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let step = size_of::<((State, Class), Option<State>)>() + 1;
         self.object.bytes() + (self.steps.capacity() * step) as u64
     }
 }
 
-/// An operation, and when it was open, as indices of events.
+/// An operation's class, with the event indices of its invocation and completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Timed {
     pub(crate) class: Class,
     pub(crate) call: u32,
-    /// [`NEVER`] if it was not answered.
+    /// [`NEVER`] for an indeterminate operation.
     pub(crate) ret: u32,
 }

@@ -9,127 +9,126 @@ use verdict::numbers::Numbers;
 
 pub use crate::machine::{Effect, NEVER};
 
-/// A sequential machine, and how it reads a history.
+/// A sequential state machine, and a parser for its operations.
 pub trait Model: Sized + Sync {
     /// The name by which users choose it: `fifo-queue`.
     const NAME: &'static str;
-    /// Other names under which it is known.
+    /// Alternative names of the model.
     const ALIASES: &'static [&'static str] = &[];
-    /// What it promises, what its operations and their values look like, and what an unanswered
-    /// one may have done; for the docs.
+    /// For the docs: the model's semantics, the format of its operations, and the possible effects
+    /// of indeterminate ones.
     const ABOUT: &'static str;
-    /// How it is decided without search and when, and where that comes from; for the docs.
+    /// For the docs: the model's fast path, when it applies, and its source.
     const METHOD: &'static str;
-    /// The header parameters that its verdict depends on, besides `fails`, `ties` and
-    /// `clock_error_ms`, which all have.
+    /// The header parameters that the verdict depends on, besides `fails`, `ties` and
+    /// `clock_error_ms`, which all models share.
     const PARAMS: &'static [Param] = &[];
 
-    /// What there is between two operations.
+    /// The state of the object between operations.
     type State: Clone + Eq + Hash;
-    /// What an operation does and says.
+    /// A parsed operation, including its result.
     type Op: Clone + Eq + Hash + Send + Sync;
 
-    /// The model with the parameters of a header.
+    /// Creates the model from the parameters in a header.
     ///
     /// # Errors
-    /// What is wrong with a parameter.
+    /// A description of an invalid parameter.
     fn of_header(header: &Header) -> Result<Self, String>;
 
-    /// The same for a history of which it must know more than the header when operations are no
-    /// longer at hand.
+    /// Adapts the model to a history before parsing, for models that need more than the header.
     fn knowing(self, _history: &History) -> Self {
         self
     }
 
-    /// What an operation of a history does; nothing if it need not be looked at, because it did
-    /// not happen, or because it changed nothing and was not answered.
+    /// Parses an operation. Returns `None` if it is irrelevant: it failed, or it is an
+    /// indeterminate read.
     ///
     /// # Errors
-    /// What is wrong with it: its function is not one of the model, or its value has another shape.
+    /// If the model does not have the operation's function, or its value is malformed.
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<Self::Op>, String>;
 
-    /// Whether an operation that failed did not happen even where failures are declared uncertain.
-    fn is_certain(&self, _asked: &RecordedOp<'_>) -> bool {
+    /// Whether a failed operation definitely had no effect, even if failures are declared
+    /// uncertain.
+    fn is_certain(&self, _recorded: &RecordedOp<'_>) -> bool {
         false
     }
 
-    /// The state at the beginning.
+    /// The initial state.
     fn initial(&self) -> Self::State;
 
-    /// The state after an operation; nothing if it cannot happen in this one.
+    /// The state after an operation; `None` if the operation is impossible in `state`.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// What a state holds besides its own size: it counts where memory is limited.
+    /// The heap size of a state, which counts toward the memory limit.
     fn heap_bytes(_state: &Self::State) -> usize {
         0
     }
 
-    /// What an operation does, as far as that is known without looking at a state: the more is
-    /// known, the less has to be searched. It must agree with [`Model::step`].
+    /// A state-independent summary of an operation's effect. More precise effects prune more of the
+    /// search. It must agree with [`Model::step`].
     fn effect(&self, _op: &Self::Op) -> Effect<Self::State> {
         Effect::Any
     }
 
-    /// Whether two operations can be done in either order in every state: both orders are possible
-    /// or none is, and they lead to the same state. What a search knows of this it need not try.
+    /// Whether two operations commute in every state: either both orders are possible and lead to
+    /// the same state, or neither is. The search then tries only one order.
     fn commutes(&self, _a: &Self::Op, _b: &Self::Op) -> bool {
         false
     }
 
-    /// Which part of the object it works on, if that is independent of all others. The operations
-    /// of one key are one part or all have one.
+    /// The independent part of the object that an operation affects, if any. A key is split into
+    /// parts only if all its operations have one.
     fn part(&self, _op: &Self::Op) -> Option<u32> {
         None
     }
 
-    /// Whether there is an order, where that can be known without search. Operations come in the
-    /// order of their calls.
+    /// Decides linearizability without search, where possible. `ops` are in invocation order.
     fn shortcut(&self, _ops: &[Timed<Self::Op>]) -> Shortcut {
         Shortcut::None
     }
 
-    /// Of what has no order, the operations that show it best, and how grave that is: few that have
-    /// none by themselves. Nothing, if one is as good as another. `weigh` says how grave it is that
-    /// what was wrong since the first of two events was still so at the second.
+    /// The severity of the worst violation, and the indices of a few operations that show it in
+    /// isolation. `None` if the model does not rank violations. `severity` rates an anomaly that
+    /// lasted from the first event index to the second.
     fn gravest(
         &self,
         _ops: &[Timed<Self::Op>],
-        _weigh: &dyn Fn(u32, u32) -> Gravity,
+        _severity: &dyn Fn(u32, u32) -> Gravity,
     ) -> Option<(Gravity, Vec<usize>)> {
         None
     }
 
-    /// Why these operations have no order, in one sentence, if they are as usual. They come in the
-    /// order of their returns, but what the values come from first; besides them there are all
-    /// operations, in the order of their calls.
+    /// Explains a counterexample in one sentence, if the model recognizes its pattern. `shown` has
+    /// the writers of observed values first, and then the others in completion order. `all` has
+    /// every operation of the part, in invocation order.
     fn why(
         &self,
-        _told: &[CounterexampleOp<Self::Op>],
+        _shown: &[CounterexampleOp<Self::Op>],
         _all: &[Timed<Self::Op>],
     ) -> Option<String> {
         None
     }
 }
 
-/// An operation and when it was open, as indices of events.
+/// An operation with the event indices of its invocation and completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timed<O> {
-    /// What it does and says.
+    /// The parsed operation.
     pub op: O,
-    /// When it was called.
+    /// The event index of the invocation.
     pub call: u32,
-    /// When it returned; [`NEVER`] if it was not answered: then it may take effect at any later
-    /// time, or not at all.
+    /// The event index of the completion; [`NEVER`] for an indeterminate operation, which may take
+    /// effect at any later time, or never.
     pub ret: u32,
 }
 
 impl<O> Timed<O> {
-    /// Only when it was open.
-    pub(crate) fn bare(&self) -> Timed<()> {
+    /// The invocation and completion, without the operation.
+    pub(crate) fn interval(&self) -> Timed<()> {
         Timed {
             op: (),
             call: self.call,
@@ -138,28 +137,29 @@ impl<O> Timed<O> {
     }
 }
 
-/// What could be said without search.
+/// The result of a model's fast path.
 #[derive(Debug, Clone)]
 pub enum Shortcut {
-    /// Nothing.
+    /// The fast path is inconclusive; a search must decide.
     None,
-    /// There is an order.
+    /// A linearization exists.
     Linearizable,
-    /// There is none.
+    /// No linearization exists.
     NotLinearizable(Core),
-    /// The operation at this place cannot be explained, given what was called before it returned.
+    /// No linearization includes the completion of the operation at this index, given the
+    /// operations invoked before that completion.
     At(usize),
-    /// The answers of the operations at these places cannot be explained together, whatever became
-    /// of all others that were called before the last of them returned.
+    /// The responses of the operations at these indices are inconsistent, whatever the outcomes of
+    /// the others invoked before the last of them completed.
     Answers(Vec<usize>),
 }
 
-/// Operations that have no order by themselves, by their places, and why.
+/// Operations that are not linearizable even in isolation, with an explanation.
 #[derive(Debug, Clone)]
 pub struct Core {
-    /// Places of the operations.
+    /// Indices of the operations.
     pub places: Vec<usize>,
-    /// The reason, given the words for these operations in the same order.
+    /// Builds the explanation from descriptions of these operations, in the same order.
     pub why: ExplainFn,
 }
 
@@ -167,20 +167,23 @@ pub struct Core {
 pub type ExplainFn = fn(&[String]) -> String;
 
 impl Shortcut {
-    /// These operations have no order by themselves, and why.
-    pub fn not_linearizable(places: Vec<usize>, why: ExplainFn) -> Shortcut {
-        Shortcut::NotLinearizable(Core { places, why })
+    /// A violation shown by the operations at `indices`, with its explanation.
+    pub fn not_linearizable(indices: Vec<usize>, why: ExplainFn) -> Shortcut {
+        Shortcut::NotLinearizable(Core {
+            places: indices,
+            why,
+        })
     }
 }
 
 /// An operation of a counterexample.
 #[derive(Debug, Clone)]
 pub struct CounterexampleOp<O> {
-    /// What it does and says.
+    /// The parsed operation.
     pub op: O,
-    /// When it was called, as an index of events.
+    /// The event index of the invocation.
     pub call: u32,
-    /// When it returned.
+    /// The event index of the completion, or [`NEVER`].
     pub ret: u32,
     /// The same in words: `A's dequeue (returned 4)`.
     pub words: String,
@@ -188,18 +191,17 @@ pub struct CounterexampleOp<O> {
     pub who: String,
     /// The function.
     pub f: String,
-    /// The argument in words.
+    /// The formatted argument.
     pub input: String,
-    /// The result in words.
+    /// The formatted result.
     pub output: String,
-    /// The event that asked for an operation that would explain the result, and was said to have
-    /// failed.
+    /// The event index of the invocation of a failed operation that would explain the result.
     pub denied: Option<usize>,
 }
 
 impl CounterexampleOp<()> {
-    /// The same with what it does and says.
-    pub(crate) fn with<O>(self, op: O) -> CounterexampleOp<O> {
+    /// Attaches the parsed operation.
+    pub(crate) fn with_op<O>(self, op: O) -> CounterexampleOp<O> {
         CounterexampleOp {
             op,
             call: self.call,
@@ -221,27 +223,27 @@ pub struct RecordedOp<'h> {
     pub f: &'h str,
     /// The argument.
     pub input: ValueRef<'h>,
-    /// What became of it.
+    /// The outcome.
     pub answer: Answer<'h>,
-    /// The reason why it failed.
+    /// The error of a failed operation.
     pub error: Option<&'h str>,
-    /// The thread of the process that asked: an owner of locks.
+    /// The client thread that invoked the operation, which is the default owner of locks.
     pub owner: u32,
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Copy)]
 pub enum Answer<'h> {
-    /// It happened, with this result.
+    /// The operation succeeded with this result.
     Ok(ValueRef<'h>),
-    /// It did not happen.
+    /// The operation had no effect.
     Fail,
-    /// It may have happened, and may yet.
+    /// The operation may have taken effect, or may do so later.
     Unknown,
 }
 
 impl<'h> RecordedOp<'h> {
-    /// The result of an operation that happened.
+    /// The result, if the operation succeeded.
     pub fn output(&self) -> Option<ValueRef<'h>> {
         match self.answer {
             Answer::Ok(value) => Some(value),
@@ -249,12 +251,12 @@ impl<'h> RecordedOp<'h> {
         }
     }
 
-    /// Whether it certainly did not happen.
+    /// Whether the operation definitely had no effect.
     pub fn failed(&self) -> bool {
         matches!(self.answer, Answer::Fail)
     }
 
-    /// For a function that the model does not know.
+    /// Rejects a function that the model does not have; `known` lists the supported ones.
     ///
     /// # Errors
     /// Always.

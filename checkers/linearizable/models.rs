@@ -49,7 +49,7 @@ use crate::check::check;
 use crate::model::Model;
 use crate::violations::violations;
 
-/// A parameter that is a count.
+/// Reads a non-negative integer parameter from the header.
 fn count_param(header: &Header, name: &str, default: u64) -> Result<u64, String> {
     match header.params.get(name) {
         None => Ok(default),
@@ -59,19 +59,19 @@ fn count_param(header: &Header, name: &str, default: u64) -> Result<u64, String>
     }
 }
 
-/// A model of the list.
+/// A registered model.
 pub struct Entry {
     /// The name by which users choose it.
     pub name: &'static str,
-    /// Other names under which it is known.
+    /// Alternative names of the model.
     pub aliases: &'static [&'static str],
-    /// What it promises, and what its operations look like.
+    /// The model's semantics and the format of its operations.
     pub about: &'static str,
-    /// How it is decided without search, and when.
+    /// The model's fast path, and when it applies.
     pub method: &'static str,
     /// The header parameters that its verdict depends on.
     pub params: &'static [Param],
-    /// Holds a history against it.
+    /// Checks a history against the model.
     pub(crate) check: fn(&History, &Budget) -> Checked,
     /// Lists the kinds of violation.
     pub(crate) violations: fn(&History, &Budget) -> Vec<Counterexample>,
@@ -111,36 +111,36 @@ pub static MODELS: &[Entry] = &[
     Entry::of::<Etcd>(),
 ];
 
-/// The word for the model that is named like the workload, or else a register.
+/// The `model` value that selects the model with the workload's name, or else a register.
 const BY_WORKLOAD: &str = "workload";
 
 impl Entry {
-    fn is_called(&self, name: &str) -> bool {
+    fn has_name(&self, name: &str) -> bool {
         self.name == name || self.aliases.contains(&name)
     }
 }
 
-/// The model that a header asks for.
+/// The model that a header selects.
 pub fn of_header(header: &Header) -> &'static Entry {
     let name = match header.param_str("model") {
         None | Some(BY_WORKLOAD) => &header.workload,
         Some(name) => name,
     };
-    let named = MODELS.iter().find(|entry| entry.is_called(name));
+    let named = MODELS.iter().find(|entry| entry.has_name(name));
     named.unwrap_or(&MODELS[0])
 }
 
-/// What a verdict depends on whatever the model is.
+/// The parameters that all models share.
 const OF_ALL: [Param; 3] = [params::FAILS, TIES, CLOCK_ERROR];
 
-/// What a verdict depends on where the header is this.
+/// The parameters of the model that this header selects.
 pub(crate) fn params_of(header: &Header) -> Vec<Param> {
     let model = all_params().iter().filter(|param| param.name == "model");
     let own = of_header(header).params.iter();
     model.chain(&OF_ALL).chain(own).copied().collect()
 }
 
-/// What a verdict may depend on, of all models.
+/// The parameters of all models.
 pub(crate) fn all_params() -> &'static [Param] {
     static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
         let names = MODELS
@@ -177,8 +177,9 @@ mod tests {
     use super::set::SetOp;
     use super::*;
 
-    /// In every state that a few operations lead to, those that are said to commute do.
-    fn commute_as_said<M: Model>(ops: &[M::Op]) {
+    /// Asserts that operations declared to commute do so in every state within three steps of the
+    /// initial one.
+    fn assert_declared_pairs_commute<M: Model>(ops: &[M::Op]) {
         let model = M::of_header(&Header::new("", &[])).expect("a model without parameters");
         let mut states = vec![model.initial()];
         for _ in 0..3 {
@@ -203,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_to_commute_does() {
-        commute_as_said::<Counter>(&[
+    fn operations_declared_to_commute_do_commute() {
+        assert_declared_pairs_commute::<Counter>(&[
             CounterOp::Add(1),
             CounterOp::Add(-2),
             CounterOp::Read(0),
@@ -217,8 +218,10 @@ mod tests {
                 .chain([SetOp::Add(value), SetOp::Remove(value)])
         };
         let reads = [&[][..], &[1], &[1, 2]].map(|all| SetOp::Read(all.into()));
-        commute_as_said::<Set>(&(1..3).flat_map(of_value).chain(reads).collect::<Vec<_>>());
-        commute_as_said::<UnorderedQueue>(&[
+        assert_declared_pairs_commute::<Set>(
+            &(1..3).flat_map(of_value).chain(reads).collect::<Vec<_>>(),
+        );
+        assert_declared_pairs_commute::<UnorderedQueue>(&[
             QueueOp::Enqueue(1),
             QueueOp::Enqueue(2),
             QueueOp::Dequeue(1),
@@ -235,6 +238,6 @@ mod tests {
         ];
         let alone = parts.iter().map(|part| vec![*part]);
         let together = parts.iter().map(|part| vec![*part, one(3, 1, true)]);
-        commute_as_said::<MultiRegister>(&alone.chain(together).collect::<Vec<_>>());
+        assert_declared_pairs_commute::<MultiRegister>(&alone.chain(together).collect::<Vec<_>>());
     }
 }

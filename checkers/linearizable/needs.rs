@@ -7,34 +7,34 @@ use rustc_hash::FxHashMap;
 
 use super::machine::{Class, Effect, Machine, NEVER, State, Timed};
 
-/// A class of unanswered operations that may be of use.
+/// A class of indeterminate operations that some completion may need.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Need {
     pub(crate) class: Class,
     pub(crate) effect: Effect,
-    /// The last completion for whose sake one of them may take effect.
+    /// The last completion that may need an operation of this class.
     pub(crate) until: u32,
 }
 
-/// What a search looks up.
+/// Lookup tables precomputed for a search.
 pub(crate) struct Needs {
-    /// Return and place of each answered operation, in order.
+    /// The completion and index of each completed operation, in completion order.
     pub(crate) returns: Vec<(u32, u32)>,
-    /// The most answered operations that are open at once.
+    /// The maximum number of concurrent completed operations.
     pub(crate) concurrency: usize,
-    /// The classes of unanswered operations that may be of use, in order of first call.
+    /// The classes of indeterminate operations that may be needed, in order of first invocation.
     pub(crate) classes: Vec<Need>,
-    /// The most unanswered operations of one class.
+    /// The size of the largest class of indeterminate operations.
     pub(crate) called_max: usize,
     numbers: FxHashMap<Class, usize>,
     /// By state, the last completion of an operation that needs it.
     until: FxHashMap<State, u32>,
     /// The last completion of an operation that may need any state.
     until_any: u32,
-    /// By state, the classes that lead from it to another.
+    /// By state, the classes of compare-and-sets that require it.
     moves: FxHashMap<State, Vec<usize>>,
-    /// The classes by the last completion for whose sake they may be used, in order.
-    useless: Vec<(u32, usize)>,
+    /// Each class with the last completion that may need it, sorted by that completion.
+    expired: Vec<(u32, usize)>,
 }
 
 impl Needs {
@@ -43,8 +43,8 @@ impl Needs {
         let mut until: FxHashMap<State, u32> = FxHashMap::default();
         let mut until_any = 0;
         let mut called: FxHashMap<Class, usize> = FxHashMap::default();
-        let mut unanswered: Vec<(Class, Effect, u32)> = Vec::new();
-        for (place, op) in ops.iter().enumerate() {
+        let mut indeterminate: Vec<(Class, Effect, u32)> = Vec::new();
+        for (index, op) in ops.iter().enumerate() {
             let effect = machine.effect(op.class);
             if op.ret == NEVER {
                 if effect.is_passive() {
@@ -52,16 +52,16 @@ impl Needs {
                 }
                 let count = called.entry(op.class).or_insert(0);
                 if *count == 0 {
-                    unanswered.push((op.class, effect, op.call));
+                    indeterminate.push((op.class, effect, op.call));
                 }
                 *count += 1;
                 continue;
             }
-            returns.push((op.ret, u32::try_from(place).unwrap_or(NEVER)));
-            if effect.is_vague() {
+            returns.push((op.ret, u32::try_from(index).unwrap_or(NEVER)));
+            if effect.has_unknown_precondition() {
                 until_any = until_any.max(op.ret);
             }
-            if let Some(state) = effect.needs() {
+            if let Some(state) = effect.required_state() {
                 let last = until.entry(state).or_insert(0);
                 *last = (*last).max(op.ret);
             }
@@ -76,25 +76,25 @@ impl Needs {
             until,
             until_any,
             moves: FxHashMap::default(),
-            useless: Vec::new(),
+            expired: Vec::new(),
         };
-        needs.reach_back(&unanswered);
-        needs.number(&unanswered, &called);
+        needs.extend_deadlines_through_cas(&indeterminate);
+        needs.index_classes(&indeterminate, &called);
         needs
     }
 
-    /// An unanswered compare-and-set makes the state that it comes from of use as long as the one
-    /// that it leads to is.
-    fn reach_back(&mut self, unanswered: &[(Class, Effect, u32)]) {
+    /// Extends deadlines backwards through indeterminate compare-and-sets: the old state is needed
+    /// for as long as the new one.
+    fn extend_deadlines_through_cas(&mut self, indeterminate: &[(Class, Effect, u32)]) {
         let mut before: FxHashMap<State, Vec<State>> = FxHashMap::default();
-        for &(_, effect, _) in unanswered {
+        for &(_, effect, _) in indeterminate {
             match effect {
                 Effect::Moves(from, to) => before.entry(to).or_default().push(from),
                 Effect::Any => self.until_any = NEVER,
                 _ => {}
             }
         }
-        // The latest first, so that each state is reached once.
+        // Process the latest deadline first, so that each state is updated once.
         let known = self.until.iter().map(|(&state, &last)| (last, state));
         let mut open: BinaryHeap<(u32, State)> = known.collect();
         while let Some((last, state)) = open.pop() {
@@ -108,10 +108,14 @@ impl Needs {
         }
     }
 
-    fn number(&mut self, unanswered: &[(Class, Effect, u32)], called: &FxHashMap<Class, usize>) {
-        for &(class, effect, call) in unanswered {
-            let until = match effect.leads_to() {
-                Some(state) => self.until(state),
+    fn index_classes(
+        &mut self,
+        indeterminate: &[(Class, Effect, u32)],
+        called: &FxHashMap<Class, usize>,
+    ) {
+        for &(class, effect, call) in indeterminate {
+            let until = match effect.written_state() {
+                Some(state) => self.last_needed(state),
                 None => NEVER,
             };
             if until <= call {
@@ -123,47 +127,48 @@ impl Needs {
             if let Effect::Moves(from, _) = effect {
                 self.moves.entry(from).or_default().push(number);
             }
-            self.useless.push((until, number));
+            self.expired.push((until, number));
             self.classes.push(Need {
                 class,
                 effect,
                 until,
             });
         }
-        self.useless.sort_unstable();
+        self.expired.sort_unstable();
     }
 
-    /// The last completion for whose sake the object may be in this state.
-    pub(crate) fn until(&self, state: State) -> u32 {
+    /// The last completion that may require this state.
+    pub(crate) fn last_needed(&self, state: State) -> u32 {
         let known = self.until.get(&state).copied().unwrap_or(0);
         known.max(self.until_any)
     }
 
-    /// The number of a class of unanswered operations, if it may be of use.
+    /// The position in `classes` of a class of indeterminate operations, if it may be needed.
     pub(crate) fn class_of(&self, class: Class) -> Option<usize> {
         self.numbers.get(&class).copied()
     }
 
-    /// Whether an unanswered operation that was called leads on from this state.
+    /// Whether an invoked indeterminate compare-and-set requires this state.
     pub(crate) fn moves_from(&self, state: State, called: &[u32]) -> bool {
         let moves = self.moves.get(&state);
         moves.is_some_and(|classes| classes.iter().any(|&class| called[class] > 0))
     }
 
-    /// The class that is the next to be useless, if no completion from this one on needs it.
-    pub(crate) fn useless(&self, before: usize, ret: u32) -> Option<usize> {
-        let &(until, class) = self.useless.get(before)?;
+    /// The next class to expire after the first `before`, if no completion from `ret` on needs it.
+    pub(crate) fn next_expired_class(&self, before: usize, ret: u32) -> Option<usize> {
+        let &(until, class) = self.expired.get(before)?;
         (until < ret).then_some(class)
     }
 }
 
-/// The most answered operations that are open at once, by their calls, in order, and returns.
+/// The maximum number of concurrent completed operations. `ops` yields invocations and completions,
+/// sorted by invocation.
 pub(crate) fn concurrency(ops: impl Iterator<Item = (u32, u32)> + Clone) -> usize {
-    let answered = || ops.clone().filter(|&(_, ret)| ret != NEVER);
-    let mut returns: Vec<u32> = answered().map(|(_, ret)| ret).collect();
+    let completed = || ops.clone().filter(|&(_, ret)| ret != NEVER);
+    let mut returns: Vec<u32> = completed().map(|(_, ret)| ret).collect();
     returns.sort_unstable();
     let (mut ended, mut most) = (0, 0);
-    for (opened, (call, _)) in answered().enumerate() {
+    for (opened, (call, _)) in completed().enumerate() {
         while returns[ended] < call {
             ended += 1;
         }

@@ -22,7 +22,7 @@
 
 use crate::model::{ExplainFn, NEVER, Shortcut, Timed};
 
-/// The block of what was there at the beginning.
+/// The block of the initial state.
 pub(crate) const FIRST: u32 = 0;
 
 /// An operation with a known stage in its block.
@@ -31,68 +31,70 @@ pub(crate) struct StagedOp {
     pub(crate) block: u32,
     pub(crate) stage: u32,
     pub(crate) call: u32,
-    /// [`NEVER`] if it was not answered.
+    /// [`NEVER`] for an indeterminate operation.
     pub(crate) ret: u32,
-    /// What the caller knows it by.
-    pub(crate) place: u32,
+    /// The operation's index in the caller's list.
+    pub(crate) index: u32,
 }
 
-/// Operations that cannot be in any order.
+/// Operations whose known order contradicts real time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Clash {
-    /// The first is of a later stage, and returned before the second was called.
+pub(crate) enum Conflict {
+    /// The first operation belongs to a later stage, but completed before the second was invoked.
     Stages(StagedOp, StagedOp),
-    /// The first block had begun and had not ended while all of the second must have happened:
-    /// for each, what returned first (if it is not what was there at the beginning) and what was
-    /// called last.
+    /// The second block must take effect while the first is in progress. Each has its first
+    /// operation to complete (`None` for the initial block) and its last to be invoked.
     Blocks([(Option<StagedOp>, StagedOp); 2]),
 }
 
-/// Tells of operations that were not in the order in which they must have been, with those that
-/// show that they must.
-pub(crate) fn known_order(clash: Clash, evidence: impl IntoIterator<Item = usize>) -> Shortcut {
-    let (mut places, why): (Vec<usize>, ExplainFn) = match clash {
-        Clash::Stages(later, earlier) => {
-            (vec![later.place as usize, earlier.place as usize], |told| {
+/// Reports a conflict with real time. `evidence` lists the operations that establish the order.
+pub(crate) fn report_order_conflict(
+    conflict: Conflict,
+    evidence: impl IntoIterator<Item = usize>,
+) -> Shortcut {
+    let (mut indices, why): (Vec<usize>, ExplainFn) = match conflict {
+        Conflict::Stages(later, earlier) => (
+            vec![later.index as usize, earlier.index as usize],
+            |ops_text| {
                 format!(
                     "{} completed before {} was invoked, but the results imply the opposite order",
-                    told[0], told[1]
+                    ops_text[0], ops_text[1]
                 )
-            })
-        }
-        Clash::Blocks([around, within]) => {
-            let last = |(_, last): (_, StagedOp)| last.place as usize;
-            let first = |(first, _): (Option<StagedOp>, _)| first.map(|op| op.place as usize);
-            let mut places = vec![last(around), last(within)];
-            places.extend(first(around));
-            places.extend(first(within));
-            (places, |told| {
+            },
+        ),
+        Conflict::Blocks([around, within]) => {
+            let last = |(_, last): (_, StagedOp)| last.index as usize;
+            let first = |(first, _): (Option<StagedOp>, _)| first.map(|op| op.index as usize);
+            let mut indices = vec![last(around), last(within)];
+            indices.extend(first(around));
+            indices.extend(first(within));
+            (indices, |ops_text| {
                 format!(
                     "{} depends on a value that must already have been overwritten, given {}",
-                    told[0], told[1]
+                    ops_text[0], ops_text[1]
                 )
             })
         }
     };
-    for place in evidence {
-        if !places.contains(&place) {
-            places.push(place);
+    for index in evidence {
+        if !indices.contains(&index) {
+            indices.push(index);
         }
     }
-    Shortcut::not_linearizable(places, why)
+    Shortcut::not_linearizable(indices, why)
 }
 
-/// Looks for operations that cannot be in order.
-pub(crate) fn clash(ops: &mut [StagedOp]) -> Option<Clash> {
+/// Finds operations whose stages or blocks contradict real time.
+pub(crate) fn find_conflict(ops: &mut [StagedOp]) -> Option<Conflict> {
     if !ops.is_sorted() {
         ops.sort_unstable();
     }
     let mut zones: Vec<Zone> = Vec::new();
     for block in ops.chunk_by(|a, b| a.block == b.block) {
-        if let Some(clash) = stages(block) {
-            return Some(clash);
+        if let Some(conflict) = find_stage_conflict(block) {
+            return Some(conflict);
         }
-        zones.extend(zone(block));
+        zones.extend(block_zone(block));
     }
     zones.sort_unstable_by_key(|zone| (zone.from, zone.to));
     let mut open: Option<Zone> = None;
@@ -101,7 +103,7 @@ pub(crate) fn clash(ops: &mut [StagedOp]) -> Option<Clash> {
             && zone.from < around.to
             && (zone.forward || zone.to < around.to)
         {
-            return Some(Clash::Blocks([around.bounds, zone.bounds]));
+            return Some(Conflict::Blocks([around.bounds, zone.bounds]));
         }
         if zone.forward {
             open = Some(zone);
@@ -110,13 +112,13 @@ pub(crate) fn clash(ops: &mut [StagedOp]) -> Option<Clash> {
     None
 }
 
-fn stages(block: &[StagedOp]) -> Option<Clash> {
+fn find_stage_conflict(block: &[StagedOp]) -> Option<Conflict> {
     let mut latest: Option<StagedOp> = None;
     for stage in block.chunk_by(|a, b| a.stage == b.stage) {
         if let Some(earlier) = latest
             && let Some(later) = stage.iter().find(|op| op.ret < earlier.call)
         {
-            return Some(Clash::Stages(*later, earlier));
+            return Some(Conflict::Stages(*later, earlier));
         }
         if let Some(last) = stage.iter().max_by_key(|op| op.call)
             && latest.is_none_or(|earlier| earlier.call < last.call)
@@ -127,7 +129,8 @@ fn stages(block: &[StagedOp]) -> Option<Clash> {
     None
 }
 
-/// When a block certainly lasted, or, if it fits into a moment, between what that moment is.
+/// The interval that a block definitely spans or, if the block can be instantaneous, the bounds of
+/// that instant.
 #[derive(Debug, Clone, Copy)]
 struct Zone {
     from: u64,
@@ -136,10 +139,10 @@ struct Zone {
     bounds: (Option<StagedOp>, StagedOp),
 }
 
-fn zone(block: &[StagedOp]) -> Option<Zone> {
+fn block_zone(block: &[StagedOp]) -> Option<Zone> {
     let first = block.iter().min_by_key(|op| op.ret)?;
     let last = block.iter().max_by_key(|op| op.call)?;
-    // Ranks begin at 1, so that the beginning is over at 0.
+    // Ranks start at 1, so that the initial state completes at 0.
     let (returned, bound) = if first.block == FIRST {
         (0, None)
     } else {
@@ -154,17 +157,18 @@ fn zone(block: &[StagedOp]) -> Option<Zone> {
     })
 }
 
-/// Operations that are all of one block, in any order: what matters of each stage.
+/// The first completion and last invocation in each stage of a single block. Operations may be
+/// added in any order.
 pub(crate) struct Stages<'o, O> {
     ops: &'o [Timed<O>],
-    /// The places of what returned first in each stage and of what was called last; [`NEVER`] for
-    /// none.
+    /// For each stage, the index of the first operation to complete; `last` has the last to be
+    /// invoked. [`NEVER`] for an empty stage.
     first: Vec<u32>,
     last: Vec<u32>,
 }
 
 impl<'o, O> Stages<'o, O> {
-    /// So many stages, in which there is nothing yet.
+    /// Creates `count` empty stages.
     pub(crate) fn new(ops: &'o [Timed<O>], count: usize) -> Self {
         Stages {
             ops,
@@ -173,38 +177,38 @@ impl<'o, O> Stages<'o, O> {
         }
     }
 
-    /// Puts the operation at this place into a stage.
-    pub(crate) fn put(&mut self, stage: u32, place: u32) {
-        let timed = &self.ops[place as usize];
+    /// Adds the operation at `index` to a stage.
+    pub(crate) fn add(&mut self, stage: u32, index: u32) {
+        let timed = &self.ops[index as usize];
         let first = &mut self.first[stage as usize];
         if *first == NEVER || timed.ret < self.ops[*first as usize].ret {
-            *first = place;
+            *first = index;
         }
         let last = &mut self.last[stage as usize];
         if *last == NEVER || timed.call > self.ops[*last as usize].call {
-            *last = place;
+            *last = index;
         }
     }
 
-    /// The operation of a stage that returned first.
-    pub(crate) fn first_of(&self, stage: u32) -> Option<usize> {
-        let place = *self.first.get(stage as usize)?;
-        (place != NEVER).then_some(place as usize)
+    /// The index of the first operation to complete in a stage.
+    pub(crate) fn first_completion(&self, stage: u32) -> Option<usize> {
+        let index = *self.first.get(stage as usize)?;
+        (index != NEVER).then_some(index as usize)
     }
 
-    /// Operations that returned before something of an earlier stage was called. O(stages).
-    pub(crate) fn clash(&self) -> Option<Clash> {
+    /// Finds an operation that completed before one of an earlier stage was invoked. O(stages).
+    pub(crate) fn find_conflict(&self) -> Option<Conflict> {
         let mut latest: Option<StagedOp> = None;
         for stage in (0u32..).take(self.first.len()) {
-            let Some(first) = self.first_of(stage) else {
+            let Some(first) = self.first_completion(stage) else {
                 continue;
             };
             let (first, last) = (
-                self.placed(stage, first),
-                self.placed(stage, self.last[stage as usize] as usize),
+                self.staged_op(stage, first),
+                self.staged_op(stage, self.last[stage as usize] as usize),
             );
             if let Some(earlier) = latest.filter(|earlier| first.ret < earlier.call) {
-                return Some(Clash::Stages(first, earlier));
+                return Some(Conflict::Stages(first, earlier));
             }
             if latest.is_none_or(|earlier| earlier.call < last.call) {
                 latest = Some(last);
@@ -213,7 +217,7 @@ impl<'o, O> Stages<'o, O> {
         None
     }
 
-    /// For each stage the first return in it or after it.
+    /// For each stage, the earliest completion in that stage or a later one.
     pub(crate) fn deadlines(&self) -> Vec<u32> {
         let mut deadlines = vec![NEVER; self.first.len()];
         let mut deadline = NEVER;
@@ -226,27 +230,27 @@ impl<'o, O> Stages<'o, O> {
         deadlines
     }
 
-    /// For each stage what was called last before it.
-    pub(crate) fn last_before(&self) -> Vec<Option<StagedOp>> {
+    /// For each stage, the last operation invoked in any earlier stage.
+    pub(crate) fn last_invocations_before(&self) -> Vec<Option<StagedOp>> {
         let mut latest: Option<StagedOp> = None;
         let befores = (0u32..).zip(&self.last).map(|(stage, &last)| {
             let before = latest;
             let is_later = |placed: &StagedOp| latest.is_none_or(|other| other.call < placed.call);
-            let here = (last != NEVER).then(|| self.placed(stage, last as usize));
+            let here = (last != NEVER).then(|| self.staged_op(stage, last as usize));
             latest = here.filter(is_later).or(latest);
             before
         });
         befores.collect()
     }
 
-    /// An operation as one of a stage.
-    pub(crate) fn placed(&self, stage: u32, place: usize) -> StagedOp {
+    /// The operation at `index` as a member of `stage`.
+    pub(crate) fn staged_op(&self, stage: u32, index: usize) -> StagedOp {
         StagedOp {
             block: FIRST,
             stage,
-            call: self.ops[place].call,
-            ret: self.ops[place].ret,
-            place: u32::try_from(place).unwrap_or(NEVER),
+            call: self.ops[index].call,
+            ret: self.ops[index].ret,
+            index: u32::try_from(index).unwrap_or(NEVER),
         }
     }
 }

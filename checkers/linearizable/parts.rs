@@ -1,5 +1,4 @@
-//! The operations of a history as a model reads them, split into parts that are independent of each
-//! other.
+//! Parses a history with a model and splits it into independent parts.
 
 use history::{EventRef, History, Op, Outcome};
 use rustc_hash::FxHashMap;
@@ -10,45 +9,44 @@ use verdict::{Budget, Reason, params, words};
 use crate::machine::NEVER;
 use crate::model::{Answer, Model, RecordedOp, Timed};
 use crate::ranks;
-use crate::threads::each;
+use crate::threads::parallel_map;
 
-/// The operations of one independent part, in the order of their calls.
+/// The operations of one independent part, in invocation order.
 pub(crate) struct Part<O> {
     pub(crate) key: Option<u32>,
     pub(crate) ops: Vec<Timed<O>>,
 }
 
-/// The parts of a history as a model reads them.
+/// Parses a history into independent parts. A history without relevant operations is an error.
 pub(crate) fn read<M: Model>(
     model: &M,
     history: &History,
     budget: &Budget,
 ) -> Result<Vec<Part<M::Op>>, Reason> {
-    let parts = parts(model, history, budget)?;
+    let parts = parse_and_split(model, history, budget)?;
     if parts.is_empty() {
-        return Err(nothing::<M>(history));
+        return Err(no_operations_reason::<M>(history));
     }
     Ok(parts)
 }
 
-/// Why there is nothing to check: nothing that the model knows was done, or nothing happened at
-/// all.
-fn nothing<M: Model>(history: &History) -> Reason {
+/// Why there is nothing to check: no operation applies to the model, or none succeeded.
+fn no_operations_reason<M: Model>(history: &History) -> Reason {
     let mut outcomes = [0u64; 3];
     for op in history.ops() {
         outcomes[op.outcome() as usize] += 1;
     }
-    let [happened, failed, unanswered] = outcomes;
-    if happened > 0 || failed + unanswered == 0 {
+    let [happened, failed, indeterminate] = outcomes;
+    if happened > 0 || failed + indeterminate == 0 {
         return Reason::NotApplicable(format!("no operation applies to the model `{}`", M::NAME));
     }
     Reason::Coverage(format!(
-        "no operation is known to have succeeded: {failed} failed, {unanswered} indeterminate"
+        "no operation is known to have succeeded: {failed} failed, {indeterminate} indeterminate"
     ))
 }
 
-/// The history as a model reads it, split by key and by what the model says is independent.
-fn parts<M: Model>(
+/// Parses a history and splits it by key and by [`Model::part`].
+fn parse_and_split<M: Model>(
     model: &M,
     history: &History,
     budget: &Budget,
@@ -56,7 +54,7 @@ fn parts<M: Model>(
     let groups = Groups::of(history);
     let mut counts = vec![0u32; groups.keys];
     for op in history.ops() {
-        counts[groups.place(op.key_id())] += 1;
+        counts[groups.key_index(op.key_id())] += 1;
     }
     let ops: u64 = counts.iter().copied().map(u64::from).sum();
     let bytes = ops * size_of::<Timed<M::Op>>() as u64;
@@ -66,8 +64,8 @@ fn parts<M: Model>(
     }
     let reader = Reader::of(history);
     type Read<O> = Result<Vec<Part<O>>, (u32, String)>;
-    let read = each(groups.count(), budget.threads(), &|group| -> Read<M::Op> {
-        let mut of_group = OfGroup {
+    let read = parallel_map(groups.count(), budget.threads(), &|group| -> Read<M::Op> {
+        let mut group_parts = GroupParts {
             groups: &groups,
             counts: &counts,
             parts: Vec::new(),
@@ -75,19 +73,19 @@ fn parts<M: Model>(
         };
         let mut numbers = Numbers::default();
         let ops = history.ops();
-        for op in ops.filter(|op| groups.of_place(groups.place(op.key_id())) == group) {
-            let asked = reader.asked(model, op);
-            let read = model.read(&asked, &mut numbers);
-            if let Some(read) = read.map_err(|wrong| (rank(op.invoke), wrong))? {
-                of_group.add(op, read, asked.answer);
+        for op in ops.filter(|op| groups.group_of(groups.key_index(op.key_id())) == group) {
+            let recorded = reader.recorded_op(model, op);
+            let read = model.read(&recorded, &mut numbers);
+            if let Some(read) = read.map_err(|error| (event_index(op.invoke), error))? {
+                group_parts.add(op, read, recorded.answer);
             }
         }
-        Ok(of_group.parts)
+        Ok(group_parts.parts)
     });
-    let wrong = read.iter().filter_map(|read| read.as_ref().err());
-    if let Some((call, wrong)) = wrong.min_by_key(|(call, _)| call) {
+    let error = read.iter().filter_map(|read| read.as_ref().err());
+    if let Some((call, error)) = error.min_by_key(|(call, _)| call) {
         let f = history.event(*call as usize).f();
-        return Err(Reason::Coverage(format!("`{f}` of event {call}: {wrong}")));
+        return Err(Reason::Coverage(format!("`{f}` of event {call}: {error}")));
     }
     let mut parts: Vec<Option<Part<M::Op>>> =
         read.into_iter().flatten().flatten().map(Some).collect();
@@ -100,31 +98,31 @@ fn parts<M: Model>(
     Ok(order
         .into_iter()
         .filter_map(|at| parts[at].take())
-        .flat_map(|part| split(model, part))
+        .flat_map(|part| split_into_parts(model, part))
         .collect())
 }
 
-fn timed<O>(op: Op<'_>, read: O, answer: Answer<'_>) -> Timed<O> {
+fn to_timed<O>(op: Op<'_>, read: O, answer: Answer<'_>) -> Timed<O> {
     Timed {
         op: read,
-        call: rank(op.invoke),
+        call: event_index(op.invoke),
         ret: match answer {
             Answer::Unknown => NEVER,
-            Answer::Ok(_) | Answer::Fail => op.completion.map_or(NEVER, rank),
+            Answer::Ok(_) | Answer::Fail => op.completion.map_or(NEVER, event_index),
         },
     }
 }
 
-/// Keys are read in groups, each on one thread and with [`Numbers`] of its own. How many there are
-/// depends on the history alone, and so does what is read.
+/// Keys are parsed in groups, each on one thread with its own [`Numbers`]. The grouping depends
+/// only on the history, so the result does not depend on the thread count.
 struct Groups {
-    /// The lowest bits of a key that say to which group it belongs.
+    /// How many low bits of a key id select its group.
     bits: u32,
-    /// How many keys there are, none being the last of them.
+    /// The number of keys, including a final slot for operations without a key.
     keys: usize,
 }
 
-/// The bits of groups of a history with several keys and more events than [`SMALL`].
+/// The group bits for a history with several keys and more than [`SMALL`] events.
 const GROUP_BITS: u32 = 2;
 const SMALL: usize = 50_000;
 
@@ -141,32 +139,32 @@ impl Groups {
         1 << self.bits
     }
 
-    /// The group of a place.
+    /// The group of a key index.
     #[inline]
-    fn of_place(&self, place: usize) -> usize {
-        place & (self.count() - 1)
+    fn group_of(&self, index: usize) -> usize {
+        index & (self.count() - 1)
     }
 
     #[inline]
-    fn place(&self, key: Option<u32>) -> usize {
+    fn key_index(&self, key: Option<u32>) -> usize {
         key.map_or(self.keys - 1, |key| key as usize)
     }
 }
 
-/// What was read of a group.
-struct OfGroup<'g, O> {
+/// Collects the parsed operations of one group of keys.
+struct GroupParts<'g, O> {
     groups: &'g Groups,
-    /// How many operations each key may have.
+    /// An upper bound on the number of operations of each key.
     counts: &'g [u32],
     parts: Vec<Part<O>>,
-    /// Where the part of each key is, [`NEVER`] if it has none yet.
+    /// The index of each key's part; [`NEVER`] if it has none yet.
     at_key: Vec<u32>,
 }
 
-impl<O> OfGroup<'_, O> {
+impl<O> GroupParts<'_, O> {
     #[inline]
     fn add(&mut self, op: Op<'_>, read: O, answer: Answer<'_>) {
-        let key = self.groups.place(op.key_id());
+        let key = self.groups.key_index(op.key_id());
         let at = &mut self.at_key[key >> self.groups.bits];
         if *at == NEVER {
             *at = u32::try_from(self.parts.len()).unwrap_or(NEVER);
@@ -175,31 +173,33 @@ impl<O> OfGroup<'_, O> {
                 ops: Vec::with_capacity(self.counts[key] as usize),
             });
         }
-        self.parts[*at as usize].ops.push(timed(op, read, answer));
+        self.parts[*at as usize]
+            .ops
+            .push(to_timed(op, read, answer));
     }
 }
 
 /// Splits the operations of a key, if each of them belongs to one independent part.
-fn split<M: Model>(model: &M, part: Part<M::Op>) -> Vec<Part<M::Op>> {
+fn split_into_parts<M: Model>(model: &M, part: Part<M::Op>) -> Vec<Part<M::Op>> {
     if part.ops.iter().any(|timed| model.part(&timed.op).is_none()) {
         return vec![part];
     }
     let mut parts: Vec<Part<M::Op>> = Vec::new();
     let mut at: FxHashMap<Option<u32>, usize> = FxHashMap::default();
     for timed in part.ops {
-        let place = *at.entry(model.part(&timed.op)).or_insert_with(|| {
+        let index = *at.entry(model.part(&timed.op)).or_insert_with(|| {
             parts.push(Part {
                 key: part.key,
                 ops: Vec::new(),
             });
             parts.len() - 1
         });
-        parts[place].ops.push(timed);
+        parts[index].ops.push(timed);
     }
     parts
 }
 
-/// Shows models the operations of a history.
+/// Converts the operations of a history to [`RecordedOp`]s.
 pub(crate) struct Reader {
     actors: Actors,
     fails_uncertain: bool,
@@ -213,15 +213,15 @@ impl Reader {
         }
     }
 
-    /// An operation as models see it.
+    /// Converts an operation, treating failures as indeterminate if `fails` is `uncertain`.
     #[inline]
-    pub(crate) fn asked<'h, M: Model>(&self, model: &M, op: Op<'h>) -> RecordedOp<'h> {
+    pub(crate) fn recorded_op<'h, M: Model>(&self, model: &M, op: Op<'h>) -> RecordedOp<'h> {
         let answer = match op.outcome() {
             Outcome::Ok => op.output().map_or(Answer::Unknown, Answer::Ok),
             Outcome::Fail => Answer::Fail,
             Outcome::Info => Answer::Unknown,
         };
-        let asked = RecordedOp {
+        let recorded = RecordedOp {
             f: op.f(),
             input: op.input(),
             answer,
@@ -231,22 +231,22 @@ impl Reader {
             },
             owner: self.actors.of_process(op.process_id()),
         };
-        if self.fails_uncertain && asked.failed() && !model.is_certain(&asked) {
+        if self.fails_uncertain && recorded.failed() && !model.is_certain(&recorded) {
             return RecordedOp {
                 answer: Answer::Unknown,
-                ..asked
+                ..recorded
             };
         }
-        asked
+        recorded
     }
 }
 
-fn rank(event: EventRef<'_>) -> u32 {
+fn event_index(event: EventRef<'_>) -> u32 {
     u32::try_from(event.index()).unwrap_or(NEVER - 1)
 }
 
-/// The key of a part in words.
-pub(crate) fn name(history: &History, key: Option<u32>) -> String {
+/// Formats the key of a part. It is the prefix of a summary, on which fingerprints depend.
+pub(crate) fn describe_key(history: &History, key: Option<u32>) -> String {
     match key {
         Some(key) => format!("key {}", words::value(history.key_value(key))),
         None => "the object".to_owned(),

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::configs::{Mask, insert, is_none, minus, none, remove, slots};
+use super::configs::{Mask, difference, empty_mask, insert, is_empty_mask, remove, slots};
 use super::machine::{Class, Effect, Machine, State};
 use super::needs::Need;
 
@@ -14,23 +14,22 @@ pub(crate) struct Slot {
     pub(crate) ret: u32,
 }
 
-/// The pending operations by what they do.
+/// The pending operations, grouped by effect.
 pub(crate) struct Pending<const W: usize> {
     pub(crate) all: Mask<W>,
-    /// Those that may change the state.
+    /// Operations that may change the state.
     pub(crate) active: Mask<W>,
     pub(crate) overwriting: Mask<W>,
     pub(crate) passive: Mask<W>,
     pub(crate) vague: Mask<W>,
-    /// Those that are possible in one state only, by that state.
+    /// Operations that require a specific state, by that state.
     pub(crate) needing: FxHashMap<State, Mask<W>>,
-    /// Those that change nothing in a state, by that state: its reads and its writes.
+    /// By state, the reads and writes of that state, which leave it unchanged.
     pub(crate) harmless: FxHashMap<State, Mask<W>>,
 }
 
-/// Those of the pending operations and of the classes of unanswered ones that may have to take
-/// effect before one that completes. All others can as well do so afterwards: with it, and with
-/// those that matter, they can be done in either order.
+/// The pending operations and indeterminate classes that may have to take effect before a
+/// completing operation. All others commute with it and with these, so they can be deferred.
 pub(crate) struct RelevantOps<const W: usize> {
     pub(crate) slots: Mask<W>,
     pub(crate) classes: Vec<bool>,
@@ -38,16 +37,16 @@ pub(crate) struct RelevantOps<const W: usize> {
 }
 
 impl<const W: usize> RelevantOps<W> {
-    pub(crate) fn nothing() -> RelevantOps<W> {
+    pub(crate) fn empty() -> RelevantOps<W> {
         RelevantOps {
-            slots: none(),
+            slots: empty_mask(),
             classes: Vec::new(),
             open: Vec::new(),
         }
     }
 
-    /// Finds out what matters to the pending operation in this slot.
-    pub(crate) fn to(
+    /// Recomputes the operations that are relevant to the pending operation in slot `at`.
+    pub(crate) fn recompute(
         &mut self,
         at: usize,
         machine: &Machine<'_>,
@@ -55,7 +54,7 @@ impl<const W: usize> RelevantOps<W> {
         of_slots: &[Slot],
         classes: &[Need],
     ) {
-        self.slots = none();
+        self.slots = empty_mask();
         insert(&mut self.slots, at);
         self.classes.clear();
         self.classes.resize(classes.len(), false);
@@ -63,8 +62,8 @@ impl<const W: usize> RelevantOps<W> {
         self.open.push(of_slots[at].class);
         let mut classes_left = classes.len();
         while let Some(class) = self.open.pop() {
-            let others = minus(pending.all, &self.slots);
-            if classes_left == 0 && is_none(&others) {
+            let others = difference(pending.all, &self.slots);
+            if classes_left == 0 && is_empty_mask(&others) {
                 return;
             }
             for slot in slots(others) {
@@ -73,9 +72,9 @@ impl<const W: usize> RelevantOps<W> {
                     self.open.push(of_slots[slot].class);
                 }
             }
-            for (matters, need) in self.classes.iter_mut().zip(classes) {
-                if !*matters && !machine.commutes(class, need.class) {
-                    *matters = true;
+            for (is_relevant, need) in self.classes.iter_mut().zip(classes) {
+                if !*is_relevant && !machine.commutes(class, need.class) {
+                    *is_relevant = true;
                     classes_left -= 1;
                     self.open.push(need.class);
                 }
@@ -87,42 +86,42 @@ impl<const W: usize> RelevantOps<W> {
 impl<const W: usize> Pending<W> {
     pub(crate) fn new() -> Pending<W> {
         Pending {
-            all: none(),
-            active: none(),
-            overwriting: none(),
-            passive: none(),
-            vague: none(),
+            all: empty_mask(),
+            active: empty_mask(),
+            overwriting: empty_mask(),
+            passive: empty_mask(),
+            vague: empty_mask(),
             needing: FxHashMap::default(),
             harmless: FxHashMap::default(),
         }
     }
 
-    /// Adds one.
-    pub(crate) fn call(&mut self, slot: usize, effect: Effect) {
+    /// Adds an invoked operation.
+    pub(crate) fn on_invocation(&mut self, slot: usize, effect: Effect) {
         insert(&mut self.all, slot);
         if effect.is_passive() {
-            if effect.is_vague() {
+            if effect.has_unknown_precondition() {
                 insert(&mut self.passive, slot);
             }
         } else {
             insert(&mut self.active, slot);
         }
-        if effect.is_vague() {
+        if effect.has_unknown_precondition() {
             insert(&mut self.vague, slot);
         }
-        if let Some(state) = effect.needs() {
-            insert(self.needing.entry(state).or_insert(none()), slot);
+        if let Some(state) = effect.required_state() {
+            insert(self.needing.entry(state).or_insert(empty_mask()), slot);
         }
         if let Effect::Observes(state) | Effect::Overwrites(state) = effect {
-            insert(self.harmless.entry(state).or_insert(none()), slot);
+            insert(self.harmless.entry(state).or_insert(empty_mask()), slot);
         }
         if matches!(effect, Effect::Overwrites(_)) {
             insert(&mut self.overwriting, slot);
         }
     }
 
-    /// Removes one.
-    pub(crate) fn complete(&mut self, slot: usize, effect: Effect) {
+    /// Removes a completed operation.
+    pub(crate) fn on_completion(&mut self, slot: usize, effect: Effect) {
         for mask in [
             &mut self.all,
             &mut self.active,
@@ -132,19 +131,23 @@ impl<const W: usize> Pending<W> {
         ] {
             remove(mask, slot);
         }
-        if let Some(state) = effect.needs() {
-            forget(&mut self.needing, state, slot);
+        if let Some(state) = effect.required_state() {
+            remove_from_state_mask(&mut self.needing, state, slot);
         }
         if let Effect::Observes(state) | Effect::Overwrites(state) = effect {
-            forget(&mut self.harmless, state, slot);
+            remove_from_state_mask(&mut self.harmless, state, slot);
         }
     }
 }
 
-fn forget<const W: usize>(masks: &mut FxHashMap<State, Mask<W>>, state: State, slot: usize) {
+fn remove_from_state_mask<const W: usize>(
+    masks: &mut FxHashMap<State, Mask<W>>,
+    state: State,
+    slot: usize,
+) {
     if let Some(mask) = masks.get_mut(&state) {
         remove(mask, slot);
-        if is_none(mask) {
+        if is_empty_mask(mask) {
             masks.remove(&state);
         }
     }

@@ -16,16 +16,16 @@ use std::ops::Range;
 use super::ranks;
 use crate::model::NEVER;
 
-/// What an operation does to the number of permits that are taken.
+/// An operation's effect on the number of held permits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// One more is taken.
+    /// Acquires one permit.
     Take,
-    /// One less is.
+    /// Releases one permit.
     Give,
 }
 
-/// An operation: what it does, and when it was open. [`NEVER`] if it was not answered.
+/// An operation on one permit. `ret` is [`NEVER`] if it is indeterminate.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unit {
     pub(crate) kind: Kind,
@@ -33,29 +33,30 @@ pub(crate) struct Unit {
     pub(crate) ret: u32,
 }
 
-/// The place of the first operation, by its return, that no order explains if at most `most`
-/// permits may be taken at once, and none is at the beginning. `units` are sorted by their calls.
-pub(crate) fn first_wrong(units: &[Unit], most: u64) -> Option<usize> {
+/// The index of the first operation, in completion order, that cannot be linearized with `most`
+/// permits, all initially free. `units` are sorted by invocation.
+pub(crate) fn first_impossible_op(units: &[Unit], most: u64) -> Option<usize> {
     sweep(units, most, |_, _| {})
 }
 
-/// The same; after each return it is told how many of each kind must have happened by then.
-fn sweep(units: &[Unit], most: u64, mut explain: impl FnMut(u32, [u64; 2])) -> Option<usize> {
-    let answered = (0u32..).zip(units).filter(|(_, unit)| unit.ret != NEVER);
-    let mut returns: Vec<(u32, u32)> = answered.map(|(place, unit)| (unit.ret, place)).collect();
+/// Like [`first_impossible_op`], and calls `on_completion` with the minimum number of acquires and releases
+/// that have taken effect by each completion.
+fn sweep(units: &[Unit], most: u64, mut on_completion: impl FnMut(u32, [u64; 2])) -> Option<usize> {
+    let completed = (0u32..).zip(units).filter(|(_, unit)| unit.ret != NEVER);
+    let mut returns: Vec<(u32, u32)> = completed.map(|(index, unit)| (unit.ret, index)).collect();
     ranks::sort(&mut returns);
     let mut happened = vec![false; units.len()];
     let mut open = [BinaryHeap::new(), BinaryHeap::new()];
     let mut calls = (0u32..).zip(units).peekable();
     let mut counts = [0; 2];
-    for (ret, place) in returns {
+    for (ret, index) in returns {
         while let Some((called, unit)) = calls.next_if(|(_, unit)| unit.call < ret) {
             open[unit.kind as usize].push(Reverse((unit.ret, called)));
         }
-        if std::mem::replace(&mut happened[place as usize], true) {
+        if std::mem::replace(&mut happened[index as usize], true) {
             continue;
         }
-        let kind = units[place as usize].kind;
+        let kind = units[index as usize].kind;
         let taken = counts[0] - counts[1];
         let (possible, other) = match kind {
             Kind::Take => (taken < most, Kind::Give),
@@ -63,28 +64,28 @@ fn sweep(units: &[Unit], most: u64, mut explain: impl FnMut(u32, [u64; 2])) -> O
         };
         if possible {
             counts[kind as usize] += 1;
-            explain(ret, counts);
+            on_completion(ret, counts);
             continue;
         }
-        // The two of them leave as many taken as there were.
+        // The pair leaves the number of held permits unchanged.
         let others = &mut open[other as usize];
         let helps = std::iter::from_fn(|| others.pop())
             .map(|Reverse((_, helper))| helper as usize)
             .find(|&helper| !happened[helper]);
         match helps {
             Some(helper) => happened[helper] = true,
-            None => return Some(place as usize),
+            None => return Some(index as usize),
         }
         counts = counts.map(|count| count + 1);
-        explain(ret, counts);
+        on_completion(ret, counts);
     }
     None
 }
 
-/// Why an operation that [`first_wrong`] found cannot be explained: since some moment more of its
-/// kind happened than can have been possible, given what must have happened before. O(n).
-pub(crate) fn stretch(units: &[Unit], most: u64, wrong: usize) -> Option<Stretch> {
-    let Unit { kind, ret: end, .. } = units[wrong];
+/// Explains a result of [`first_impossible_op`]: finds an interval with more operations of its kind than
+/// the earlier operations allow. O(n).
+pub(crate) fn overfull_interval(units: &[Unit], most: u64, failing: usize) -> Option<Stretch> {
+    let Unit { kind, ret: end, .. } = units[failing];
     let mut least = Vec::new();
     sweep(units, most, |ret, counts| least.push((ret, counts)));
     let others_called = units
@@ -94,10 +95,10 @@ pub(crate) fn stretch(units: &[Unit], most: u64, wrong: usize) -> Option<Stretch
     let mut happened = Vec::new();
     let known = (0..units.len())
         .rev()
-        .filter(|&place| units[place].ret <= end);
-    for place in known.filter(|&place| units[place].kind == kind) {
-        happened.push(place);
-        let moment = units[place].call;
+        .filter(|&index| units[index].ret <= end);
+    for index in known.filter(|&index| units[index].kind == kind) {
+        happened.push(index);
+        let moment = units[index].call;
         let before = least.partition_point(|&(ret, _)| ret < moment);
         let [taken, given] = before.checked_sub(1).map_or([0; 2], |last| least[last].1);
         let (possible, room) = match kind {
@@ -108,22 +109,27 @@ pub(crate) fn stretch(units: &[Unit], most: u64, wrong: usize) -> Option<Stretch
             let possible = usize::try_from(possible).unwrap_or(0);
             return Some(Stretch {
                 happened,
-                possible: others(units, kind, moment..end, possible),
+                possible: pending_opposite_ops(units, kind, moment..end, possible),
             });
         }
     }
     None
 }
 
-/// So many operations of the other kind that were open in a stretch of time: what was called or
-/// answered in it rather than what may have happened long ago.
-fn others(units: &[Unit], kind: Kind, stretch: Range<u32>, count: usize) -> Vec<usize> {
+/// Selects `count` operations of the opposite kind that were pending during an interval.
+/// Indeterminate operations invoked before the interval are chosen last.
+fn pending_opposite_ops(
+    units: &[Unit],
+    kind: Kind,
+    stretch: Range<u32>,
+    count: usize,
+) -> Vec<usize> {
     let is_open = |unit: &Unit| unit.call < stretch.end && unit.ret > stretch.start;
     let mut others: Vec<usize> = (0..units.len())
-        .filter(|&place| units[place].kind != kind && is_open(&units[place]))
+        .filter(|&index| units[index].kind != kind && is_open(&units[index]))
         .collect();
-    others.sort_by_key(|&place| {
-        let unit = &units[place];
+    others.sort_by_key(|&index| {
+        let unit = &units[index];
         let is_old = unit.ret == NEVER && unit.call < stretch.start;
         (is_old, Reverse(unit.call))
     });
@@ -131,7 +137,8 @@ fn others(units: &[Unit], kind: Kind, stretch: Range<u32>, count: usize) -> Vec<
     others
 }
 
-/// What happened in a stretch of time, and what of the other kind may have.
+/// The operations of one kind that completed in an interval, and those of the opposite kind that
+/// may have taken effect in it.
 #[derive(Debug)]
 pub(crate) struct Stretch {
     pub(crate) happened: Vec<usize>,

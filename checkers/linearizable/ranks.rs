@@ -3,26 +3,26 @@
 
 use crate::model::{NEVER, Timed};
 
-/// A table may have so many times as many places as there is to sort.
-const PLACES_PER_ITEM: usize = 8;
+/// The maximum number of table slots per item; sparser input uses a comparison sort.
+const SLOTS_PER_ITEM: usize = 8;
 
 /// An index as `u32`, saturating below [`NEVER`].
 pub(crate) fn to_u32(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(NEVER - 1)
 }
 
-/// Sorts by the first of each pair, of which no two are equal. None of the second is [`NEVER`].
+/// Sorts pairs by their first elements, which must be distinct. No second element may be [`NEVER`].
 pub(crate) fn sort(pairs: &mut [(u32, u32)]) {
     let ranks = pairs.iter().map(|&(rank, _)| rank);
     let Some((least, most)) = ranks.clone().min().zip(ranks.max()) else {
         return;
     };
-    let places = (most - least) as usize + 1;
-    if places / PLACES_PER_ITEM > pairs.len() {
+    let slots = (most - least) as usize + 1;
+    if slots / SLOTS_PER_ITEM > pairs.len() {
         pairs.sort_unstable();
         return;
     }
-    let mut table = vec![NEVER; places];
+    let mut table = vec![NEVER; slots];
     for &(rank, item) in &*pairs {
         table[(rank - least) as usize] = item;
     }
@@ -32,26 +32,27 @@ pub(crate) fn sort(pairs: &mut [(u32, u32)]) {
     }
 }
 
-/// Sorts places by a number of each; of equal ones the lower place comes first. It is the same code
-/// for whatever stands there.
-pub(crate) fn sort_by(places: &mut [usize], number: &dyn Fn(usize) -> usize) {
-    let mut pairs: Vec<(usize, usize)> =
-        places.iter().map(|&place| (number(place), place)).collect();
+/// Sorts indices by a key, breaking ties by index. It is not generic, so it is compiled once.
+pub(crate) fn sort_by(indices: &mut [usize], number: &dyn Fn(usize) -> usize) {
+    let mut pairs: Vec<(usize, usize)> = indices
+        .iter()
+        .map(|&index| (number(index), index))
+        .collect();
     pairs.sort_unstable();
-    for (place, (_, sorted)) in places.iter_mut().zip(pairs) {
-        *place = sorted;
+    for (index, (_, sorted)) in indices.iter_mut().zip(pairs) {
+        *index = sorted;
     }
 }
 
-/// The returns of answered operations with their places, in order.
-pub(crate) fn returns<O>(ops: &[Timed<O>]) -> Vec<(u32, u32)> {
-    let answered = (0u32..).zip(ops).filter(|(_, timed)| timed.ret != NEVER);
-    let mut returns: Vec<(u32, u32)> = answered.map(|(place, timed)| (timed.ret, place)).collect();
+/// The completion and index of each completed operation, in completion order.
+pub(crate) fn completion_order<O>(ops: &[Timed<O>]) -> Vec<(u32, u32)> {
+    let completed = (0u32..).zip(ops).filter(|(_, timed)| timed.ret != NEVER);
+    let mut returns: Vec<(u32, u32)> = completed.map(|(index, timed)| (timed.ret, index)).collect();
     sort(&mut returns);
     returns
 }
 
-/// Sorts small numbers, and leaves each of them only once.
+/// Sorts small numbers and removes duplicates.
 pub(crate) fn sort_distinct(numbers: &mut Vec<u32>) {
     let Some(&most) = numbers.iter().max() else {
         return;

@@ -3,7 +3,7 @@
 //! Every acknowledged operation reports its revision. A revision's write comes first, then its
 //! reads, then the next observed revision: these are the stages of one block ([`order`]). A *gap*
 //! is a change that no acknowledged operation explains: a revision that only reads observed, or a
-//! cas whose expectation differs from the previous observed state. [`unseen`] fills gaps with
+//! cas whose expectation differs from the previous observed state. [`gaps`](super::gaps) fills gaps with
 //! indeterminate operations. O(n) if there are about as many revisions as operations; otherwise
 //! they are sorted.
 //!
@@ -11,17 +11,17 @@
 
 use verdict::numbers::NULL;
 
-use super::order::{Stages, known_order};
-use super::unseen::{FillOutcome, Gap, Unanswered};
+use super::gaps::{FillOutcome, Gap, IndeterminateOps};
+use super::order::{Stages, report_order_conflict};
 use crate::model::{NEVER, Shortcut, Timed};
 use crate::versioned::{Expected, Revision, State, VersionedOp};
 
-/// What is known of one revision.
+/// The observed value of one revision.
 #[derive(Debug, Clone, Copy)]
 struct Version {
     value: u32,
-    /// The place of an operation that says so, its write if that is known; [`NEVER`] if nobody
-    /// saw this revision.
+    /// The index of an operation that reported this revision, preferably its write; [`NEVER`] if
+    /// none did.
     seen: u32,
     written: bool,
 }
@@ -32,29 +32,32 @@ const UNSEEN: Version = Version {
     written: false,
 };
 
-/// Whether there is an order.
+/// Checks linearizability by revision order.
 pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
     let slots = Slots::of(ops);
     let mut versions = vec![UNSEEN; slots.count()];
     let mut stages = Stages::new(ops, 2 * slots.count());
-    for (place, timed) in (0u32..).zip(ops) {
-        let Some((revision, value, written)) = said(&timed.op) else {
+    for (index, timed) in (0u32..).zip(ops) {
+        let Some((revision, value, written)) = reported_version(&timed.op) else {
             continue;
         };
         if revision == 0 && (written || value != NULL) {
-            return Shortcut::not_linearizable(vec![place as usize], |told| {
-                format!("{} reports revision 0, which precedes all writes", told[0])
+            return Shortcut::not_linearizable(vec![index as usize], |ops_text| {
+                format!(
+                    "{} reports revision 0, which precedes all writes",
+                    ops_text[0]
+                )
             });
         }
-        let slot = slots.of_revision(revision);
+        let slot = slots.slot_of(revision);
         let version = &mut versions[slot as usize];
         if version.seen != NEVER && (version.value != value || version.written && written) {
             return Shortcut::not_linearizable(
-                vec![version.seen as usize, place as usize],
-                |told| {
+                vec![version.seen as usize, index as usize],
+                |ops_text| {
                     format!(
                         "{} and {} report conflicting results for the same revision",
-                        told[0], told[1]
+                        ops_text[0], ops_text[1]
                     )
                 },
             );
@@ -62,21 +65,21 @@ pub(crate) fn decide(ops: &[Timed<VersionedOp>]) -> Shortcut {
         if version.seen == NEVER || written {
             *version = Version {
                 value,
-                seen: place,
+                seen: index,
                 written,
             };
         }
-        stages.put(2 * slot + u32::from(!written), place);
+        stages.add(2 * slot + u32::from(!written), index);
     }
-    if let Some(clash) = stages.clash() {
-        return known_order(clash, None);
+    if let Some(conflict) = stages.find_conflict() {
+        return report_order_conflict(conflict, None);
     }
-    let gaps = gaps(ops, &slots, &versions, &stages);
+    let gaps = find_gaps(ops, &slots, &versions, &stages);
     fill(ops, &gaps)
 }
 
-/// The revision and the value of which an operation speaks, and whether it wrote them.
-fn said(op: &VersionedOp) -> Option<(u64, u32, bool)> {
+/// The revision and value that an operation reports, and whether it wrote them.
+fn reported_version(op: &VersionedOp) -> Option<(u64, u32, bool)> {
     match *op {
         VersionedOp::Read(value, revision) => Some((revision, value, false)),
         VersionedOp::Write(value, revision) | VersionedOp::Cas(_, value, revision) => {
@@ -85,8 +88,8 @@ fn said(op: &VersionedOp) -> Option<(u64, u32, bool)> {
     }
 }
 
-/// What answered operations leave open, in the order of revisions.
-fn gaps(
+/// The changes that completed operations do not explain, in revision order.
+fn find_gaps(
     ops: &[Timed<VersionedOp>],
     slots: &Slots,
     versions: &[Version],
@@ -104,7 +107,7 @@ fn gaps(
         let is_gap = match ops[seen].op {
             VersionedOp::Read(..) => true,
             VersionedOp::Write(..) => false,
-            until @ VersionedOp::Cas(..) => until.after(before).is_none(),
+            until @ VersionedOp::Cas(..) => until.apply(before).is_none(),
         };
         if is_gap {
             let gap = Gap {
@@ -132,56 +135,56 @@ fn fill(ops: &[Timed<VersionedOp>], gaps: &[Gap]) -> Shortcut {
     if gaps.is_empty() {
         return Shortcut::Linearizable;
     }
-    let unanswered = Unanswered::of(ops);
-    if let Some(gap) = unanswered.hopeless(gaps) {
-        return told(gap);
+    let indeterminate = IndeterminateOps::of(ops);
+    if let Some(gap) = indeterminate.first_unfillable(gaps) {
+        return report_unfillable_gap(gap);
     }
-    match unanswered.fill(gaps) {
+    match indeterminate.fill(gaps) {
         FillOutcome::All => Shortcut::Linearizable,
         FillOutcome::Undecided => Shortcut::None,
         FillOutcome::Not => {
-            let answered = (0..ops.len()).filter(|&place| ops[place].ret != NEVER);
-            let last = answered.max_by_key(|&place| ops[place].ret);
+            let completed = (0..ops.len()).filter(|&index| ops[index].ret != NEVER);
+            let last = completed.max_by_key(|&index| ops[index].ret);
             last.map_or(Shortcut::None, Shortcut::At)
         }
     }
 }
 
-/// Why nothing fills a gap.
-fn told(gap: &Gap) -> Shortcut {
+/// Reports a gap that no indeterminate operation can fill.
+fn report_unfillable_gap(gap: &Gap) -> Shortcut {
     match gap.until {
         VersionedOp::Cas(Expected::Value(_) | Expected::Revision(_), ..) => {
-            let mut places = vec![gap.seen];
-            places.extend(gap.before_seen);
-            Shortcut::not_linearizable(places, |told| {
+            let mut indices = vec![gap.seen];
+            indices.extend(gap.before_seen);
+            Shortcut::not_linearizable(indices, |ops_text| {
                 format!(
                     "{} succeeded although its expected value or revision was not current",
-                    told[0]
+                    ops_text[0]
                 )
             })
         }
         VersionedOp::Read(..) | VersionedOp::Write(..) => {
-            Shortcut::not_linearizable(vec![gap.seen], |told| {
+            Shortcut::not_linearizable(vec![gap.seen], |ops_text| {
                 format!(
                     "{} observed a value and revision that no operation can have written",
-                    told[0]
+                    ops_text[0]
                 )
             })
         }
     }
 }
 
-/// Small numbers for revisions, in their order.
+/// Maps revisions to small indices, preserving their order.
 enum Slots {
-    /// There are about as many as operations: each has a number from the least one on.
+    /// Dense revisions: the lowest revision and the size of the range.
     From(u64, usize),
-    /// Each that was seen has one.
+    /// Sparse revisions: the sorted list of observed ones.
     Of(Vec<u64>),
 }
 
 impl Slots {
     fn of(ops: &[Timed<VersionedOp>]) -> Slots {
-        let seen = ops.iter().filter_map(|timed| said(&timed.op));
+        let seen = ops.iter().filter_map(|timed| reported_version(&timed.op));
         let revisions = seen.map(|(revision, ..)| revision);
         let Some((least, most)) = revisions.clone().min().zip(revisions.clone().max()) else {
             return Slots::Of(Vec::new());
@@ -211,7 +214,7 @@ impl Slots {
         }
     }
 
-    fn of_revision(&self, revision: u64) -> u32 {
+    fn slot_of(&self, revision: u64) -> u32 {
         let slot = match self {
             Slots::From(least, _) => (revision - least) as usize,
             Slots::Of(revisions) => revisions.partition_point(|&other| other < revision),

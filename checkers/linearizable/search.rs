@@ -1,5 +1,4 @@
-//! Any model as an object for the search in `frontier`: its states and operations are numbered in
-//! order of first use.
+//! Adapts any model to the search in `frontier` by interning its states and operations.
 
 use std::hash::Hash;
 
@@ -11,7 +10,7 @@ use super::machine::{Class, Effect, Machine, Object, State};
 use super::{machine, needs};
 use crate::model::{Model, Timed};
 
-/// Searches for an order of operations that are sorted by their calls, from a state on.
+/// Searches for a linearization of `ops`, sorted by invocation, from the state `start`.
 pub(crate) fn decide<M: Model>(
     model: &M,
     ops: &[Timed<M::Op>],
@@ -22,15 +21,15 @@ pub(crate) fn decide<M: Model>(
     let timed: Vec<machine::Timed> = ops
         .iter()
         .map(|timed| machine::Timed {
-            class: classes.number(&timed.op),
+            class: classes.intern(&timed.op),
             call: timed.call,
             ret: timed.ret,
         })
         .collect();
     let mut states = Interned::new();
-    states.number(start);
+    states.intern(start);
     let effects = classes.all.iter().map(|op| {
-        let effect = model.effect(op).map(|state| states.number(&state));
+        let effect = model.effect(op).map(|state| states.intern(&state));
         match effect {
             Effect::Moves(from, to) if from == to => Effect::Observes(from),
             effect => effect,
@@ -47,12 +46,12 @@ pub(crate) fn decide<M: Model>(
     frontier::decide(&mut machine, &timed, budget)
 }
 
-/// The most answered operations that are open at once.
+/// The maximum number of concurrent completed operations.
 pub(crate) fn concurrency<O>(ops: &[Timed<O>]) -> usize {
     needs::concurrency(ops.iter().map(|timed| (timed.call, timed.ret)))
 }
 
-/// Things as numbers, in order of first use.
+/// Assigns ids to values in order of first use.
 struct Interned<T> {
     all: Vec<T>,
     numbers: FxHashMap<T, u32>,
@@ -66,7 +65,7 @@ impl<T: Clone + Eq + Hash> Interned<T> {
         }
     }
 
-    fn number(&mut self, thing: &T) -> u32 {
+    fn intern(&mut self, thing: &T) -> u32 {
         if let Some(&number) = self.numbers.get(thing) {
             return number;
         }
@@ -89,7 +88,7 @@ impl<M: Model> Object for Numbered<'_, M> {
         let from = &self.states.all[state as usize];
         let next = self.model.step(from, &self.classes[class as usize])?;
         let known = self.states.all.len();
-        let number = self.states.number(&next);
+        let number = self.states.intern(&next);
         if self.states.all.len() > known {
             self.states_heap_bytes += M::heap_bytes(&next);
         }
@@ -102,7 +101,7 @@ impl<M: Model> Object for Numbered<'_, M> {
     }
 
     fn bytes(&self) -> u64 {
-        // Each stands in the list and in the table of numbers.
+        // Each state is stored in both the list and the id table.
         let states = self.states.all.len() * size_of::<(M::State, M::State, State)>();
         (states + 2 * self.states_heap_bytes) as u64
     }

@@ -10,29 +10,28 @@ use verdict::gravity::{Gravity, gravest};
 use crate::model::{NEVER, Timed};
 use crate::zones::{Action, INITIAL, Val};
 
-/// Whoever left a value: when the first of them was called and the last of them had returned, and
-/// the place of that one.
+/// The writers of one value: their first invocation, their last completion, and the index of the
+/// writer that completed last.
 #[derive(Clone, Copy)]
 struct Writers {
     first_call: u32,
     last_ret: u32,
-    place: Option<usize>,
+    index: Option<usize>,
 }
 
-/// The places of a write, of one that came after it, and of a read that returned the first value
-/// all the same. Nothing, if no read is stale, or if one returned what nobody had written: that
-/// says more. Operations come in the order of their calls; `weigh` says how grave it is that the
-/// value had been overwritten at the first of two events, and was seen by who was called at the
-/// second.
-pub(crate) fn worst(
+/// Finds the most severe stale read, and returns the indices of the value's write, the overwrite
+/// and the read. `None` if no read is stale, or if one returned an unwritten value, which is more
+/// informative. `ops` are in invocation order. `severity` rates a read by the overwrite's
+/// completion and the read's invocation.
+pub(crate) fn worst_stale_read(
     ops: &[Timed<Action>],
-    weigh: &dyn Fn(u32, u32) -> Gravity,
+    severity: &dyn Fn(u32, u32) -> Gravity,
 ) -> Option<(Gravity, Vec<usize>)> {
-    let writers = writers(ops);
+    let writers = writers_by_value(ops);
     let writes: Vec<usize> = (0..ops.len())
-        .filter(|&at| ops[at].op.leaves().is_some())
+        .filter(|&at| ops[at].op.written_value().is_some())
         .collect();
-    // For each write, the one that returned first among it and those that were called later.
+    // For each write, the first to complete among it and the writes invoked later.
     let mut first_of_later = writes.clone();
     for at in (1..writes.len()).rev() {
         if ops[first_of_later[at]].ret < ops[first_of_later[at - 1]].ret {
@@ -41,7 +40,7 @@ pub(crate) fn worst(
     }
     let mut stale = Vec::new();
     for (read, timed) in ops.iter().enumerate() {
-        let Some(value) = timed.op.needs().filter(|_| timed.ret != NEVER) else {
+        let Some(value) = timed.op.required_value().filter(|_| timed.ret != NEVER) else {
             continue;
         };
         let left = match writers.get(&value) {
@@ -49,7 +48,7 @@ pub(crate) fn worst(
             None if value == INITIAL => Writers {
                 first_call: 0,
                 last_ret: 0,
-                place: None,
+                index: None,
             },
             None => return None,
         };
@@ -63,27 +62,27 @@ pub(crate) fn worst(
         if let Some(&over) = first_of_later.get(later)
             && ops[over].ret < timed.call
         {
-            let places = left.place.into_iter().chain([over, read]);
-            stale.push((weigh(ops[over].ret, timed.call), places.collect()));
+            let indices = left.index.into_iter().chain([over, read]);
+            stale.push((severity(ops[over].ret, timed.call), indices.collect()));
         }
     }
     gravest(stale, |&(gravity, _)| gravity)
 }
 
-fn writers(ops: &[Timed<Action>]) -> FxHashMap<Val, Writers> {
+fn writers_by_value(ops: &[Timed<Action>]) -> FxHashMap<Val, Writers> {
     let mut writers: FxHashMap<Val, Writers> = FxHashMap::default();
-    for (place, timed) in ops.iter().enumerate() {
-        let Some(value) = timed.op.leaves() else {
+    for (index, timed) in ops.iter().enumerate() {
+        let Some(value) = timed.op.written_value() else {
             continue;
         };
         let left = writers.entry(value).or_insert(Writers {
             first_call: timed.call,
             last_ret: 0,
-            place: None,
+            index: None,
         });
         if timed.ret >= left.last_ret {
             left.last_ret = timed.ret;
-            left.place = Some(place);
+            left.index = Some(index);
         }
     }
     writers

@@ -11,16 +11,16 @@ use history::symbols::Strings;
 use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 
-use super::order::{self, Clash, FIRST, StagedOp, known_order};
+use super::order::{self, Conflict, FIRST, StagedOp, report_order_conflict};
 use crate::model::{Core, ExplainFn, NEVER, Shortcut, Timed};
 use crate::ranks::to_u32;
 
 /// A value that was put or returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Datum {
-    /// The string with this number.
+    /// An interned string.
     Text(u32),
-    /// Anything else.
+    /// An interned non-string value.
     Other(u32),
 }
 
@@ -34,35 +34,36 @@ impl Datum {
     }
 }
 
-/// What is done with a key.
+/// An operation on a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum KvOp {
-    /// It has this value.
+    /// A get that returned this value.
     Get(Option<Datum>),
-    /// It gets this value.
+    /// Sets this value.
     Put(Datum),
-    /// The string with this number comes to the end of its value.
+    /// Appends this interned string to the value.
     Append(u32),
-    /// If it has the first value it gets the second.
+    /// Replaces the first value with the second.
     Cas(Option<Datum>, Datum),
-    /// It has no value any more.
+    /// Removes the value.
     Delete,
 }
 
-/// If there are more appends of equal strings, nothing is said.
+/// With more appends of one string than this, the fast path is inconclusive.
 const EQUAL_MAX: usize = 100;
 
-/// Decides a key without cas and delete; says nothing of another, or if two puts are of one value.
-/// `strings` are what the numbers in operations stand for.
+/// Checks one key. Inconclusive if it has a cas, a delete, or two puts of one value. `strings`
+/// resolves the interned strings in `ops`.
 pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
-    // Strings are all over the memory, and waiting for each of them takes longer than all the rest.
-    let places: Vec<Range<usize>> = ops
+    // Resolve all strings in a batch: they are scattered in memory, and cache misses would dominate
+    // the run time.
+    let indices: Vec<Range<usize>> = ops
         .iter()
-        .map(|timed| said(timed.op).map_or(0..0, |text| strings.place(text)))
+        .map(|timed| string_of(timed.op).map_or(0..0, |text| strings.place(text)))
         .collect();
-    let texts: Vec<Text<'_>> = places
+    let texts: Vec<Text<'_>> = indices
         .into_iter()
-        .map(|place| Text::new(strings.at(place)))
+        .map(|index| Text::new(strings.at(index)))
         .collect();
     match WriteIndex::of(ops, &texts) {
         Some(written) => Blocks::new(ops, &texts, written).decide(),
@@ -70,8 +71,8 @@ pub(super) fn decide(ops: &[Timed<KvOp>], strings: &Strings) -> Shortcut {
     }
 }
 
-/// The string of which an operation speaks.
-fn said(op: KvOp) -> Option<u32> {
+/// The interned string that an operation reads or writes.
+fn string_of(op: KvOp) -> Option<u32> {
     match op {
         KvOp::Get(Some(Datum::Text(text))) | KvOp::Put(Datum::Text(text)) | KvOp::Append(text) => {
             Some(text)
@@ -80,7 +81,7 @@ fn said(op: KvOp) -> Option<u32> {
     }
 }
 
-/// A string, and its first bytes, which mostly tell strings apart.
+/// A string with its first eight bytes inline, which decide most comparisons.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Text<'o> {
     start: u64,
@@ -107,15 +108,15 @@ impl<'o> Text<'o> {
 struct StringWrite<'o> {
     text: Text<'o>,
     is_append: bool,
-    place: usize,
+    index: usize,
 }
 
 /// All puts and appends, if each put is distinct and no string is a prefix of another.
 struct WriteIndex<'o> {
-    /// Sorted; of equal strings the one that was put comes first.
+    /// Sorted by string; a put precedes appends of an equal string.
     texts: Vec<StringWrite<'o>>,
     others: FxHashMap<u32, usize>,
-    /// The first return of a put.
+    /// The earliest completion of a put.
     first_put: u32,
 }
 
@@ -127,13 +128,13 @@ impl<'o> WriteIndex<'o> {
             first_put: NEVER,
         };
         let mut appends = false;
-        for (place, timed) in ops.iter().enumerate() {
+        for (index, timed) in ops.iter().enumerate() {
             let is_append = match timed.op {
                 KvOp::Get(_) => continue,
                 KvOp::Put(Datum::Text(_)) => false,
                 KvOp::Append(_) => true,
                 KvOp::Put(Datum::Other(value)) => {
-                    if written.others.insert(value, place).is_some() {
+                    if written.others.insert(value, index).is_some() {
                         return None;
                     }
                     continue;
@@ -145,16 +146,16 @@ impl<'o> WriteIndex<'o> {
                 written.first_put = written.first_put.min(timed.ret);
             }
             written.texts.push(StringWrite {
-                text: texts[place],
+                text: texts[index],
                 is_append,
-                place,
+                index,
             });
         }
         written.texts.sort_unstable();
         if appends && !written.others.is_empty() {
             return None;
         }
-        // Strings that begin with the same one stand together behind it.
+        // In sorted order, a string is directly followed by the strings that it is a prefix of.
         let clashes = |pair: &[StringWrite<'_>]| match pair[0].text == pair[1].text {
             true => !pair[1].is_append,
             false => pair[1].text.text.starts_with(pair[0].text.text),
@@ -166,8 +167,8 @@ impl<'o> WriteIndex<'o> {
         (!is_empty && !written.texts.windows(2).any(clashes)).then_some(written)
     }
 
-    /// Where the strings stand with which this one begins.
-    fn first(&self, text: Text<'_>) -> Option<usize> {
+    /// The position of the first write whose string is a prefix of `text`.
+    fn find_prefix(&self, text: Text<'_>) -> Option<usize> {
         let is_before = |written: &StringWrite<'_>| written.text <= text;
         let last = self.texts.partition_point(is_before).checked_sub(1)?;
         let found = self.texts[last].text;
@@ -176,34 +177,34 @@ impl<'o> WriteIndex<'o> {
         text.text.starts_with(found.text).then_some(last - same)
     }
 
-    /// The put of the string that stands there.
-    fn put(&self, at: usize) -> Option<StringWrite<'o>> {
+    /// The write at position `at`, if it is a put.
+    fn put_at(&self, at: usize) -> Option<StringWrite<'o>> {
         Some(self.texts[at]).filter(|text| !text.is_append)
     }
 
-    /// The appends of the string that stands there.
-    fn appends(&self, at: usize) -> &[StringWrite<'o>] {
+    /// The appends of the string at position `at`.
+    fn appends_at(&self, at: usize) -> &[StringWrite<'o>] {
         let text = self.texts[at].text;
         let end = self.texts[at..]
             .iter()
             .take_while(|other| other.text == text);
         let end = at + end.count();
-        &self.texts[at + usize::from(self.put(at).is_some())..end]
+        &self.texts[at + usize::from(self.put_at(at).is_some())..end]
     }
 }
 
-/// What was there at first or was put, and what was appended to it.
+/// The initial value or a put, and the strings appended to it.
 struct Block<'o> {
     /// The longest value that was read.
     text: &'o str,
     reader: usize,
-    /// The lengths of the values between appends.
+    /// The length of the value before the first append and after each one.
     lengths: Vec<usize>,
 }
 
-/// Where a string is seen of which there is more than one append.
+/// An observed occurrence of a string that was appended more than once.
 struct Shared {
-    /// Where the string stands.
+    /// The string's position in the write index.
     text: usize,
     block: u32,
     stage: u32,
@@ -213,18 +214,18 @@ struct Blocks<'o> {
     ops: &'o [Timed<KvOp>],
     texts: &'o [Text<'o>],
     written: WriteIndex<'o>,
-    /// Those of which something was seen.
+    /// The blocks that some get observed.
     blocks: Vec<Block<'o>>,
-    /// Where they are, by place of the put, plus one; the first for what was there at first.
+    /// Each block's position in `blocks`, by the index of its put plus one; 0 is the initial block.
     block_at: Vec<Option<u32>>,
-    /// The block and stage of each append that was seen, by its place among the operations.
+    /// The block and stage of each observed append, by operation index.
     appended: Vec<Option<(u32, u32)>>,
     shared: Vec<Shared>,
     placed: Vec<StagedOp>,
-    /// Where the strings stand with which the last value began that was read.
+    /// The position in the write index of the string that starts the last value read.
     begun: Option<usize>,
-    /// Whether something else might have been chosen for what was seen.
-    chosen: bool,
+    /// Whether an ambiguous match was resolved by a guess, which makes a failure inconclusive.
+    has_guessed: bool,
 }
 
 impl<'o> Blocks<'o> {
@@ -239,53 +240,53 @@ impl<'o> Blocks<'o> {
             shared: Vec::new(),
             placed: Vec::with_capacity(ops.len()),
             begun: None,
-            chosen: false,
+            has_guessed: false,
         }
     }
 
     fn decide(mut self) -> Shortcut {
-        for place in 0..self.ops.len() {
-            let read = match self.ops[place].op {
-                KvOp::Get(Some(Datum::Other(value))) => self.read_other(place, value),
-                KvOp::Get(_) => self.read(place),
+        for index in 0..self.ops.len() {
+            let read = match self.ops[index].op {
+                KvOp::Get(Some(Datum::Other(value))) => self.add_non_string_read(index, value),
+                KvOp::Get(_) => self.add_string_read(index),
                 _ => Ok(()),
             };
             match read {
-                Err(_) if self.chosen => return Shortcut::None,
+                Err(_) if self.has_guessed => return Shortcut::None,
                 Err(core) => return Shortcut::NotLinearizable(core),
                 Ok(()) => {}
             }
         }
-        if !self.choose() {
+        if !self.match_equal_appends() {
             return Shortcut::None;
         }
-        for place in 0..self.ops.len() {
-            let (block, stage) = match &self.ops[place].op {
-                KvOp::Put(_) => (to_u32(place) + 1, 0),
-                // One that nobody saw may be the last that was appended to anything.
-                KvOp::Append(_) => self.appended[place].unwrap_or((to_u32(place) + 1, 0)),
+        for index in 0..self.ops.len() {
+            let (block, stage) = match &self.ops[index].op {
+                KvOp::Put(_) => (to_u32(index) + 1, 0),
+                // An unobserved append may be the last one of any block.
+                KvOp::Append(_) => self.appended[index].unwrap_or((to_u32(index) + 1, 0)),
                 KvOp::Get(_) | KvOp::Cas(..) | KvOp::Delete => continue,
             };
-            if self.block(block).is_some() || self.ops[place].ret != NEVER {
-                self.place(place, block, stage);
+            if self.block(block).is_some() || self.ops[index].ret != NEVER {
+                self.add_staged(index, block, stage);
             }
         }
-        match order::clash(&mut self.placed) {
+        match order::find_conflict(&mut self.placed) {
             None => Shortcut::Linearizable,
-            Some(_) if self.chosen => Shortcut::None,
-            Some(clash) => known_order(clash, self.who_saw(clash)),
+            Some(_) if self.has_guessed => Shortcut::None,
+            Some(conflict) => report_order_conflict(conflict, self.witnessing_reads(conflict)),
         }
     }
 
-    /// Chooses which of equal appends is seen where: the first to be called is seen in the first
-    /// read to return, unless it was over before something was read that it must follow. Says
-    /// whether there were as many of them as were seen.
-    fn choose(&mut self) -> bool {
+    /// Matches appends of equal strings to their occurrences: the first invoked goes to the first
+    /// read to complete, unless it completed before a read that must precede it. Returns whether
+    /// every occurrence was matched.
+    fn match_equal_appends(&mut self) -> bool {
         if self.shared.is_empty() {
             return true;
         }
-        self.chosen = true;
-        // Of each stage, until when it had happened, and since when at the earliest.
+        self.has_guessed = true;
+        // For each stage, the earliest and latest time at which it can take effect.
         let mut windows: FxHashMap<u32, Vec<[u32; 2]>> = FxHashMap::default();
         for shared in &self.shared {
             windows.entry(shared.block).or_insert_with(|| {
@@ -317,8 +318,8 @@ impl<'o> Blocks<'o> {
         let window = |shared: &Shared| windows[&shared.block][shared.stage as usize];
         shared.sort_by_key(|shared| (shared.text, window(shared)[1], shared.stage));
         for seen in shared.chunk_by(|a, b| a.text == b.text) {
-            let appends = self.written.appends(seen[0].text).iter();
-            let mut appends: Vec<usize> = appends.map(|append| append.place).collect();
+            let appends = self.written.appends_at(seen[0].text).iter();
+            let mut appends: Vec<usize> = appends.map(|append| append.index).collect();
             if appends.len() > EQUAL_MAX {
                 return false;
             }
@@ -338,27 +339,29 @@ impl<'o> Blocks<'o> {
         true
     }
 
-    /// Those that saw what was appended to what.
-    fn who_saw(&self, clash: Clash) -> Vec<usize> {
-        let ops = match clash {
-            Clash::Stages(later, earlier) => vec![later, earlier],
-            Clash::Blocks([around, within]) => [around.0, Some(around.1), within.0, Some(within.1)]
-                .into_iter()
-                .flatten()
-                .collect(),
+    /// Indices of the gets that establish the order of the conflicting appends.
+    fn witnessing_reads(&self, conflict: Conflict) -> Vec<usize> {
+        let ops = match conflict {
+            Conflict::Stages(later, earlier) => vec![later, earlier],
+            Conflict::Blocks([around, within]) => {
+                [around.0, Some(around.1), within.0, Some(within.1)]
+                    .into_iter()
+                    .flatten()
+                    .collect()
+            }
         };
-        let appends = |op: &StagedOp| matches!(self.ops[op.place as usize].op, KvOp::Append(_));
+        let appends = |op: &StagedOp| matches!(self.ops[op.index as usize].op, KvOp::Append(_));
         let reader = |op: StagedOp| self.block(op.block).map(|block| block.reader);
         ops.into_iter().filter(appends).filter_map(reader).collect()
     }
 
-    fn place(&mut self, place: usize, block: u32, stage: u32) {
+    fn add_staged(&mut self, index: usize, block: u32, stage: u32) {
         self.placed.push(StagedOp {
             block,
             stage,
-            call: self.ops[place].call,
-            ret: self.ops[place].ret,
-            place: to_u32(place),
+            call: self.ops[index].call,
+            ret: self.ops[index].ret,
+            index: to_u32(index),
         });
     }
 
@@ -367,8 +370,8 @@ impl<'o> Blocks<'o> {
         self.blocks.get(at as usize)
     }
 
-    /// Where the block of this number is, which is a new one if nothing was seen of it yet.
-    fn block_or(&mut self, number: u32, new: impl FnOnce() -> Block<'o>) -> usize {
+    /// The position of a block in `blocks`, which is inserted if it is new.
+    fn block_index_or_insert(&mut self, number: u32, new: impl FnOnce() -> Block<'o>) -> usize {
         let next = to_u32(self.blocks.len());
         let at = *self.block_at[number as usize].get_or_insert(next);
         if at == next {
@@ -377,70 +380,70 @@ impl<'o> Blocks<'o> {
         at as usize
     }
 
-    /// Finds out what was appended to what to make a value that was read.
-    fn read(&mut self, place: usize) -> Result<(), Core> {
-        let text = self.texts[place].text;
-        // Mostly the same value is still there, and more was appended.
+    /// Decomposes the value of a get into a put and appends.
+    fn add_string_read(&mut self, index: usize) -> Result<(), Core> {
+        let text = self.texts[index].text;
+        // Usually the value has the same first string as the previous read.
         let is_same = self
             .begun
             .is_some_and(|at| text.starts_with(self.written.texts[at].text.text));
         if !is_same {
-            self.begun = self.written.first(self.texts[place]);
+            self.begun = self.written.find_prefix(self.texts[index]);
         }
         let first = self.begun;
-        let put = first.and_then(|first| self.written.put(first));
+        let put = first.and_then(|first| self.written.put_at(first));
         if let (Some(first), Some(_)) = (first, put)
-            && self.ops[place].call < self.written.first_put
+            && self.ops[index].call < self.written.first_put
         {
-            // It may have been appended to nothing.
-            self.chosen |= !self.written.appends(first).is_empty();
+            // The first string may instead have been appended to the empty initial value.
+            self.has_guessed |= !self.written.appends_at(first).is_empty();
         }
-        let number = put.map_or(FIRST, |put| to_u32(put.place) + 1);
+        let number = put.map_or(FIRST, |put| to_u32(put.index) + 1);
         let begun = put.map_or("", |put| put.text.text);
         let new = || Block {
             text: begun,
-            reader: place,
+            reader: index,
             lengths: vec![begun.len()],
         };
-        let at = self.block_or(number, new);
+        let at = self.block_index_or_insert(number, new);
         let block = &self.blocks[at];
         if !block.text.starts_with(text) {
             if !text.starts_with(block.text) {
-                return Err(core(vec![block.reader, place], |told| {
+                return Err(violation(vec![block.reader, index], |ops_text| {
                     format!(
                         "{} and {} diverge: neither result is a prefix of the other",
-                        told[0], told[1]
+                        ops_text[0], ops_text[1]
                     )
                 }));
             }
-            self.extend(place, number, at)?;
+            self.extend(index, number, at)?;
         }
         let lengths = &self.blocks[at].lengths;
         let appends = lengths.binary_search(&text.len()).map_err(|_| {
-            core(vec![place], |told| {
+            violation(vec![index], |ops_text| {
                 format!(
                     "{} observed a string that no sequence of puts and appends produces",
-                    told[0]
+                    ops_text[0]
                 )
             })
         })?;
-        self.place(place, number, 2 * to_u32(appends) + 1);
+        self.add_staged(index, number, 2 * to_u32(appends) + 1);
         Ok(())
     }
 
-    /// Takes note of what was appended to the longest value of a block so far to make a longer one.
-    fn extend(&mut self, place: usize, number: u32, block_at: usize) -> Result<(), Core> {
-        let text = self.texts[place].text;
+    /// Records the appends that extend a block's longest value to the value of this get.
+    fn extend(&mut self, index: usize, number: u32, block_at: usize) -> Result<(), Core> {
+        let text = self.texts[index].text;
         let block = &mut self.blocks[block_at];
         let mut at = block.text.len();
         while at < text.len() {
-            let next = self.written.first(Text::new(&text[at..]));
-            let appends = next.map_or(&[][..], |next| self.written.appends(next));
+            let next = self.written.find_prefix(Text::new(&text[at..]));
+            let appends = next.map_or(&[][..], |next| self.written.appends_at(next));
             let (Some(next), Some(append)) = (next, appends.first()) else {
-                return Err(core(vec![place], |told| {
+                return Err(violation(vec![index], |ops_text| {
                     format!(
                         "{} observed a string that no sequence of puts and appends produces",
-                        told[0]
+                        ops_text[0]
                     )
                 }));
             };
@@ -455,41 +458,44 @@ impl<'o> Blocks<'o> {
                 });
                 continue;
             }
-            let other = self.appended[append.place].replace((number, stage));
+            let other = self.appended[append.index].replace((number, stage));
             if let Some((other, _)) = other {
-                let mut places = vec![append.place, place];
-                places.extend(self.block(other).map(|block| block.reader));
-                return Err(core(places, |told| {
+                let mut indices = vec![append.index, index];
+                indices.extend(self.block(other).map(|block| block.reader));
+                return Err(violation(indices, |ops_text| {
                     format!(
                         "{} appears at two different positions, in {}",
-                        told[0],
-                        told[1..].join(" and ")
+                        ops_text[0],
+                        ops_text[1..].join(" and ")
                     )
                 }));
             }
         }
         block.text = text;
-        block.reader = place;
+        block.reader = index;
         Ok(())
     }
 
-    fn read_other(&mut self, place: usize, value: u32) -> Result<(), Core> {
+    fn add_non_string_read(&mut self, index: usize, value: u32) -> Result<(), Core> {
         let Some(&put) = self.written.others.get(&value) else {
-            return Err(core(vec![place], |told| {
-                format!("{} observed a value that was never written", told[0])
+            return Err(violation(vec![index], |ops_text| {
+                format!("{} observed a value that was never written", ops_text[0])
             }));
         };
         let new = || Block {
             text: "",
-            reader: place,
+            reader: index,
             lengths: Vec::new(),
         };
-        self.block_or(to_u32(put) + 1, new);
-        self.place(place, to_u32(put) + 1, 1);
+        self.block_index_or_insert(to_u32(put) + 1, new);
+        self.add_staged(index, to_u32(put) + 1, 1);
         Ok(())
     }
 }
 
-fn core(places: Vec<usize>, why: ExplainFn) -> Core {
-    Core { places, why }
+fn violation(indices: Vec<usize>, why: ExplainFn) -> Core {
+    Core {
+        places: indices,
+        why,
+    }
 }

@@ -3,31 +3,30 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Does something at places in their order on some threads, and returns what one thread would have
-/// found: all up to the first where something was found that is more than nothing.
-pub(crate) fn up_to_first<T: Send>(
-    places: &[usize],
+/// Runs `check` on `indices` in parallel, and returns what a sequential run would: the results up
+/// to and including the first `Some(Some(_))`.
+pub(crate) fn map_until_first_failure<T: Send>(
+    indices: &[usize],
     threads: usize,
-    find: &(dyn Fn(usize) -> Option<Option<T>> + Sync),
+    check: &(dyn Fn(usize) -> Option<Option<T>> + Sync),
 ) -> Vec<(usize, Option<Option<T>>)> {
-    let end = AtomicUsize::new(places.len());
-    let all = each(places.len(), threads, &|at| {
+    let end = AtomicUsize::new(indices.len());
+    let all = parallel_map(indices.len(), threads, &|at| {
         let is_wanted = at < end.load(Ordering::Relaxed);
-        let found = is_wanted.then(|| find(places[at]));
+        let found = is_wanted.then(|| check(indices[at]));
         if matches!(found, Some(Some(Some(_)))) {
             end.fetch_min(at + 1, Ordering::Relaxed);
         }
         found
     });
-    let found = places.iter().copied().zip(all).take(end.into_inner());
+    let found = indices.iter().copied().zip(all).take(end.into_inner());
     found
-        .filter_map(|(place, found)| Some((place, found?)))
+        .filter_map(|(index, found)| Some((index, found?)))
         .collect()
 }
 
-/// Does something for each of the first numbers on some threads, and returns what came of it, in
-/// their order.
-pub(crate) fn each<T: Send>(
+/// Maps `work` over `0..count` in parallel, and returns the results in order.
+pub(crate) fn parallel_map<T: Send>(
     count: usize,
     threads: usize,
     work: &(dyn Fn(usize) -> T + Sync),
@@ -36,16 +35,16 @@ pub(crate) fn each<T: Send>(
         return (0..count).map(work).collect();
     }
     let results: Vec<Mutex<Option<T>>> = (0..count).map(|_| Mutex::new(None)).collect();
-    share(count, threads, &|at| {
+    run_on_threads(count, threads, &|at| {
         let result = work(at);
-        *results[at].lock().expect("nobody panics with it") = Some(result);
+        *results[at].lock().expect("the lock is not poisoned") = Some(result);
     });
     let results = results.into_iter().map(Mutex::into_inner);
     results.flatten().flatten().collect()
 }
 
-/// Threads take the first numbers one after the other until there are no more.
-fn share(count: usize, threads: usize, work: &(dyn Fn(usize) + Sync)) {
+/// Runs `work` for each of `0..count` on threads that share a counter.
+fn run_on_threads(count: usize, threads: usize, work: &(dyn Fn(usize) + Sync)) {
     let next = AtomicUsize::new(0);
     let take = || {
         loop {

@@ -12,22 +12,22 @@ use std::collections::{BTreeSet, BinaryHeap};
 
 use rustc_hash::FxHashMap;
 
-/// A hold. It must come before another if `from` is not after the `to` of that one.
+/// A hold. It must precede another if its `from` is not after the other's `to`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grant {
     pub(super) token: Option<i64>,
-    /// When it had certainly begun.
+    /// The time by which the hold had definitely begun.
     pub(super) from: u32,
-    /// Until when it was certainly not over.
+    /// The time until which the hold had definitely not ended.
     pub(super) to: u32,
 }
 
 /// A fencing token violation, with the indices of the grants.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TokenViolation {
-    /// The first came earlier and has no smaller token.
+    /// The first grant came earlier, but its token is not smaller.
     Order(usize, usize),
-    /// Between the tokens of these there is no room for the others.
+    /// The `known` tokens leave no room for the `unseen` ones.
     Room {
         known: Vec<usize>,
         unseen: Vec<usize>,
@@ -36,95 +36,95 @@ pub(super) enum TokenViolation {
 
 /// The bounds on an unobserved token, and the grants that imply them.
 struct TokenBounds {
-    place: usize,
+    index: usize,
     least: i128,
     most: i128,
     least_by: Option<usize>,
     most_by: Option<usize>,
 }
 
-/// What is wrong with the tokens of grants, if anything is.
-pub(super) fn wrong(grants: &[Grant]) -> Option<TokenViolation> {
+/// Checks that the grants can have strictly increasing tokens.
+pub(super) fn find_violation(grants: &[Grant]) -> Option<TokenViolation> {
     let mut by_token: Vec<(i64, usize)> = (0..grants.len())
-        .filter_map(|place| Some((grants[place].token?, place)))
+        .filter_map(|index| Some((grants[index].token?, index)))
         .collect();
     by_token.sort_unstable();
-    if let Some(wrong) = order(grants, &by_token) {
-        return Some(wrong);
+    if let Some(violation) = find_order_violation(grants, &by_token) {
+        return Some(violation);
     }
-    let mut unseen = limits(grants, &by_token);
-    respect_each_other(grants, &mut unseen);
-    schedule(&by_token, &unseen)
+    let mut unseen = token_bounds(grants, &by_token);
+    tighten_bounds(grants, &mut unseen);
+    assign_tokens(&by_token, &unseen)
 }
 
-/// Two grants whose tokens do not grow.
-fn order(grants: &[Grant], by_token: &[(i64, usize)]) -> Option<TokenViolation> {
-    // Of those with smaller tokens, the one that was over last.
+/// Finds two grants whose known tokens do not increase.
+fn find_order_violation(grants: &[Grant], by_token: &[(i64, usize)]) -> Option<TokenViolation> {
+    // Among the grants with smaller tokens, the one that ended last.
     let mut last: Option<usize> = None;
-    for (at, &(token, place)) in by_token.iter().enumerate() {
+    for (at, &(token, index)) in by_token.iter().enumerate() {
         if let Some(smaller) = last
-            && grants[place].from <= grants[smaller].to
+            && grants[index].from <= grants[smaller].to
         {
-            return Some(TokenViolation::Order(place, smaller));
+            return Some(TokenViolation::Order(index, smaller));
         }
         let next = by_token.get(at + 1).filter(|next| next.0 == token);
         if let Some(&(_, other)) = next {
-            let is_first = grants[place].from <= grants[other].to;
+            let is_first = grants[index].from <= grants[other].to;
             let (first, second) = if is_first {
-                (place, other)
+                (index, other)
             } else {
-                (other, place)
+                (other, index)
             };
             return Some(TokenViolation::Order(first, second));
         }
-        if last.is_none_or(|last| grants[last].to < grants[place].to) {
-            last = Some(place);
+        if last.is_none_or(|last| grants[last].to < grants[index].to) {
+            last = Some(index);
         }
     }
     None
 }
 
-/// The grants without a token, in the order of their `to`, with what the known tokens allow them.
-fn limits(grants: &[Grant], by_token: &[(i64, usize)]) -> Vec<TokenBounds> {
+/// The bounds that known tokens put on each unobserved token, sorted by the grant's `to`.
+fn token_bounds(grants: &[Grant], by_token: &[(i64, usize)]) -> Vec<TokenBounds> {
     let mut unseen: Vec<TokenBounds> = (0..grants.len())
-        .filter(|&place| grants[place].token.is_none())
-        .map(|place| TokenBounds {
-            place,
+        .filter(|&index| grants[index].token.is_none())
+        .map(|index| TokenBounds {
+            index,
             least: i128::from(by_token.first().map_or(0, |first| first.0)) - grants.len() as i128,
             most: i128::MAX,
             least_by: None,
             most_by: None,
         })
         .collect();
-    let mut known: Vec<usize> = by_token.iter().map(|&(_, place)| place).collect();
-    let token = |place: usize| grants[place].token.map_or(0, i128::from);
+    let mut known: Vec<usize> = by_token.iter().map(|&(_, index)| index).collect();
+    let token = |index: usize| grants[index].token.map_or(0, i128::from);
 
-    unseen.sort_by_key(|one| Reverse(grants[one.place].from));
-    known.sort_unstable_by_key(|&place| Reverse(grants[place].to));
+    unseen.sort_by_key(|one| Reverse(grants[one.index].from));
+    known.sort_unstable_by_key(|&index| Reverse(grants[index].to));
     let mut later = known.iter().peekable();
     let mut first: Option<usize> = None;
     for one in &mut unseen {
-        while let Some(&place) = later.next_if(|&&place| grants[one.place].from <= grants[place].to)
+        while let Some(&index) = later.next_if(|&&index| grants[one.index].from <= grants[index].to)
         {
             first = first
-                .filter(|&first| token(first) < token(place))
-                .or(Some(place));
+                .filter(|&first| token(first) < token(index))
+                .or(Some(index));
         }
         one.most_by = first;
         one.most = first.map_or(i128::MAX, |first| token(first) - 1);
     }
 
-    unseen.sort_by_key(|one| grants[one.place].to);
-    known.sort_unstable_by_key(|&place| grants[place].from);
+    unseen.sort_by_key(|one| grants[one.index].to);
+    known.sort_unstable_by_key(|&index| grants[index].from);
     let mut earlier = known.iter().peekable();
     let mut last: Option<usize> = None;
     for one in &mut unseen {
-        while let Some(&place) =
-            earlier.next_if(|&&place| grants[place].from <= grants[one.place].to)
+        while let Some(&index) =
+            earlier.next_if(|&&index| grants[index].from <= grants[one.index].to)
         {
             last = last
-                .filter(|&last| token(last) > token(place))
-                .or(Some(place));
+                .filter(|&last| token(last) > token(index))
+                .or(Some(index));
         }
         one.least_by = last;
         one.least = last.map_or(one.least, |last| token(last) + 1);
@@ -132,16 +132,16 @@ fn limits(grants: &[Grant], by_token: &[(i64, usize)]) -> Vec<TokenBounds> {
     unseen
 }
 
-/// Narrows the limits of grants without a token by those of the others before and after them.
-fn respect_each_other(grants: &[Grant], unseen: &mut [TokenBounds]) {
-    // They fit into a moment each: what must come before one ends before it ends.
+/// Tightens the bounds of unobserved tokens, using the order among their grants.
+fn tighten_bounds(grants: &[Grant], unseen: &mut [TokenBounds]) {
+    // These holds are instantaneous, so a hold's predecessors come earlier in `unseen`.
     let mut by_from: Vec<usize> = (0..unseen.len()).collect();
-    by_from.sort_unstable_by_key(|&at| grants[unseen[at].place].from);
+    by_from.sort_unstable_by_key(|&at| grants[unseen[at].index].from);
     let mut before = by_from.iter().peekable();
     let mut last: Option<usize> = None;
     for at in 0..unseen.len() {
-        let to = grants[unseen[at].place].to;
-        while let Some(&other) = before.next_if(|&&other| grants[unseen[other].place].from <= to) {
+        let to = grants[unseen[at].index].to;
+        while let Some(&other) = before.next_if(|&&other| grants[unseen[other].index].from <= to) {
             last = last
                 .filter(|&last| unseen[last].least >= unseen[other].least)
                 .or(Some(other));
@@ -150,14 +150,14 @@ fn respect_each_other(grants: &[Grant], unseen: &mut [TokenBounds]) {
             && unseen[last].least >= unseen[at].least
         {
             unseen[at].least = unseen[last].least + 1;
-            unseen[at].least_by = Some(unseen[last].place);
+            unseen[at].least_by = Some(unseen[last].index);
         }
     }
     let mut after = (0..unseen.len()).rev().peekable();
     let mut first: Option<usize> = None;
     for &at in by_from.iter().rev() {
-        let from = grants[unseen[at].place].from;
-        while let Some(other) = after.next_if(|&other| from <= grants[unseen[other].place].to) {
+        let from = grants[unseen[at].index].from;
+        while let Some(other) = after.next_if(|&other| from <= grants[unseen[other].index].to) {
             first = first
                 .filter(|&first| unseen[first].most <= unseen[other].most)
                 .or(Some(other));
@@ -167,13 +167,13 @@ fn respect_each_other(grants: &[Grant], unseen: &mut [TokenBounds]) {
             && unseen[first].most < i128::MAX
         {
             unseen[at].most = unseen[first].most - 1;
-            unseen[at].most_by = Some(unseen[first].place);
+            unseen[at].most_by = Some(unseen[first].index);
         }
     }
 }
 
-/// Gives each grant without a token one that is free, or says for which there is no room.
-fn schedule(by_token: &[(i64, usize)], unseen: &[TokenBounds]) -> Option<TokenViolation> {
+/// Assigns a free token to each grant with an unobserved one, or reports that none is left.
+fn assign_tokens(by_token: &[(i64, usize)], unseen: &[TokenBounds]) -> Option<TokenViolation> {
     let mut by_least: Vec<usize> = (0..unseen.len()).collect();
     by_least.sort_unstable_by_key(|&at| unseen[at].least);
     let mut next = by_least.iter().peekable();
@@ -198,14 +198,18 @@ fn schedule(by_token: &[(i64, usize)], unseen: &[TokenBounds]) -> Option<TokenVi
         }
         let Reverse((most, at)) = open.pop()?;
         if most < token {
-            return Some(too_many(by_token, unseen, at));
+            return Some(explain_token_shortage(by_token, unseen, at));
         }
         token += 1;
     }
 }
 
-/// The grants that leave no room for one, and what says between which tokens they must be.
-fn too_many(by_token: &[(i64, usize)], unseen: &[TokenBounds], late: usize) -> TokenViolation {
+/// Collects the grants that compete for too few tokens, and the grants that imply their bounds.
+fn explain_token_shortage(
+    by_token: &[(i64, usize)],
+    unseen: &[TokenBounds],
+    late: usize,
+) -> TokenViolation {
     let most = unseen[late].most;
     let mut pressing: Vec<&TokenBounds> = unseen.iter().filter(|one| one.most <= most).collect();
     pressing.sort_by_key(|one| Reverse(one.least));
@@ -216,18 +220,18 @@ fn too_many(by_token: &[(i64, usize)], unseen: &[TokenBounds], late: usize) -> T
     });
     pressing.truncate(enough.map_or(pressing.len(), |at| at + 1));
     let of_place: FxHashMap<usize, &TokenBounds> =
-        unseen.iter().map(|one| (one.place, one)).collect();
-    let mut places = BTreeSet::new();
-    let mut open: Vec<usize> = pressing.iter().map(|one| one.place).collect();
-    while let Some(place) = open.pop() {
-        if places.insert(place)
-            && let Some(one) = of_place.get(&place)
+        unseen.iter().map(|one| (one.index, one)).collect();
+    let mut indices = BTreeSet::new();
+    let mut open: Vec<usize> = pressing.iter().map(|one| one.index).collect();
+    while let Some(index) = open.pop() {
+        if indices.insert(index)
+            && let Some(one) = of_place.get(&index)
         {
             open.extend(one.least_by.iter().chain(&one.most_by));
         }
     }
-    let (unseen, known) = places
+    let (unseen, known) = indices
         .into_iter()
-        .partition(|place| of_place.contains_key(place));
+        .partition(|index| of_place.contains_key(index));
     TokenViolation::Room { known, unseen }
 }

@@ -1,27 +1,27 @@
 //! The operations and the partially known state of a versioned register.
 
-/// The value, and its revision or what that is at least.
+/// The value, and its revision or a lower bound on it.
 pub(crate) type State = (u32, Revision);
 
-/// What is known of a revision.
+/// A revision, or a lower bound on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Revision {
-    /// It is this.
+    /// Exactly this revision.
     Is(u64),
-    /// It is this or larger: that of a write without an answer.
+    /// At least this revision, after an indeterminate write.
     AtLeast(u64),
 }
 
 impl Revision {
-    fn may_be(self, revision: u64) -> bool {
+    fn may_equal(self, revision: u64) -> bool {
         match self {
             Revision::Is(known) => known == revision,
             Revision::AtLeast(least) => least <= revision,
         }
     }
 
-    /// The revision of the next write, if it can be this.
-    fn followed_by(self, next: Option<u64>) -> Option<Revision> {
+    /// The revision after a write that reported `next`; `None` if that is not larger.
+    fn next_revision(self, next: Option<u64>) -> Option<Revision> {
         let (Revision::Is(known) | Revision::AtLeast(known)) = self;
         match next {
             None => Some(Revision::AtLeast(known.checked_add(1)?)),
@@ -30,31 +30,31 @@ impl Revision {
     }
 }
 
-/// What is done with a register with revisions.
+/// An operation on a versioned register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum VersionedOp {
-    /// It is this, since this revision.
+    /// A read that returned this value and revision.
     Read(u32, u64),
-    /// It becomes this, at this revision if that is known.
+    /// A write of this value, with its revision if known.
     Write(u32, Option<u64>),
-    /// If it is as expected it becomes this, at this revision if that is known.
+    /// A conditional write of this value, with its revision if known.
     Cas(Expected, u32, Option<u64>),
 }
 
 impl VersionedOp {
-    /// The state after it; nothing if it cannot happen in this one.
-    pub(crate) fn after(self, (value, revision): State) -> Option<State> {
+    /// The state after the operation; `None` if it is impossible in the given state.
+    pub(crate) fn apply(self, (value, revision): State) -> Option<State> {
         match self {
             VersionedOp::Read(read, at) => {
-                (read == value && revision.may_be(at)).then_some((value, Revision::Is(at)))
+                (read == value && revision.may_equal(at)).then_some((value, Revision::Is(at)))
             }
-            VersionedOp::Write(new, at) => Some((new, revision.followed_by(at)?)),
+            VersionedOp::Write(new, at) => Some((new, revision.next_revision(at)?)),
             VersionedOp::Cas(Expected::Value(old), new, at) => {
-                (old == value).then_some((new, revision.followed_by(at)?))
+                (old == value).then_some((new, revision.next_revision(at)?))
             }
             VersionedOp::Cas(Expected::Revision(old), new, at) => {
-                let known = revision.may_be(old).then_some(Revision::Is(old))?;
-                Some((new, known.followed_by(at)?))
+                let known = revision.may_equal(old).then_some(Revision::Is(old))?;
+                Some((new, known.next_revision(at)?))
             }
         }
     }

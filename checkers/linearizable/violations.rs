@@ -6,7 +6,7 @@ use history::{History, Meaning};
 use verdict::ties::Ties;
 use verdict::{Budget, Counterexample};
 
-use crate::check::gravest;
+use crate::check::explain_most_severe;
 use crate::decide::{self, Decision};
 use crate::explain;
 use crate::model::{Model, Timed};
@@ -40,7 +40,7 @@ pub(crate) fn violations<M: Model>(history: &History, budget: &Budget) -> Vec<Co
                 key: part.key,
                 ops: ops.cloned().collect(),
             };
-            let Some(mut found) = counterexample(history, &model, &part, budget) else {
+            let Some(mut found) = find_counterexample(history, &model, &part, budget) else {
                 continue;
             };
             let is_named = |f: &&str| found.summary.split_whitespace().any(|word| word == *f);
@@ -57,7 +57,7 @@ pub(crate) fn violations<M: Model>(history: &History, budget: &Budget) -> Vec<Co
     all
 }
 
-fn counterexample<M: Model>(
+fn find_counterexample<M: Model>(
     history: &History,
     model: &M,
     part: &Part<M::Op>,
@@ -66,7 +66,7 @@ fn counterexample<M: Model>(
     match decide::decide(model, part, budget) {
         Decision::Linearizable | Decision::Exhausted { .. } => None,
         failure => {
-            gravest(history, model, std::slice::from_ref(part), budget)
+            explain_most_severe(history, model, std::slice::from_ref(part), budget)
                 .unwrap_or_else(|| explain::explain(history, model, part, &failure, budget))
                 .counterexample
         }

@@ -1,4 +1,4 @@
-//! Registers whose writes are distinct, decided by zones, in O(n log n).
+//! Checks registers with distinct writes by zones, in O(n log n).
 //!
 //! A value's *cluster* is its write and the reads that returned it. Between the earliest return
 //! and the latest call of a cluster the register certainly held that value: a *forward* zone. If
@@ -35,30 +35,30 @@ pub type Val = u32;
 /// The value before the first write.
 pub(crate) const INITIAL: Val = 0;
 
-/// What an operation does and says.
+/// A register operation, including its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// The value was this.
+    /// A read that returned this value.
     Read(Val),
-    /// The value becomes this.
+    /// A write of this value.
     Write(Val),
-    /// The value was the first and becomes the second.
+    /// A cas that replaced the first value with the second.
     Cas(Val, Val),
-    /// The value was anything but this.
+    /// A failed cas, which observed a value other than this one.
     NotValue(Val),
 }
 
 impl Action {
-    /// The value that must be there for it to take effect.
-    pub(crate) fn needs(self) -> Option<Val> {
+    /// The value that the operation requires.
+    pub(crate) fn required_value(self) -> Option<Val> {
         match self {
             Action::Read(value) | Action::Cas(value, _) => Some(value),
             Action::Write(_) | Action::NotValue(_) => None,
         }
     }
 
-    /// The value that it leaves behind, if it changes anything.
-    pub(crate) fn leaves(self) -> Option<Val> {
+    /// The value that the operation writes, if any.
+    pub(crate) fn written_value(self) -> Option<Val> {
         match self {
             Action::Write(value) | Action::Cas(_, value) => Some(value),
             Action::Read(_) | Action::NotValue(_) => None,
@@ -66,21 +66,21 @@ impl Action {
     }
 }
 
-/// Decides a register whose writes and cas leave values that are distinct from each other and from
-/// the initial value; says nothing of another.
+/// Checks a register. Inconclusive unless all written values differ from each other and from the
+/// initial value.
 pub(super) fn decide(ops: &[Timed<Action>]) -> Shortcut {
     let Some(mut clusters) = Clusters::of(ops) else {
         return Shortcut::None;
     };
-    let forked = clusters.link();
-    let clash = clusters
-        .unwritten()
+    let forked = clusters.link_cas_chains();
+    let conflict = clusters
+        .find_unwritten_value()
         .or(forked)
-        .or_else(|| clusters.clash_within())
-        .or_else(|| clusters.clash_between());
-    match clash {
-        Some(places) => Shortcut::Answers(places),
-        None if clusters.others_fit() => Shortcut::Linearizable,
+        .or_else(|| clusters.find_conflict_within_block())
+        .or_else(|| clusters.find_conflict_between_blocks());
+    match conflict {
+        Some(indices) => Shortcut::Answers(indices),
+        None if clusters.failed_cas_ops_fit() => Shortcut::Linearizable,
         None => Shortcut::None,
     }
 }
@@ -88,48 +88,48 @@ pub(super) fn decide(ops: &[Timed<Action>]) -> Shortcut {
 /// The operations of one value that bound its zone.
 #[derive(Debug, Clone, Copy)]
 struct Cluster {
-    /// The place of what wrote the value.
+    /// The index of the operation that wrote the value.
     write: u32,
     first_return: Bound,
     last_call: Bound,
-    /// The cluster of the value that a cas found, if a cas wrote this one.
+    /// If a cas wrote this value, the cluster of the value that it replaced.
     before: u32,
-    /// The cluster of the value that a cas made of this one.
+    /// If a cas replaced this value, the cluster of the new value.
     after: u32,
-    /// The place of an answered operation without which it need not have happened.
-    proof: u32,
+    /// The index of a completed operation that proves that the value was written.
+    witness: u32,
 }
 
-/// A moment, and the place of the operation that sets it, if one does. Moments are one more than
-/// the index of the event, so that the write of the initial value is over at 0.
+/// A time, and the index of the operation that determines it, if any. Times are event indices plus
+/// one, so that the initial write completes at 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Bound {
     at: u32,
-    place: u32,
+    index: u32,
 }
 
-/// No operation, and no cluster.
-const NOBODY: u32 = u32::MAX;
+/// Marks an absent operation or cluster.
+const ABSENT: u32 = u32::MAX;
 
 const EMPTY: Cluster = Cluster {
-    write: NOBODY,
+    write: ABSENT,
     first_return: Bound {
         at: NEVER,
-        place: NOBODY,
+        index: ABSENT,
     },
     last_call: Bound {
         at: 0,
-        place: NOBODY,
+        index: ABSENT,
     },
-    before: NOBODY,
-    after: NOBODY,
-    proof: NOBODY,
+    before: ABSENT,
+    after: ABSENT,
+    witness: ABSENT,
 };
 
 /// The cluster of the initial value.
 const FIRST: u32 = 0;
 
-/// The zone of a block, and the cluster with which that begins.
+/// The zone of a block, and the block's first cluster.
 #[derive(Debug, Clone, Copy)]
 struct Zone {
     from: u32,
@@ -141,12 +141,12 @@ struct Zone {
 struct Clusters<'o> {
     ops: &'o [Timed<Action>],
     all: Vec<Cluster>,
-    /// Where the cluster of a value is, if values are too far apart to be places in a table.
-    places: Option<FxHashMap<Val, u32>>,
+    /// The cluster index of each value, if the values are too sparse to be indices themselves.
+    indices: Option<FxHashMap<Val, u32>>,
 }
 
 impl<'o> Clusters<'o> {
-    /// None if two writes are not distinct.
+    /// Groups the operations by value; `None` if a value is written twice.
     fn of(ops: &'o [Timed<Action>]) -> Option<Clusters<'o>> {
         let last = ops.iter().map(|timed| match timed.op {
             Action::Read(value) | Action::Write(value) | Action::NotValue(value) => value,
@@ -157,149 +157,152 @@ impl<'o> Clusters<'o> {
         let mut clusters = Clusters {
             ops,
             all: vec![EMPTY; if dense { last + 1 } else { 1 }],
-            places: (!dense).then(|| FxHashMap::from_iter([(INITIAL, FIRST)])),
+            indices: (!dense).then(|| FxHashMap::from_iter([(INITIAL, FIRST)])),
         };
         clusters.all[FIRST as usize].first_return.at = 0;
-        for (place, timed) in (0..NOBODY).zip(ops) {
+        for (index, timed) in (0..ABSENT).zip(ops) {
             let (value, before) = match timed.op {
                 Action::Read(value) => (value, None),
                 Action::Cas(old, new) if old == new && timed.ret == NEVER => continue,
                 Action::Cas(old, new) if old == new => (old, None),
-                Action::Cas(old, new) => (new, Some(clusters.entry(old))),
-                Action::Write(value) => (value, Some(NOBODY)),
+                Action::Cas(old, new) => (new, Some(clusters.cluster_index(old))),
+                Action::Write(value) => (value, Some(ABSENT)),
                 Action::NotValue(_) => continue,
             };
-            let cluster = clusters.entry(value);
+            let cluster = clusters.cluster_index(value);
             let cluster = &mut clusters.all[cluster as usize];
             if let Some(before) = before {
-                if cluster.write != NOBODY || value == INITIAL {
+                if cluster.write != ABSENT || value == INITIAL {
                     return None;
                 }
-                cluster.write = place;
+                cluster.write = index;
                 cluster.before = before;
             }
             let (call, ret) = (timed.call + 1, timed.ret.saturating_add(1));
             if ret < cluster.first_return.at {
-                cluster.first_return = Bound { at: ret, place };
+                cluster.first_return = Bound { at: ret, index };
             }
             if call > cluster.last_call.at {
-                cluster.last_call = Bound { at: call, place };
+                cluster.last_call = Bound { at: call, index };
             }
         }
         Some(clusters)
     }
 
-    fn entry(&mut self, value: Val) -> u32 {
-        match &mut self.places {
+    fn cluster_index(&mut self, value: Val) -> u32 {
+        match &mut self.indices {
             None => value,
-            Some(places) => *places.entry(value).or_insert_with(|| {
+            Some(indices) => *indices.entry(value).or_insert_with(|| {
                 self.all.push(EMPTY);
-                u32::try_from(self.all.len() - 1).unwrap_or(NOBODY)
+                u32::try_from(self.all.len() - 1).unwrap_or(ABSENT)
             }),
         }
     }
 
     fn find(&self, value: Val) -> Option<&Cluster> {
-        let place = match &self.places {
+        let index = match &self.indices {
             None => value,
-            Some(places) => *places.get(&value)?,
+            Some(indices) => *indices.get(&value)?,
         };
-        self.all.get(place as usize)
+        self.all.get(index as usize)
     }
 
-    fn ret(&self, place: u32) -> u32 {
-        self.ops[place as usize].ret
+    fn completion_of(&self, index: u32) -> u32 {
+        self.ops[index as usize].ret
     }
 
-    /// An answered operation that shows that this one happened, which may be itself.
-    fn proof(&self, place: u32) -> u32 {
-        let Timed { op, ret, .. } = self.ops[place as usize];
+    /// A completed operation that proves that this one took effect; possibly the operation itself.
+    fn witness(&self, index: u32) -> u32 {
+        let Timed { op, ret, .. } = self.ops[index as usize];
         match op {
             Action::Write(value) | Action::Cas(_, value) if ret == NEVER => {
-                self.find(value).map_or(place, |cluster| cluster.proof)
+                self.find(value).map_or(index, |cluster| cluster.witness)
             }
-            _ => place,
+            _ => index,
         }
     }
 
-    /// Finds out which clusters happened, and links those that a cas leads to. Returns what shows
-    /// that two cas found one value, for the first to be known.
-    fn link(&mut self) -> Option<Vec<usize>> {
+    /// Marks the clusters that took effect, and links each to its cas successor. Returns the
+    /// witnesses of the earliest fork: two cas operations that replaced one value.
+    fn link_cas_chains(&mut self) -> Option<Vec<usize>> {
         let mut forked: Option<[u32; 2]> = None;
         for certain in 0..self.all.len() as u32 {
-            let mut proof = self.all[certain as usize].first_return.place;
+            let mut witness = self.all[certain as usize].first_return.index;
             let mut at = certain;
-            while proof != NOBODY && self.all[at as usize].proof == NOBODY {
+            while witness != ABSENT && self.all[at as usize].witness == ABSENT {
                 let cluster = &mut self.all[at as usize];
-                if cluster.first_return.place != NOBODY {
-                    proof = cluster.first_return.place;
+                if cluster.first_return.index != ABSENT {
+                    witness = cluster.first_return.index;
                 }
-                cluster.proof = proof;
+                cluster.witness = witness;
                 let before = cluster.before;
-                if before == NOBODY {
+                if before == ABSENT {
                     break;
                 }
                 let after = self.all[before as usize].after;
-                if after == NOBODY {
+                if after == ABSENT {
                     self.all[before as usize].after = at;
                 } else {
-                    let both = [self.all[after as usize].proof, proof];
-                    let known =
-                        |both: [u32; 2]| both.map(|place| self.ret(place)).into_iter().max();
+                    let both = [self.all[after as usize].witness, witness];
+                    let known = |both: [u32; 2]| {
+                        both.map(|index| self.completion_of(index))
+                            .into_iter()
+                            .max()
+                    };
                     let first = forked.filter(|&first| known(first) < known(both));
                     forked = first.or(Some(both));
                 }
                 at = before;
             }
         }
-        forked.map(|both| self.proofs(both))
+        forked.map(|both| self.witnesses(both))
     }
 
-    /// The first operation to return that shows a value that nobody had been asked to write.
-    fn unwritten(&self) -> Option<Vec<usize>> {
+    /// The witnesses of the earliest observation of a value whose write had not been invoked.
+    fn find_unwritten_value(&self) -> Option<Vec<usize>> {
         let happened = self.all[1..]
             .iter()
-            .filter(|cluster| cluster.proof != NOBODY);
+            .filter(|cluster| cluster.witness != ABSENT);
         let unwritten = happened.filter(|cluster| match self.ops.get(cluster.write as usize) {
             None => true,
             Some(write) => cluster.first_return.at <= write.call,
         });
-        let shown = unwritten.map(|cluster| cluster.proof);
-        let first = shown.min_by_key(|&place| self.ret(place));
-        first.map(|place| self.proofs([place]))
+        let shown = unwritten.map(|cluster| cluster.witness);
+        let first = shown.min_by_key(|&index| self.completion_of(index));
+        first.map(|index| self.witnesses([index]))
     }
 
-    /// The clusters of the block that begins with this one.
+    /// The clusters of the block that starts at `root`.
     fn block(&self, root: u32) -> impl Iterator<Item = &Cluster> {
         let at = |at: u32| self.all.get(at as usize);
         std::iter::successors(at(root), move |cluster| at(cluster.after))
     }
 
-    /// The clusters with which blocks begin: that of the initial value, and those of writes.
+    /// The clusters that start a block: those of the initial value and of plain writes.
     fn roots(&self) -> impl Iterator<Item = u32> {
-        let all = (FIRST..NOBODY).zip(&self.all);
+        let all = (FIRST..ABSENT).zip(&self.all);
         let roots = all.filter(|&(at, cluster)| {
-            at == FIRST || (cluster.write != NOBODY && cluster.before == NOBODY)
+            at == FIRST || (cluster.write != ABSENT && cluster.before == ABSENT)
         });
         roots.map(|(at, _)| at)
     }
 
-    /// What shows that something of a block returned before something of an earlier cluster of it
-    /// was called, or that values were made of each other in a circle.
-    fn clash_within(&self) -> Option<Vec<usize>> {
+    /// The witnesses of a conflict within a block: an operation that completed before one of an
+    /// earlier cluster was invoked, or a cycle of cas operations.
+    fn find_conflict_within_block(&self) -> Option<Vec<usize>> {
         let mut linked = 0;
         for root in self.roots() {
             let mut last_call = EMPTY.last_call;
             for (stage, cluster) in self.block(root).enumerate() {
                 if stage > 0 && cluster.first_return.at < last_call.at {
-                    let ends = [cluster.first_return.place, last_call.place];
-                    return Some(self.proofs(ends));
+                    let ends = [cluster.first_return.index, last_call.index];
+                    return Some(self.witnesses(ends));
                 }
                 last_call = last_call.max(cluster.last_call);
                 linked += usize::from(stage > 0);
             }
         }
-        let is_linked = |cluster: &&Cluster| cluster.before != NOBODY && cluster.proof != NOBODY;
+        let is_linked = |cluster: &&Cluster| cluster.before != ABSENT && cluster.witness != ABSENT;
         if self.all.iter().filter(is_linked).count() == linked {
             return None;
         }
@@ -312,22 +315,22 @@ impl<'o> Clusters<'o> {
             }
         }
         let all = self.all.iter().zip(in_circle).filter(|&(_, is)| is);
-        Some(self.proofs(all.map(|(cluster, _)| cluster.proof)))
+        Some(self.witnesses(all.map(|(cluster, _)| cluster.witness)))
     }
 
-    /// What shows that two blocks were there at the same time.
-    fn clash_between(&self) -> Option<Vec<usize>> {
+    /// The witnesses of two blocks whose zones conflict.
+    fn find_conflict_between_blocks(&self) -> Option<Vec<usize>> {
         let mut open: Option<Zone> = None;
         let zones = self.zones();
-        let order = order(&zones);
-        for &zone in order.iter().filter_map(|&place| zones.get(place as usize)) {
+        let order = zone_order(&zones);
+        for &zone in order.iter().filter_map(|&index| zones.get(index as usize)) {
             if let Some(around) = open
                 && zone.from < around.to
                 && (zone.forward || zone.to < around.to)
             {
                 let bounds = [self.bounds(around.root), self.bounds(zone.root)];
-                let bounds = bounds.as_flattened().iter().map(|bound| bound.place);
-                return Some(self.proofs(bounds));
+                let bounds = bounds.as_flattened().iter().map(|bound| bound.index);
+                return Some(self.witnesses(bounds));
             }
             if zone.forward {
                 open = Some(zone);
@@ -336,8 +339,8 @@ impl<'o> Clusters<'o> {
         None
     }
 
-    /// All zones. A write that was neither answered nor seen has none, nor has an initial value
-    /// that nobody saw.
+    /// The zones of all blocks, except for unobserved indeterminate writes and an unobserved
+    /// initial value.
     fn zones(&self) -> Vec<Zone> {
         let zones = self.roots().filter_map(|root| {
             let [first_return, last_call] = self.bounds(root).map(|bound| bound.at);
@@ -353,7 +356,7 @@ impl<'o> Clusters<'o> {
         all
     }
 
-    /// The first return and the last call of a block.
+    /// The first completion and the last invocation of a block.
     fn bounds(&self, root: u32) -> [Bound; 2] {
         let bounds = [EMPTY.first_return, EMPTY.last_call];
         self.block(root)
@@ -365,34 +368,37 @@ impl<'o> Clusters<'o> {
             })
     }
 
-    /// The answered operations that show that these happened, and the writes of their values that
-    /// were answered by then, which make a better story.
-    fn proofs(&self, places: impl IntoIterator<Item = u32>) -> Vec<usize> {
-        let places = places.into_iter().filter(|&place| place != NOBODY);
-        let mut proofs: Vec<u32> = places.map(|place| self.proof(place)).collect();
-        let last = proofs.iter().map(|&place| self.ret(place)).max();
-        let writes = proofs.iter().filter_map(|&place| {
+    /// The completed operations that prove that the given ones took effect. For a clearer
+    /// counterexample, it adds the writes of their values that had completed by then.
+    fn witnesses(&self, indices: impl IntoIterator<Item = u32>) -> Vec<usize> {
+        let indices = indices.into_iter().filter(|&index| index != ABSENT);
+        let mut witnesses: Vec<u32> = indices.map(|index| self.witness(index)).collect();
+        let last = witnesses
+            .iter()
+            .map(|&index| self.completion_of(index))
+            .max();
+        let writes = witnesses.iter().filter_map(|&index| {
             let (Action::Read(value) | Action::Write(value) | Action::Cas(_, value)) =
-                self.ops[place as usize].op
+                self.ops[index as usize].op
             else {
                 return None;
             };
             let write = self.find(value)?.write;
-            (write != NOBODY && Some(self.ret(write)) <= last).then_some(write)
+            (write != ABSENT && Some(self.completion_of(write)) <= last).then_some(write)
         });
-        proofs.extend(writes.collect::<Vec<u32>>());
-        proofs.sort_unstable();
-        proofs.dedup();
-        proofs.into_iter().map(|place| place as usize).collect()
+        witnesses.extend(writes.collect::<Vec<u32>>());
+        witnesses.sort_unstable();
+        witnesses.dedup();
+        witnesses.into_iter().map(|index| index as usize).collect()
     }
 
-    /// Whether each operation that says that the value was not this one was open, in every order,
-    /// at a time when it was not.
-    fn others_fit(&self) -> bool {
+    /// Whether, in every linearization, each failed cas overlaps a time at which the register did
+    /// not hold its expected value.
+    fn failed_cas_ops_fit(&self) -> bool {
         let others = self.ops.iter().filter_map(|timed| match timed.op {
             Action::NotValue(INITIAL) => Some((&self.all[FIRST as usize], timed)),
             Action::NotValue(value) => {
-                let happened = |cluster: &&Cluster| cluster.proof != NOBODY;
+                let happened = |cluster: &&Cluster| cluster.witness != ABSENT;
                 Some((self.find(value).filter(happened)?, timed))
             }
             _ => None,
@@ -401,13 +407,13 @@ impl<'o> Clusters<'o> {
         if others.peek().is_none() {
             return true;
         }
-        let overwritten = self.overwritten();
+        let overwritten = self.overwrite_times();
         others.all(|(cluster, other)| {
             let (began, ended) = (other.call + 1, other.ret + 1);
             let write = self.ops.get(cluster.write as usize);
             let after = self.all.get(cluster.after as usize);
-            let there = match self.ops.get(cluster.proof as usize) {
-                Some(proof) => proof.ret + 1,
+            let there = match self.ops.get(cluster.witness as usize) {
+                Some(witness) => witness.ret + 1,
                 None => 0,
             };
             let later = overwritten.partition_point(|&(call, _)| call <= there);
@@ -418,9 +424,9 @@ impl<'o> Clusters<'o> {
         })
     }
 
-    /// When the write of a block was called, in order, and when something of it or of any later one
-    /// first returned.
-    fn overwritten(&self) -> Vec<(u32, u32)> {
+    /// For each block in invocation order, the invocation of its write and the earliest completion
+    /// in it or any later block.
+    fn overwrite_times(&self) -> Vec<(u32, u32)> {
         let blocks = self.roots().filter(|&root| root != FIRST).map(|root| {
             let write = self.all[root as usize].write;
             let [first_return, _] = self.bounds(root);
@@ -437,20 +443,18 @@ impl<'o> Clusters<'o> {
     }
 }
 
-/// The places of zones in the order in which they begin, which is an event of its own for each,
-/// with
-/// [`NOBODY`] between them.
-fn order(zones: &[Zone]) -> Vec<u32> {
+/// Indices of the zones, sorted by their distinct starts. The result may be padded with [`ABSENT`].
+fn zone_order(zones: &[Zone]) -> Vec<u32> {
     let last = zones.iter().map(|zone| zone.from).max().unwrap_or(0) as usize;
-    let places = (0..NOBODY).zip(zones);
+    let indices = (0..ABSENT).zip(zones);
     if last > 8 * zones.len() {
-        let mut order: Vec<u32> = places.map(|(place, _)| place).collect();
-        order.sort_unstable_by_key(|&place| zones[place as usize].from);
+        let mut order: Vec<u32> = indices.map(|(index, _)| index).collect();
+        order.sort_unstable_by_key(|&index| zones[index as usize].from);
         return order;
     }
-    let mut order = vec![NOBODY; last + 1];
-    for (place, zone) in places {
-        order[zone.from as usize] = place;
+    let mut order = vec![ABSENT; last + 1];
+    for (index, zone) in indices {
+        order[zone.from as usize] = index;
     }
     order
 }

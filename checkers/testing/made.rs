@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::script;
 
-/// How many histories each property is tried on; `SCHISM_PROPTEST_CASES` raises it.
+/// The proptest configuration; `SCHISM_PROPTEST_CASES` sets the number of cases.
 pub fn cases() -> ProptestConfig {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let cases = number("SCHISM_PROPTEST_CASES").and_then(|cases| u32::try_from(cases).ok());
@@ -15,57 +15,56 @@ pub fn cases() -> ProptestConfig {
         cases: cases.unwrap_or(20_000),
         failure_persistence: None,
         max_global_rejects: u32::MAX,
-        // The same histories every time: a test that fails now and then is a bug. Whoever looks for
-        // more gives another seed.
+        // A fixed seed keeps tests deterministic. Set another seed to explore more cases.
         rng_seed: RngSeed::Fixed(number("SCHISM_PROPTEST_SEED").unwrap_or(7)),
         ..ProptestConfig::default()
     }
 }
 
-/// One operation of a process, or something that it says unasked.
+/// One operation or unsolicited event of a process.
 #[derive(Debug, Clone)]
 pub struct Step {
-    /// Whose.
+    /// The process number.
     pub process: u64,
-    /// Milliseconds since this process was last free.
+    /// Milliseconds since the process's previous step ended.
     pub gap: u64,
-    /// Milliseconds until the answer.
+    /// Milliseconds from the invocation to the completion.
     pub length: u64,
     /// The function.
     pub f: &'static str,
-    /// What it is about.
+    /// The key.
     pub key: Option<&'static str>,
-    /// The node that was asked.
+    /// The node that receives the request.
     pub node: Option<&'static str>,
     /// The argument.
     pub input: Value,
-    /// What became of it.
+    /// The outcome.
     pub answer: Answer,
 }
 
-/// What becomes of an operation.
+/// The outcome of a step.
 #[derive(Debug, Clone)]
 pub enum Answer {
-    /// It happened, with this result.
+    /// The operation succeeded with this result.
     Ok(Value),
-    /// It did not happen, perhaps with a reason.
+    /// The operation failed, optionally with an error.
     Fail(Option<&'static str>),
-    /// It may have happened.
+    /// The operation is indeterminate.
     Info,
-    /// The process is never heard of again.
+    /// The operation never completes, and the process takes no further steps.
     Never,
-    /// Not an operation: the client says it unasked.
+    /// Not an operation, but an unsolicited event from the client.
     Unasked,
-    /// Not an operation: this process says it, an observer or the nemesis.
+    /// Not an operation, but an event from this named process: the observer or the nemesis.
     SaidBy(&'static str),
 }
 
-/// The history of these steps: each process does its own in order, all begin at 0.
+/// Builds a history from steps. Each process runs its own steps in order, starting at time 0.
 pub fn history(header: Header, steps: &[Step]) -> History {
     build(header, events(steps))
 }
 
-/// The events of these steps, in order of time.
+/// The events of these steps, sorted by time.
 pub fn events(steps: &[Step]) -> Vec<Event> {
     let mut free_at = [Some(0u64); 16];
     let mut events = Vec::new();
@@ -108,7 +107,7 @@ pub fn events(steps: &[Step]) -> Vec<Event> {
 /// The history of these events.
 ///
 /// # Panics
-/// If they contradict each other.
+/// If the events are inconsistent.
 pub fn build(header: Header, events: Vec<Event>) -> History {
     let mut builder = HistoryBuilder::new(header);
     for event in &events {
@@ -127,7 +126,7 @@ pub fn header(workload: &str, params: Value) -> Header {
     header
 }
 
-/// Steps like those of these scripts: each is one of theirs, by any process at any time.
+/// Generates steps drawn from these scripts, with random processes and timing.
 pub fn like(scripts: &[&str]) -> impl Strategy<Value = Vec<Step>> + use<> {
     let all = scripts.iter().map(|text| script::history("", text));
     let known: Vec<Step> = all.flat_map(|history| steps_of(&history)).collect();
@@ -171,7 +170,7 @@ fn steps_of(history: &History) -> Vec<Step> {
     begins.map(step).collect()
 }
 
-/// Steps of clients that take locks, work under them, and give them back, or not.
+/// Generates steps of clients that acquire, renew and release locks, and use a guarded resource.
 pub fn lock_steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = prop_oneof![4 => Just("L"), 1 => Just("M")];
     let step = (
@@ -246,7 +245,7 @@ pub fn lock_steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..20)
 }
 
-/// Steps of clients of a register with few values.
+/// Generates steps of clients of a register with few distinct values.
 pub fn register_steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
     let step = (
         0u64..4,
@@ -292,7 +291,8 @@ pub fn register_steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..ops)
 }
 
-/// Places of completions that may come later, because another process has the next event.
+/// Indices of the completions that are directly followed by another process's invocation, and so
+/// can be swapped with it.
 pub fn may_come_later(events: &[Event]) -> Vec<usize> {
     let pairs = events.windows(2).enumerate();
     let later = pairs.filter(|(_, pair)| {

@@ -11,35 +11,35 @@ use serde_json::{Value, json};
 /// How the database behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Database {
-    /// A transaction takes effect at one moment between its invocation and its answer.
+    /// A transaction takes effect atomically between its invocation and its completion.
     StrictSerializable,
-    /// A transaction reads as of its invocation and fails if another has written what it writes.
+    /// A transaction reads a snapshot from its invocation, and aborts on a write-write conflict.
     SnapshotIsolation,
-    /// Micro-operations take effect one by one, and what fails stays.
+    /// Micro-operations take effect one by one, and aborted transactions are not rolled back.
     ReadUncommitted,
-    /// One transaction in a hundred that only reads does so as of an earlier moment.
+    /// One in a hundred read-only transactions reads an earlier state.
     StaleReads,
-    /// One append in a thousand is acknowledged and forgotten.
+    /// One append in a thousand is acknowledged but lost.
     LostAppends,
 }
 
-/// What is run.
+/// The parameters of a simulated run.
 #[derive(Debug, Clone, Copy)]
 pub struct Load {
     /// How the database behaves.
     pub database: Database,
-    /// How many transactions are begun.
+    /// The number of transactions.
     pub txns: u64,
     /// How many clients there are.
     pub clients: u64,
-    /// After so many appends to a key, a new one takes its place.
+    /// After this many appends, a key is replaced by a new one.
     pub appends_per_key: u64,
-    /// What chance depends on.
+    /// The random seed.
     pub seed: u64,
 }
 
 impl Load {
-    /// The load of Elle's own measurements.
+    /// The workload that Elle uses in its own benchmarks.
     pub fn of(database: Database, txns: u64) -> Load {
         Load {
             database,
@@ -59,8 +59,8 @@ type List = Vec<u64>;
 
 /// A transaction in progress.
 struct OpenTransaction {
-    asked: MicroOps,
-    /// Lists as they were when it began, and what it has read so far.
+    micro_ops: MicroOps,
+    /// The lists at the start of the transaction; `read` has the results so far.
     snapshot: Vec<(u64, List)>,
     read: Vec<Option<List>>,
 }
@@ -69,7 +69,7 @@ struct Simulator {
     load: Load,
     random: u64,
     time: u64,
-    /// The keys in use, the next element of each, and how many lists there have been.
+    /// The active keys, each with the next element to append.
     keys: Vec<(u64, u64)>,
     next_key: u64,
     lists: Vec<List>,
@@ -91,7 +91,7 @@ pub fn history(load: Load) -> History {
     simulator.builder.finish()
 }
 
-/// The history of the same run with registers, which show the last element of each list.
+/// The history of the same run with registers, which hold the last element of each list.
 pub fn registers(load: Load) -> History {
     let lists = history(load);
     let mut builder = HistoryBuilder::new(history::Header::new("wr", &["wr"]));
@@ -110,7 +110,7 @@ pub fn registers(load: Load) -> History {
 }
 
 impl Simulator {
-    fn below(&mut self, limit: u64) -> u64 {
+    fn random_below(&mut self, limit: u64) -> u64 {
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -122,12 +122,12 @@ impl Simulator {
         let mut open: Vec<Option<OpenTransaction>> = (0..self.load.clients).map(|_| None).collect();
         let mut begun = 0;
         while begun < self.load.txns || open.iter().any(Option::is_some) {
-            let client = self.below(self.load.clients) as usize;
+            let client = self.random_below(self.load.clients) as usize;
             if let Some(txn) = open[client].take() {
-                self.end(client, txn);
+                self.end_transaction(client, txn);
             } else if begun < self.load.txns {
                 begun += 1;
-                open[client] = Some(self.begin(client));
+                open[client] = Some(self.begin_transaction(client));
             }
         }
     }
@@ -139,39 +139,44 @@ impl Simulator {
         self.builder.push(&event).expect("a consistent history");
     }
 
-    fn begin(&mut self, client: usize) -> OpenTransaction {
-        let asked: MicroOps = (0..=self.below(4)).map(|_| self.ask()).collect();
-        let value = asked.iter().map(|&(key, append)| match append {
+    fn begin_transaction(&mut self, client: usize) -> OpenTransaction {
+        let micro_ops: MicroOps = (0..=self.random_below(4))
+            .map(|_| self.random_micro_op())
+            .collect();
+        let value = micro_ops.iter().map(|&(key, append)| match append {
             Some(element) => json!(["append", key, element]),
             None => json!(["r", key, null]),
         });
         self.push(client, Kind::Invoke, value.collect());
         let is_snapshot = self.load.database == Database::SnapshotIsolation;
-        let keys = asked.iter().filter(|_| is_snapshot).map(|&(key, _)| key);
+        let keys = micro_ops
+            .iter()
+            .filter(|_| is_snapshot)
+            .map(|&(key, _)| key);
         let snapshot = keys
             .map(|key| (key, self.lists[key as usize].clone()))
             .collect();
         let mut open = OpenTransaction {
-            read: vec![None; asked.len()],
+            read: vec![None; micro_ops.len()],
             snapshot,
-            asked,
+            micro_ops,
         };
         if self.load.database == Database::ReadUncommitted {
             self.execute(&mut open, |at| at % 2 == 0);
         }
-        if self.load.database == Database::StrictSerializable && self.below(2) == 0 {
+        if self.load.database == Database::StrictSerializable && self.random_below(2) == 0 {
             self.execute(&mut open, |_| true);
         }
         open
     }
 
-    fn ask(&mut self) -> (u64, Option<u64>) {
+    fn random_micro_op(&mut self) -> (u64, Option<u64>) {
         let mut slot = KEYS - 1;
-        while slot > 0 && self.below(2) == 0 {
+        while slot > 0 && self.random_below(2) == 0 {
             slot -= 1;
         }
         let (key, element) = self.keys[slot];
-        if self.below(2) == 0 {
+        if self.random_below(2) == 0 {
             return (key, None);
         }
         self.keys[slot].1 += 1;
@@ -183,13 +188,14 @@ impl Simulator {
         (key, Some(element))
     }
 
-    /// Does the micro-operations that are chosen by their place and not done yet.
+    /// Executes the remaining micro-operations whose positions `chosen` selects.
     fn execute(&mut self, open: &mut OpenTransaction, chosen: impl Fn(usize) -> bool) {
-        for (at, &(key, append)) in open.asked.iter().enumerate() {
+        for (at, &(key, append)) in open.micro_ops.iter().enumerate() {
             if !chosen(at) || open.read[at].is_some() {
                 continue;
             }
-            let forgotten = self.load.database == Database::LostAppends && self.below(1_000) == 0;
+            let forgotten =
+                self.load.database == Database::LostAppends && self.random_below(1_000) == 0;
             let list = &mut self.lists[key as usize];
             match append {
                 Some(element) if !forgotten => list.push(element),
@@ -199,46 +205,47 @@ impl Simulator {
         }
     }
 
-    fn end(&mut self, client: usize, mut open: OpenTransaction) {
+    fn end_transaction(&mut self, client: usize, mut open: OpenTransaction) {
         let fails = match self.load.database {
             Database::SnapshotIsolation => !self.commit(&mut open),
             Database::ReadUncommitted => {
                 self.execute(&mut open, |_| true);
-                self.below(20) == 0
+                self.random_below(20) == 0
             }
             _ => {
                 self.execute(&mut open, |_| true);
                 false
             }
         };
-        let reads_only = open.asked.iter().all(|(_, append)| append.is_none());
-        if self.load.database == Database::StaleReads && reads_only && self.below(100) == 0 {
+        let reads_only = open.micro_ops.iter().all(|(_, append)| append.is_none());
+        if self.load.database == Database::StaleReads && reads_only && self.random_below(100) == 0 {
             for list in open.read.iter_mut().flatten() {
                 list.truncate(list.len().saturating_sub(3));
             }
         }
-        let value = open
-            .asked
-            .iter()
-            .zip(&open.read)
-            .map(|(&(key, append), read)| match append {
-                Some(element) => json!(["append", key, element]),
-                None => json!(["r", key, read]),
-            });
+        let value =
+            open.micro_ops
+                .iter()
+                .zip(&open.read)
+                .map(|(&(key, append), read)| match append {
+                    Some(element) => json!(["append", key, element]),
+                    None => json!(["r", key, read]),
+                });
         let kind = if fails { Kind::Fail } else { Kind::Ok };
         self.push(client, kind, value.collect());
     }
 
-    /// Reads from the snapshot and what it wrote itself; writes if nobody else has since.
+    /// Runs a transaction against its snapshot and its own writes, and commits it unless a key that
+    /// it writes has changed.
     fn commit(&mut self, open: &mut OpenTransaction) -> bool {
         let mut seen: Vec<(u64, List)> = open.snapshot.clone();
-        for (at, &(key, append)) in open.asked.iter().enumerate() {
+        for (at, &(key, append)) in open.micro_ops.iter().enumerate() {
             let list = seen.iter_mut().find(|(other, _)| *other == key);
             let list = &mut list.expect("every key is in the snapshot").1;
             list.extend(append);
             open.read[at] = Some(list.clone());
         }
-        let writes = open.asked.iter().filter(|(_, append)| append.is_some());
+        let writes = open.micro_ops.iter().filter(|(_, append)| append.is_some());
         let unchanged = |&(key, _): &(u64, Option<u64>)| {
             let before = open.snapshot.iter().find(|(other, _)| *other == key);
             before.is_some_and(|(_, list)| *list == self.lists[key as usize])

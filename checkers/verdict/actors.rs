@@ -11,11 +11,11 @@ use crate::params::{Param, Takes};
 
 /// The threads of a history, numbered in order of first use.
 pub struct Actors {
-    /// The thread of each process.
+    /// The thread of each process, by process id.
     of_process: Vec<u32>,
 }
 
-/// The header parameter that says which processes are one thread.
+/// The header parameter that maps processes to threads.
 pub const THREADS: Param = Param {
     name: "threads",
     takes: Takes::Count,
@@ -23,7 +23,7 @@ pub const THREADS: Param = Param {
     about: "number of client threads; a process's thread is its id modulo this",
 };
 
-/// The header parameter that says where a thread runs.
+/// The header parameter that maps threads to nodes.
 pub const CLIENTS: Param = Param {
     name: "clients",
     takes: Takes::Map,
@@ -32,26 +32,28 @@ pub const CLIENTS: Param = Param {
 };
 
 impl Actors {
-    /// Reads them off the header's `threads`.
+    /// Derives the threads from the header's `threads`.
     pub fn of(history: &History) -> Actors {
-        let threads = threads(history);
+        let threads = thread_count(history);
         let mut number_of: FxHashMap<Process, u32> = FxHashMap::default();
         let of_process = processes(history).map(|process| {
             let next = u32::try_from(number_of.len()).unwrap_or(u32::MAX);
-            *number_of.entry(thread(process, threads)).or_insert(next)
+            *number_of
+                .entry(first_process_of_thread(process, threads))
+                .or_insert(next)
         });
         Actors {
             of_process: of_process.collect(),
         }
     }
 
-    /// The thread that this process is.
+    /// The thread of a process.
     pub fn of_process(&self, process: u32) -> u32 {
         self.of_process[process as usize]
     }
 
-    /// By the targets that faults may have, the threads that these hit: that of a process, and
-    /// those of a client node by the header's `clients`.
+    /// Maps each possible fault target to the threads that it affects. A target is a process, or a
+    /// client node from the header's `clients`.
     pub fn by_target(&self, history: &History) -> FxHashMap<String, Vec<u32>> {
         let mut by_target: FxHashMap<String, Vec<u32>> = FxHashMap::default();
         for (process, &actor) in processes(history).zip(&self.of_process) {
@@ -68,11 +70,12 @@ impl Actors {
     }
 }
 
-/// The client node that a process runs on, by the header's `clients`, and whether it is alone
-/// there.
+/// The client node of a process, from the header's `clients`, and whether it is the only client on
+/// that node.
 pub fn node<'h>(history: &'h History, process: &Process) -> Option<(&'h str, bool)> {
     let nodes = history.header.params.get("clients")?.as_object()?;
-    let of_thread = || nodes.get(&thread(process, threads(history)).to_string());
+    let of_thread =
+        || nodes.get(&first_process_of_thread(process, thread_count(history)).to_string());
     let node = nodes.get(&process.to_string()).or_else(of_thread)?;
     let is_alone = nodes.values().filter(|&other| other == node).count() == 1;
     node.as_str().map(|node| (node, is_alone))
@@ -83,13 +86,13 @@ fn processes(history: &History) -> impl Iterator<Item = &Process> {
     ids.map(|id| history.process_name(id))
 }
 
-fn threads(history: &History) -> Option<u64> {
+fn thread_count(history: &History) -> Option<u64> {
     let threads = history.header.param_u64("threads");
     threads.filter(|&threads| threads > 0)
 }
 
-/// The first process of the thread that this one is.
-fn thread(process: &Process, threads: Option<u64>) -> Process {
+/// The first process of this process's thread.
+fn first_process_of_thread(process: &Process, threads: Option<u64>) -> Process {
     match (process, threads) {
         (Process::Number(number), Some(threads)) => Process::Number(number % threads),
         _ => process.clone(),
@@ -102,7 +105,7 @@ mod tests {
     use testing::script;
 
     #[test]
-    fn a_thread_is_all_its_processes() {
+    fn processes_map_to_their_threads_and_nodes() {
         let history = script::history(
             "lock",
             r#"

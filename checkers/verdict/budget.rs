@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread::available_parallelism;
 
-/// How many cores there are. To ask the system costs more than to check a short history.
+/// The number of cores, cached because the system call costs more than checking a short history.
 static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, NonZero::get));
 
-/// Limits on one checker. The checker counts what it does; time is watched from outside, by
-/// whoever calls [`Budget::cancel`].
+/// Limits on one checker. The checker counts its steps and memory; the caller enforces the time
+/// limit with [`Budget::cancel`].
 #[derive(Debug)]
 pub struct Budget {
     steps_left: Arc<AtomicU64>,
@@ -21,13 +21,13 @@ pub struct Budget {
 /// A limit was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Exhausted {
-    /// The steps were used up.
+    /// The step limit was reached.
     #[error("step limit reached")]
     Steps,
-    /// The time was used up.
+    /// The time limit was reached.
     #[error("time limit reached")]
     Time,
-    /// The memory was used up.
+    /// This memory limit, in bytes, was reached.
     #[error("memory limit of {0} bytes reached")]
     Memory(u64),
 }
@@ -51,16 +51,16 @@ impl Budget {
         }
     }
 
-    /// The same for a check that uses so many threads instead of as many as there are cores. The
-    /// verdict does not depend on it.
+    /// Sets the number of threads, which defaults to the number of cores. The verdict does not
+    /// depend on it.
     #[must_use]
     pub fn on_threads(mut self, threads: usize) -> Budget {
         self.threads = threads.max(1);
         self
     }
 
-    /// How many threads a check may use: one where steps are limited, because which of several
-    /// would use the last is chance.
+    /// How many threads a check may use. With a step limit it is one, because several threads would
+    /// exhaust the limit nondeterministically.
     pub fn threads(&self) -> usize {
         if self.steps_left.load(Ordering::Relaxed) == u64::MAX {
             self.threads
@@ -69,7 +69,8 @@ impl Budget {
         }
     }
 
-    /// The same steps and time, and the part of the memory that one of so many threads may hold.
+    /// A budget for one of `threads` threads: it shares the step and time limits, and has an equal
+    /// share of the memory.
     pub fn divided(&self, threads: usize) -> Budget {
         Budget {
             steps_left: self.steps_left.clone(),
@@ -79,12 +80,12 @@ impl Budget {
         }
     }
 
-    /// Ends the check at its next step. Called by whoever watches the time.
+    /// Stops the check at its next step. The caller uses it to enforce the time limit.
     pub fn cancel(&self) {
         self.cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Uses up some steps. Call it every few thousand steps of a search, not at each.
+    /// Consumes steps. Call it every few thousand steps of a search, not at each.
     ///
     /// # Errors
     /// When steps or time have run out.
@@ -103,10 +104,10 @@ impl Budget {
         spent.map(|_| ()).map_err(|_| Exhausted::Steps)
     }
 
-    /// Says how many bytes a search holds now.
+    /// Checks a search's current memory use against the limit.
     ///
     /// # Errors
-    /// When that is more than it may.
+    /// If `bytes` exceeds the limit.
     pub fn hold(&self, bytes: u64) -> Result<(), Exhausted> {
         if bytes > self.bytes_max {
             Err(Exhausted::Memory(self.bytes_max))
@@ -121,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_kept() {
+    fn step_memory_and_time_limits_are_enforced() {
         let budget = Budget::new(10, 100);
         assert_eq!(budget.spend(10), Ok(()));
         assert_eq!(budget.spend(1), Err(Exhausted::Steps));

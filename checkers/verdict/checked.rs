@@ -7,15 +7,15 @@ use crate::{Count, Exhausted};
 /// The prefix of a note that states a blind spot.
 const BLIND_SPOT: &str = "blind spot: ";
 
-/// Whether a property was kept.
+/// Whether a history satisfies a property.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "verdict", content = "reason")]
 pub enum Verdict {
-    /// No violation was found in this history, by a method that finds every one that it can check.
+    /// The history contains no violation that this checker can detect.
     Valid,
-    /// The history breaks the promise; the counterexample says where.
+    /// The history violates the property, as the counterexample shows.
     Invalid,
-    /// It could not be decided.
+    /// The check was inconclusive.
     Unknown(Reason),
 }
 
@@ -34,22 +34,22 @@ impl Verdict {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case", tag = "why", content = "detail")]
 pub enum Reason {
-    /// The time or steps that it was given were used up; the text says how far it got.
+    /// The time or step limit was reached; the text says how far the check got.
     #[error("budget: {0}")]
     Budget(String),
-    /// The memory that it was given was used up; the text says how far it got.
+    /// The memory limit was reached; the text says how far the check got.
     #[error("memory: {0}")]
     Memory(String),
-    /// The history does not hold what the property speaks of, or too little of it.
+    /// The history has too few relevant operations, or none, to decide the property.
     #[error("{0}")]
     Coverage(String),
-    /// The history does not use the vocabulary that this checker reads.
+    /// The history has none of the functions that this checker reads.
     #[error("not applicable: {0}")]
     NotApplicable(String),
-    /// The machine on which the run took place may explain what was seen.
+    /// A problem on the host that ran the test may explain the observation.
     #[error("{0}")]
     Host(String),
-    /// The header gives a parameter that the checker cannot take.
+    /// The header has an invalid value for a parameter of the checker.
     #[error("parameter {0}")]
     Parameter(String),
     /// The checker itself failed. Please report it.
@@ -58,7 +58,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// That a limit was reached; the text says how far the checker got.
+    /// The reason for an exhausted limit; `text` says how far the checker got.
     pub fn exhausted(limit: Exhausted, text: String) -> Reason {
         let text = format!("{limit}; {text}");
         match limit {
@@ -74,36 +74,36 @@ pub struct Checked {
     /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
-    /// What was counted, in a fixed order.
+    /// The checker's counts, in a fixed order.
     pub counts: Vec<Count>,
-    /// What shows the violation; only with [`Verdict::Invalid`].
+    /// The evidence of the violation; only with [`Verdict::Invalid`].
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub counterexample: Option<Counterexample>,
-    /// What a reader of the verdict should know besides: assumptions made, things left out.
+    /// Caveats for the reader, such as assumptions and omissions.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub notes: Vec<String>,
-    /// What the verdict depends on besides the events.
+    /// The parameters that the verdict depends on.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub checked_with: Vec<Setting>,
 }
 
-/// A parameter that was in force.
+/// The effective value of a parameter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
-    /// Its name.
+    /// The parameter's name.
     pub name: String,
-    /// Its value in words, of a long one the beginning or how much there is of it.
+    /// The formatted value; a long one is truncated or replaced by its size.
     pub value: String,
-    /// Whether the header gave it; otherwise it is the default.
+    /// Whether the header set the value; otherwise it is the default.
     pub given: bool,
 }
 
-/// The events that show a violation, told in at most ten rows.
+/// The events that show a violation, in at most ten rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counterexample {
-    /// One sentence: what happened that must not happen.
+    /// One sentence that describes the violation.
     pub summary: String,
-    /// The events, in order of the history.
+    /// The events, in history order.
     pub rows: Vec<Row>,
 }
 
@@ -112,7 +112,7 @@ pub struct Counterexample {
 pub struct Row {
     /// Index of the event in the history.
     pub event: usize,
-    /// What it means here, in words.
+    /// The event's role in the violation.
     pub note: String,
 }
 
@@ -122,7 +122,7 @@ impl Checked {
         Checked::new(Verdict::Valid)
     }
 
-    /// A result that could not be decided.
+    /// An inconclusive result.
     pub fn unknown(reason: Reason) -> Checked {
         Checked::new(Verdict::Unknown(reason))
     }
@@ -145,28 +145,28 @@ impl Checked {
         }
     }
 
-    /// The same result with a number of things added, of the whole history.
+    /// Adds a unitless count for the whole history.
     #[must_use]
     pub fn count(self, name: &str, number: u64) -> Checked {
         self.with(Count::number(name, number))
     }
 
-    /// The same result with a count added.
+    /// Adds a count.
     #[must_use]
     pub fn with(mut self, count: Count) -> Checked {
         self.counts.push(count);
         self
     }
 
-    /// The same result with a remark added.
+    /// Adds a note.
     #[must_use]
     pub fn note(mut self, note: impl Into<String>) -> Checked {
         self.notes.push(note.into());
         self
     }
 
-    /// The same result with a blind spot added: a failure that was excused, or something that was
-    /// not checked. Unlike other notes, blind spots are shown wherever the verdict is.
+    /// Adds a blind spot: a failure that was excused, or something that was not checked. Unlike
+    /// other notes, blind spots are shown wherever the verdict is.
     #[must_use]
     pub fn blind_spot(self, what: impl std::fmt::Display) -> Checked {
         self.note(format!("{BLIND_SPOT}{what}"))
@@ -178,17 +178,17 @@ impl Checked {
         notes.filter_map(|note| note.strip_prefix(BLIND_SPOT))
     }
 
-    /// What was counted under this name of the whole history.
+    /// The named count for the whole history.
     pub fn counted(&self, name: &str) -> Option<u64> {
-        self.number(None, name)
+        self.find_count(None, name)
     }
 
-    /// What was counted under this name of one node, one function, or whatever else it is.
-    pub fn counted_of(&self, whose: &str, name: &str) -> Option<u64> {
-        self.number(Some(whose), name)
+    /// The named count for one subject, such as a node or a function.
+    pub fn counted_of(&self, subject: &str, name: &str) -> Option<u64> {
+        self.find_count(Some(subject), name)
     }
 
-    fn number(&self, of: Option<&str>, name: &str) -> Option<u64> {
+    fn find_count(&self, of: Option<&str>, name: &str) -> Option<u64> {
         let mut counts = self.counts.iter();
         let found = counts.find(|count| count.name == name && count.of.as_deref() == of);
         found.map(|count| count.number)

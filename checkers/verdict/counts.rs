@@ -2,34 +2,35 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a number is a number of.
+/// The unit of a count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Unit {
-    /// Things.
+    /// A plain number.
     Number,
     /// Milliseconds.
     Ms,
-    /// Hundredths.
+    /// A percentage.
     Percent,
 }
 
-/// What a checker counts, as it declares it.
+/// The declaration of a count that a checker reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metric {
-    /// Its name: `longest_gap`. The time in `x` may come in `x_episodes`.
+    /// The metric's name, such as `longest_gap`. A duration `x` may have a companion count
+    /// `x_episodes`.
     pub name: &'static str,
     /// The unit of the number.
     pub unit: Unit,
-    /// Of what each has a count of its own: `node`, `function`. `None` where the whole history has
-    /// one.
+    /// The kind of subject that is counted separately, such as `node` or `function`; `None` for one
+    /// count over the whole history.
     pub each: Option<&'static str>,
-    /// What is counted.
+    /// A description of the metric.
     pub about: &'static str,
 }
 
 impl Metric {
-    /// A number of things.
+    /// A metric that is a plain number.
     pub const fn number(name: &'static str, about: &'static str) -> Metric {
         let (unit, each) = (Unit::Number, None);
         Metric {
@@ -40,7 +41,7 @@ impl Metric {
         }
     }
 
-    /// A time in milliseconds.
+    /// A metric in milliseconds.
     pub const fn ms(name: &'static str, about: &'static str) -> Metric {
         let unit = Unit::Ms;
         Metric {
@@ -49,7 +50,7 @@ impl Metric {
         }
     }
 
-    /// A share in percent.
+    /// A metric in percent.
     pub const fn percent(name: &'static str, about: &'static str) -> Metric {
         let unit = Unit::Percent;
         Metric {
@@ -58,7 +59,8 @@ impl Metric {
         }
     }
 
-    /// The same for each node, each function, or whatever else this is.
+    /// Makes the metric a separate count for each subject of this kind, such as `node` or
+    /// `function`.
     #[must_use]
     pub const fn each(self, what: &'static str) -> Metric {
         Metric {
@@ -67,7 +69,7 @@ impl Metric {
         }
     }
 
-    /// Whether this is what was counted.
+    /// Whether `count` is a value of this metric.
     pub fn is_of(&self, count: &Count) -> bool {
         self.name == count.name
             && self.unit == count.unit
@@ -75,22 +77,22 @@ impl Metric {
     }
 }
 
-/// Something that was counted.
+/// The value of a metric in one history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
-    /// What, see [`Metric::name`].
+    /// The metric's name; see [`Metric::name`].
     pub name: String,
-    /// The node or the function whose count it is; `None` for that of the whole history.
+    /// The node or function that the count is for; `None` for the whole history.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub of: Option<String>,
     /// The unit of the number.
     pub unit: Unit,
-    /// How much.
+    /// The value.
     pub number: u64,
 }
 
 impl Count {
-    /// A number of things.
+    /// A count that is a plain number.
     pub fn number(name: &str, number: u64) -> Count {
         Count {
             name: name.to_owned(),
@@ -100,7 +102,7 @@ impl Count {
         }
     }
 
-    /// A time in milliseconds.
+    /// A duration in milliseconds.
     pub fn ms(name: &str, ms: u64) -> Count {
         Count {
             unit: Unit::Ms,
@@ -108,20 +110,20 @@ impl Count {
         }
     }
 
-    /// How many percent `part` is of `whole`, rounded down.
-    pub fn percent(name: &str, part: u64, whole: u64) -> Count {
-        let percent = (part * 100).checked_div(whole).unwrap_or(0);
+    /// `part` as a percentage of `total`, rounded down.
+    pub fn percent(name: &str, part: u64, total: u64) -> Count {
+        let percent = (part * 100).checked_div(total).unwrap_or(0);
         Count {
             unit: Unit::Percent,
             ..Count::number(name, percent)
         }
     }
 
-    /// The same of this node, this function, or whatever else it is.
+    /// Attributes the count to one subject, such as a node or a function.
     #[must_use]
-    pub fn of(self, whose: &str) -> Count {
+    pub fn of(self, subject: &str) -> Count {
         Count {
-            of: Some(whose.to_owned()),
+            of: Some(subject.to_owned()),
             ..self
         }
     }

@@ -6,15 +6,15 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Functions {
-    /// It reads no client operations, or decides itself what it can interpret.
+    /// The checker reads no client operations, or decides itself which it can interpret.
     Any,
-    /// Those that some other checker understands.
+    /// The functions that some other checker understands.
     Known,
-    /// Those, and the functions whose meaning the header declares.
+    /// The known functions, and those whose meaning the header declares.
     ByMeaning,
-    /// Lock operations, which it finds by their meaning.
+    /// Lock operations, identified by their meaning.
     Locks,
-    /// These, which it reads or which cannot affect its property.
+    /// The listed functions, which the checker reads or which cannot affect its property.
     Named(&'static [&'static str]),
 }
 
@@ -24,7 +24,7 @@ impl Functions {
         Functions::Named(&["read", "write", "cas", "read-init", "read-serializable"]);
 }
 
-/// A situation that a run must create, because no violation can show without it.
+/// A situation that a run must create, because no violation can be observed without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Situation {
@@ -41,9 +41,9 @@ pub enum Situation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Scope {
-    /// Those whose workload lists it.
+    /// Cells whose workload lists the checker.
     Workload,
-    /// Also those that set one of its parameters.
+    /// Also cells that set one of the checker's parameters.
     Configured,
     /// All cells whose workload sends requests.
     Clients,
@@ -55,16 +55,17 @@ pub enum Scope {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Declaration {
-    /// The client functions that it understands.
+    /// The client functions that the checker understands.
     pub functions: Functions,
-    /// The situations that a run must create for it.
+    /// The situations that a run must create for the checker.
     pub situations: &'static [Situation],
-    /// Which cells run it.
+    /// Which cells run the checker.
     pub scope: Scope,
-    /// Whether it is about a concept that a system may lack, such as leaders or leases. As a
-    /// default assertion it is then listed as not checked.
+    /// Whether the checker concerns a feature that a system may lack, such as leaders or leases. As
+    /// a default assertion it is then listed as not checked.
     pub optional: bool,
-    /// The parameters without one of which it only counts, and cannot fail.
+    /// The parameters that set its limits. Unless one is set, the checker only counts and cannot
+    /// fail.
     pub limits: &'static [&'static str],
 }
 

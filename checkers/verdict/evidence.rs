@@ -8,22 +8,22 @@ use history::{Damage, History};
 
 use crate::{Checked, Checker, Law, Reason, Verdict};
 
-/// So much must have been counted.
+/// A minimum count that a `valid` verdict requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Evidence {
-    /// Names among [`Checker::counts`]; their sum counts.
+    /// Names from [`Checker::counts`], whose values are summed.
     pub counts: &'static [&'static str],
-    /// How much it must be at least.
+    /// The minimum sum.
     pub least: u64,
 }
 
 impl Evidence {
-    /// At least so many of these together.
+    /// Requires these counts to sum to at least `least`.
     pub const fn of(counts: &'static [&'static str], least: u64) -> Evidence {
         Evidence { counts, least }
     }
 
-    /// What it takes in words: `ids returned`.
+    /// Describes the required counts: `ids returned`.
     pub fn about(&self, checker: &dyn Checker) -> String {
         let metrics = checker.counts().iter();
         let wanted =
@@ -32,40 +32,50 @@ impl Evidence {
         about.join(", or ")
     }
 
-    fn seen(&self, checked: &Checked) -> u64 {
+    fn observed_count(&self, checked: &Checked) -> u64 {
         let counts = self.counts.iter();
         counts.filter_map(|name| checked.counted(name)).sum()
     }
 }
 
-/// What remains of a result when it is asked what it rests on.
+/// Downgrades a result to `unknown` if it has too little evidence or rests on a damaged history.
 pub fn weigh(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
     match checked.verdict {
-        Verdict::Valid => valid(checker, history, checked),
-        Verdict::Invalid => invalid(checker, history, checked),
+        Verdict::Valid => downgrade_unsupported_pass(checker, history, checked),
+        Verdict::Invalid => downgrade_violation_if_damaged(checker, history, checked),
         Verdict::Unknown(_) => checked,
     }
 }
 
-fn valid(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
+fn downgrade_unsupported_pass(
+    checker: &dyn Checker,
+    history: &History,
+    checked: Checked,
+) -> Checked {
     if let Some(damage) = history.damage() {
         let why = format!("{damage}; the readable part contains no violation");
         return checked.open(why);
     }
     let mut evidence = checker.evidence().iter();
-    let Some(missing) = evidence.find(|evidence| evidence.seen(&checked) < evidence.least) else {
+    let Some(missing) =
+        evidence.find(|evidence| evidence.observed_count(&checked) < evidence.least)
+    else {
         return checked;
     };
     let why = format!(
         "too little activity to detect a violation: {} {}, at least {} required",
-        missing.seen(&checked),
+        missing.observed_count(&checked),
         missing.about(checker),
         missing.least
     );
     checked.open(why)
 }
 
-fn invalid(checker: &dyn Checker, history: &History, checked: Checked) -> Checked {
+fn downgrade_violation_if_damaged(
+    checker: &dyn Checker,
+    history: &History,
+    checked: Checked,
+) -> Checked {
     let why = match history.damage() {
         Some(Damage::Garbled(_)) => "the corruption may explain the violation",
         Some(Damage::Cut(_)) if !checker.laws().contains(&Law::Lasting) => {
@@ -78,21 +88,24 @@ fn invalid(checker: &dyn Checker, history: &History, checked: Checked) -> Checke
 }
 
 impl Checked {
-    /// The same result left open, for this reason. A violation that it told becomes a remark.
+    /// Makes the verdict `unknown` for this reason. The summary of any counterexample becomes a
+    /// note.
     #[must_use]
     pub fn open(mut self, why: String) -> Checked {
-        let told = self.counterexample.take();
-        self.notes.extend(told.map(|told| told.summary));
+        let counterexample = self.counterexample.take();
+        self.notes
+            .extend(counterexample.map(|counterexample| counterexample.summary));
         self.verdict = Verdict::Unknown(Reason::Coverage(why));
         self
     }
 
-    /// The same of the history without its first events: its counterexample names the others.
+    /// Adjusts the counterexample for a history without its first `events` events: drops their rows
+    /// and renumbers the others.
     #[must_use]
     pub fn without_first(mut self, events: usize) -> Checked {
-        if let Some(told) = &mut self.counterexample {
-            told.rows.retain(|row| row.event >= events);
-            for row in &mut told.rows {
+        if let Some(counterexample) = &mut self.counterexample {
+            counterexample.rows.retain(|row| row.event >= events);
+            for row in &mut counterexample.rows {
                 row.event -= events;
             }
         }

@@ -1,38 +1,37 @@
 //! A checker's example history and the metamorphic laws of its verdicts, used by docs and tests.
 
-/// A small history that keeps a promise, and what breaks it.
+/// A small history that satisfies a property, and a change that violates it.
 #[derive(Debug, Clone, Copy)]
 pub struct Example {
-    /// One event a line, as the page of checkers explains it.
+    /// The history as a script, one operation or event per line; see `docs/checkers.md`.
     pub history: &'static str,
-    /// A piece of it, and what to write in its place so that the promise is broken.
+    /// A substring of the history, and the replacement that causes a violation.
     pub change: (&'static str, &'static str),
 }
 
 impl Example {
-    /// The history that breaks the promise.
+    /// The history with the change applied.
     pub fn broken(&self) -> String {
         self.history.replace(self.change.0, self.change.1)
     }
 }
 
-/// How a verdict on one history binds that on another, whatever the histories are.
+/// A metamorphic law: a relation between the verdicts of a history and of its transformation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Law {
-    /// No violation appears because an operation takes longer: less is known of when it took
-    /// effect.
+    /// Widening an operation's interval never creates a violation.
     Longer,
-    /// The same but for reads: one that is asked for earlier may no longer be the last.
+    /// Like `Longer`, except for reads: one that is invoked earlier may no longer be the last.
     LongerButReads,
-    /// The same but for what a holder is told: if it learns later of its loss it has its lock for
-    /// longer, and a lock that it waited for longer than its ttl has a lease that began later.
+    /// Like `Longer`, except for responses to lock holders. A holder that learns of a loss later
+    /// holds the lock for longer, and an acquire that waits longer than its ttl has a lease that
+    /// starts later.
     LongerButAnswersToHolders,
-    /// There is a violation where there is one in the events of some key.
+    /// A history has a violation if and only if the events of some key have one.
     ByKey,
-    /// What is a violation stays one, whatever happens afterwards and whatever is told of the
-    /// machine then. So one that is found in the beginning of a history, where some operations have
-    /// no answer yet, is one in the whole.
+    /// Neither later events nor later host problems can excuse a violation. A violation in a
+    /// prefix, where some operations are still pending, is therefore one in the whole history.
     Lasting,
-    /// Time may as well run backwards.
+    /// Reversing time does not change the verdict.
     Timeless,
 }

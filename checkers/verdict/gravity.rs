@@ -5,21 +5,21 @@
 
 use history::{History, RecordedFault};
 
-/// How much a violation says; the greatest is shown.
+/// The severity of a violation; the most severe one is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gravity {
-    /// Whether a fault was in force.
-    is_explained: bool,
-    /// How wrong it was, in whatever the checker measures.
-    by: u64,
+    /// Whether a fault was active during the violation.
+    during_fault: bool,
+    /// The magnitude of the violation, in a unit that the checker chooses.
+    magnitude: u64,
 }
 
-/// When faults were in force.
+/// The intervals in which faults were active.
 #[derive(Debug)]
 pub struct InForce(Vec<(u64, u64)>);
 
 impl InForce {
-    /// The faults of a history that landed.
+    /// Collects the verified faults of a history.
     pub fn of(history: &History) -> InForce {
         let faults = history.faults().into_iter();
         let verified = faults.filter(RecordedFault::is_verified);
@@ -30,14 +30,17 @@ impl InForce {
         )
     }
 
-    /// How much a violation says that was wrong `by` so much, between these times.
-    pub fn gravity(&self, (from, to): (u64, u64), by: u64) -> Gravity {
-        let is_explained = self.0.iter().any(|span| span.0 <= to && from <= span.1);
-        Gravity { is_explained, by }
+    /// The severity of a violation with this magnitude between the times `from` and `to`.
+    pub fn gravity(&self, (from, to): (u64, u64), magnitude: u64) -> Gravity {
+        let during_fault = self.0.iter().any(|span| span.0 <= to && from <= span.1);
+        Gravity {
+            during_fault,
+            magnitude,
+        }
     }
 }
 
-/// The first of those that weigh most.
+/// The most severe case, or the first of several equally severe ones.
 pub fn gravest<T>(
     cases: impl IntoIterator<Item = T>,
     gravity: impl Fn(&T) -> Gravity,
@@ -59,7 +62,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn one_within_a_fault_says_more_than_a_longer_one_before_it() {
+    fn a_violation_during_a_fault_outranks_a_longer_one_outside() {
         let fault = |ms: u64, value: Value| {
             Event::new(
                 ms * 1_000_000,
@@ -88,8 +91,8 @@ mod tests {
             (300, 400, 90),
         ];
         let ms = |ms: u64| ms * 1_000_000;
-        let shown = gravest(cases, |&(from, to, by)| {
-            faults.gravity((ms(from), ms(to)), by)
+        let shown = gravest(cases, |&(from, to, magnitude)| {
+            faults.gravity((ms(from), ms(to)), magnitude)
         });
         assert_eq!(shown, Some((150, 190, 40)));
         assert_eq!(

@@ -5,7 +5,7 @@
 
 use history::ValueRef;
 
-/// A value as a key of maps. Equal identities of one history mean equal values, and the reverse.
+/// A value as a map key. Within one history, identities are equal if and only if the values are.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Ident {
     /// `null`, a bool, an integer of up to 61 bits, or a string.
@@ -42,7 +42,7 @@ pub fn integer_at(value: ValueRef<'_>, name: &str) -> Option<i128> {
     value.get(name).and_then(integer)
 }
 
-/// The fencing token in a map: its `token`, or the `fence` of Hazelcast, where 0 is none.
+/// The fencing token in a map: its `token`, or Hazelcast's `fence`, where 0 means none.
 pub fn token(value: ValueRef<'_>) -> Option<i128> {
     let fence = || integer_at(value, "fence").filter(|&fence| fence != 0);
     integer_at(value, "token").or_else(fence)

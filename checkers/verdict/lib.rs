@@ -62,28 +62,28 @@ pub use evidence::{Evidence, weigh};
 pub use example::{Example, Law};
 pub use params::Param;
 
-/// A named promise, and the function that says whether a history kept it.
+/// A named property, and the function that checks a history for it.
 pub trait Checker: Sync {
     /// The name of the property, as users write it: `stale-writes`.
     fn name(&self) -> &'static str;
 
-    /// Other names under which it is known.
+    /// Alternative names of the property.
     fn aliases(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// What the property promises, in one sentence.
+    /// The guarantee that the property makes, in one sentence.
     fn promise(&self) -> &'static str;
 
-    /// How it is decided, at what cost, and where the rule comes from.
+    /// The checker's algorithm, its cost, and the source of the rule.
     fn method(&self) -> &'static str;
 
-    /// What it needs from a history and from a run. Every registered checker has one.
+    /// The checker's requirements on a history and a run. Every registered checker has them.
     fn declaration(&self) -> Option<Declaration> {
         None
     }
 
-    /// The client functions that it understands in a history with this header.
+    /// The client functions that the checker understands in a history with this header.
     fn functions_of(&self, _header: &Header) -> Functions {
         self.declaration()
             .map_or(Functions::Any, |declared| declared.functions)
@@ -94,23 +94,23 @@ pub trait Checker: Sync {
         &[]
     }
 
-    /// Those of them that it reads of a history with this header.
+    /// The subset of [`params`](Self::params) that applies to a history with this header.
     fn params_of(&self, _header: &Header) -> Vec<Param> {
         self.params().to_vec()
     }
 
-    /// What it counts.
+    /// The metrics that the checker reports.
     fn counts(&self) -> &'static [Metric];
 
-    /// What it must have counted for a pass to mean something. With less than that it could not
-    /// have found a violation, whatever the system did.
+    /// The minimum counts for a meaningful pass. Below them, the checker could not have found a
+    /// violation, whatever the system did.
     fn evidence(&self) -> &'static [Evidence];
 
-    /// A small history that keeps the promise, and a change to it that breaks it. The docs show it,
-    /// and tests make random histories of what is done in it.
+    /// A small valid history, and a change that makes it invalid. The docs show it, and tests
+    /// generate random histories from its operations.
     fn example(&self) -> Example;
 
-    /// The laws that its verdicts obey, which tests try on random histories; none is an answer too.
+    /// The metamorphic laws that the verdicts obey, if any. Tests check them on random histories.
     fn laws(&self) -> &'static [Law];
 
     /// Checks a history.
@@ -124,13 +124,13 @@ pub trait Checker: Sync {
     }
 }
 
-/// Runs one checker, as [`find`] does, and [weighs](weigh) what it found.
+/// Runs one checker with [`find`], and downgrades an unsupported verdict with [`weigh`].
 pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     weigh(checker, history, find(checker, history, budget))
 }
 
-/// What one checker finds: a parameter that it cannot take is `unknown`, the result says what it
-/// was checked with, and a panic inside it becomes its own `unknown(bug)` and hides nothing else.
+/// Runs one checker without the evidence check, and records its effective parameters. An invalid
+/// parameter gives `unknown`, and a panic gives `unknown(bug)` without affecting other checkers.
 pub fn find(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     if let Err(refused) = params::check(checker, &history.header) {
         return Checked::unknown(Reason::Parameter(refused.to_string()));

@@ -5,23 +5,23 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 
-/// Small numbers for values, in order of first use. `null` is 0.
+/// Assigns small ids to values in order of first use. `null` is 0.
 #[derive(Debug, Default)]
 pub struct Numbers {
-    /// Of integers that are not negative and not large, plus one; 0 for none.
+    /// The ids of small non-negative integers, indexed by value; 0 if unassigned.
     small: Vec<u32>,
     others: FxHashMap<Ident, u32>,
     count: u32,
 }
 
-/// The number of `null`.
+/// The id of `null`.
 pub const NULL: u32 = 0;
 
-/// Integers below this have their numbers in a table.
+/// Integers below this bound are looked up in a table instead of a hash map.
 const SMALL: usize = 1 << 22;
 
 impl Numbers {
-    /// The number of a value.
+    /// The id of a value, assigned on first use.
     pub fn of(&mut self, value: ValueRef<'_>) -> u32 {
         if value.is_null() {
             return NULL;
@@ -46,8 +46,8 @@ impl Numbers {
         }
     }
 
-    /// The number of a value that stands within another. A model numbers all of its values in this
-    /// way, or none.
+    /// The id of a JSON value, such as one nested in an argument. A model must use either this
+    /// method or [`of`](Self::of) for all its values.
     pub fn of_json(&mut self, value: &serde_json::Value) -> u32 {
         if value.is_null() {
             return NULL;

@@ -13,17 +13,17 @@ use crate::{Checker, Setting};
 /// A header parameter that a checker reads.
 #[derive(Debug, Clone, Copy)]
 pub struct Param {
-    /// Its name, with its unit last: `ttl_ms`.
+    /// The parameter's name, with any unit last: `ttl_ms`.
     pub name: &'static str,
-    /// What it takes.
+    /// The type of the value.
     pub takes: Takes,
-    /// What holds where the header does not give it, in words.
+    /// A description of the default value.
     pub default: &'static str,
-    /// What it means.
+    /// A description of the parameter.
     pub about: &'static str,
 }
 
-/// What a parameter takes.
+/// The type of a parameter's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Takes {
     /// A number of milliseconds, 0 or more.
@@ -54,7 +54,7 @@ pub const INITIAL: Param = Param {
     about: "the value of a register before the first write",
 };
 
-/// Whether there was nothing at first.
+/// Whether a collection was initially empty.
 pub const STARTS_EMPTY: Param = Param {
     name: "starts_empty",
     takes: Takes::Flag,
@@ -70,7 +70,7 @@ pub const READS: Param = Param {
     about: "functions that are checked as reads besides `read`",
 };
 
-/// What a read of null says.
+/// The meaning of a read that returns null.
 pub const NIL_READS: Param = Param {
     name: "nil_reads",
     takes: Takes::Word(&["value", "unknown"]),
@@ -78,7 +78,7 @@ pub const NIL_READS: Param = Param {
     about: "`value`: a null read observed null; `unknown`: it is uninformative",
 };
 
-/// What a failed compare-and-set says.
+/// The meaning of a failed compare-and-set.
 pub const CAS_FAIL: Param = Param {
     name: "cas_fail",
     takes: Takes::Word(&["no-op", "observation"]),
@@ -86,7 +86,7 @@ pub const CAS_FAIL: Param = Param {
     about: "`no-op`: a failed cas had no effect; `observation`: it saw another value",
 };
 
-/// What `fail` says.
+/// Whether `fail` guarantees that an operation had no effect.
 pub const FAILS: Param = Param {
     name: "fails",
     takes: Takes::Word(&["certain", "uncertain"]),
@@ -102,14 +102,14 @@ pub enum ParamError {
     Value {
         /// The parameter.
         name: &'static str,
-        /// What it takes.
+        /// A description of the expected type.
         expected: String,
-        /// What was given.
+        /// The value that was given.
         found: String,
         /// The word that was probably meant.
         suggestion: Option<String>,
     },
-    /// A name that the selected checkers declare and do not read of this history.
+    /// A parameter that a selected checker declares, but does not use for this history.
     #[error(
         "`{checker}` does not read the parameter `{name}` of this history; it reads {}", .used.join(", ")
     )]
@@ -118,11 +118,11 @@ pub enum ParamError {
         name: String,
         /// The checker that declares it.
         checker: &'static str,
-        /// Those that it reads.
+        /// The parameters that the checker does use.
         used: Vec<&'static str>,
     },
-    /// A name that no checker declares, or none that was selected.
-    #[error("{}", unread(.name, *.reader, .suggestion.as_deref()))]
+    /// A parameter that no selected checker declares.
+    #[error("{}", unknown_param_message(.name, *.reader, .suggestion.as_deref()))]
     Name {
         /// The name.
         name: String,
@@ -137,7 +137,7 @@ pub enum ParamError {
 // A type alias would not let `use Refused::*` import the variants.
 pub use ParamError as Refused;
 
-fn unread(name: &str, reader: Option<&str>, suggestion: Option<&str>) -> String {
+fn unknown_param_message(name: &str, reader: Option<&str>, suggestion: Option<&str>) -> String {
     match reader {
         Some(reader) => {
             format!("no selected checker reads a parameter `{name}`; `{reader}` would")
@@ -147,7 +147,7 @@ fn unread(name: &str, reader: Option<&str>, suggestion: Option<&str>) -> String 
 }
 
 impl Takes {
-    /// In words.
+    /// Describes the type for error messages and docs.
     pub fn describe(self) -> String {
         match self {
             Takes::Ms => "a number of milliseconds, 0 or more".to_owned(),
@@ -162,7 +162,7 @@ impl Takes {
         }
     }
 
-    fn fits(self, value: &Value) -> bool {
+    fn accepts(self, value: &Value) -> bool {
         let all = |fits: &dyn Fn(&Value) -> bool| {
             value.as_array().is_some_and(|items| items.iter().all(fits))
         };
@@ -187,7 +187,7 @@ impl Takes {
 }
 
 impl Param {
-    /// The word that is in force, of a parameter that takes one.
+    /// The effective value of a [`Takes::Word`] parameter.
     pub fn word<'h>(&self, header: &'h Header) -> &'h str
     where
         'static: 'h,
@@ -195,12 +195,12 @@ impl Param {
         header.param_str(self.name).unwrap_or(self.default)
     }
 
-    /// Whether it takes this value.
+    /// Validates a value for this parameter.
     ///
     /// # Errors
-    /// If the value does not fit, with the word that was probably meant.
+    /// If the value is invalid, with a spelling suggestion if there is one.
     pub fn check(&self, value: &Value) -> Result<(), ParamError> {
-        if self.takes.fits(value) {
+        if self.takes.accepts(value) {
             return Ok(());
         }
         let suggestion = match (self.takes, value.as_str()) {
@@ -210,16 +210,16 @@ impl Param {
         Err(ParamError::Value {
             name: self.name,
             expected: self.takes.describe(),
-            found: short(value),
+            found: abbreviate(value),
             suggestion: suggestion.map(str::to_owned),
         })
     }
 }
 
-/// Whether the header gives the parameters of a checker as it takes them.
+/// Validates the header's values for a checker's parameters.
 ///
 /// # Errors
-/// The first value that does not fit.
+/// The first invalid value.
 pub fn check(checker: &dyn Checker, header: &Header) -> Result<(), ParamError> {
     for param in checker.params() {
         if let Some(value) = header.params.get(param.name) {
@@ -229,21 +229,21 @@ pub fn check(checker: &dyn Checker, header: &Header) -> Result<(), ParamError> {
     Ok(())
 }
 
-/// The parameters of a checker as they were in force.
+/// The effective values of a checker's parameters.
 pub fn in_force(checker: &dyn Checker, header: &Header) -> Vec<Setting> {
     let setting = |param: &Param| {
         let given = header.params.get(param.name);
         Setting {
             name: param.name.to_owned(),
-            value: given.map_or_else(|| param.default.to_owned(), short),
+            value: given.map_or_else(|| param.default.to_owned(), abbreviate),
             given: given.is_some(),
         }
     };
     checker.params_of(header).iter().map(setting).collect()
 }
 
-/// A value as it is repeated: whole if it is short, else how much there is of it.
-fn short(value: &Value) -> String {
+/// Formats a value for display. A long one is truncated or replaced by its size.
+fn abbreviate(value: &Value) -> String {
     const CHARS_MAX: usize = 60;
     match value {
         Value::String(text) if text.chars().count() <= CHARS_MAX => return text.clone(),
@@ -266,7 +266,7 @@ mod tests {
     const WORD: Param = NIL_READS;
 
     #[test]
-    fn what_does_not_fit_is_refused_with_a_suggestion() {
+    fn an_invalid_value_is_rejected_with_a_suggestion() {
         let says = |param: &Param, value: Value| param.check(&value).unwrap_err().to_string();
         assert_eq!(
             says(&WORD, json!("unknwon")),
@@ -292,8 +292,8 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_repeated_short() {
-        assert_eq!(short(&(0..1000).collect::<Value>()), "1000 items");
-        assert_eq!(short(&json!("é".repeat(70))).chars().count(), 63);
+    fn long_values_are_abbreviated() {
+        assert_eq!(abbreviate(&(0..1000).collect::<Value>()), "1000 items");
+        assert_eq!(abbreviate(&json!("é".repeat(70))).chars().count(), 63);
     }
 }

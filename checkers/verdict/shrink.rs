@@ -1,8 +1,8 @@
 //! Minimizes a failing input by delta debugging (Zeller and Hildebrandt, 2002).
 
-/// The smallest list that removing chunks leads to and that still fails. `fails` says of a list
-/// whether it does, and returns it, possibly with items that must stay for the sake of others;
-/// `None` means that it does not, or that there is no more time to find out.
+/// Removes chunks of `items` for as long as the list still fails. `fails` returns the failing list,
+/// possibly with items restored that others depend on, or `None` if the list passes or time has run
+/// out.
 ///
 /// `items` itself must fail. The result fails, and removing any one item of it does not lead to a
 /// shorter list that does, unless `tests_max` was reached.
@@ -43,7 +43,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_must_stay_is_what_stays(needed in prop::collection::btree_set(0u32..200, 1..6)) {
+        fn only_the_required_items_remain(needed in prop::collection::btree_set(0u32..200, 1..6)) {
             let needs = needed.clone();
             let small = ddmin((0..200).collect(), usize::MAX, |items| {
                 needs.iter().all(|item| items.contains(item)).then(|| items.to_vec())
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_tests_is_kept() {
+    fn the_test_limit_is_respected() {
         let mut tests = 0;
         let left = ddmin((0..100).collect::<Vec<_>>(), 7, |items| {
             tests += 1;

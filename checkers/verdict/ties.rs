@@ -8,12 +8,12 @@ use crate::{Budget, Checked, Reason, Verdict};
 /// How events that are close together are ordered in real time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ties {
-    /// As they stand in the history, which was written by one recorder.
+    /// By their position in the history, which one recorder wrote.
     Ordered,
-    /// Not at all: one operation precedes another only if it ended more than `error_ns` before
+    /// By timestamp: one operation precedes another only if it ended more than `error_ns` before
     /// the other began.
     Concurrent {
-        /// Error of the clocks, in nanoseconds.
+        /// The maximum clock error, in nanoseconds.
         error_ns: u64,
     },
 }
@@ -27,7 +27,7 @@ pub const TIES: Param = Param {
             are unordered",
 };
 
-/// How wrong the times of events may be.
+/// The maximum error of event timestamps.
 pub const CLOCK_ERROR: Param = Param {
     name: "clock_error_ms",
     takes: Takes::Ms,
@@ -37,18 +37,18 @@ pub const CLOCK_ERROR: Param = Param {
 };
 
 impl Ties {
-    /// What the header declares.
+    /// The ordering that the header declares.
     pub fn of(header: &Header) -> Ties {
         let error_ns = header.param_ms(CLOCK_ERROR.name).unwrap_or(0);
         match (TIES.word(header), error_ns.checked_sub(1)) {
             ("ordered", None) => Ties::Ordered,
-            // What is just so far apart is tied.
+            // Events exactly the clock error apart are tied, and so keep their history order.
             ("ordered", Some(error_ns)) => Ties::Concurrent { error_ns },
             _ => Ties::Concurrent { error_ns },
         }
     }
 
-    /// A number for an end that can be compared with those of begins.
+    /// The rank of a completion, comparable with the ranks from [`begin`](Self::begin).
     pub fn end(self, event: EventRef<'_>) -> u64 {
         match self {
             Ties::Ordered => event.index() as u64,
@@ -56,7 +56,8 @@ impl Ties {
         }
     }
 
-    /// A number for a begin; larger than that of an end only if that was before it.
+    /// The rank of an invocation. It exceeds a completion's rank only if that completion definitely
+    /// came first.
     pub fn begin(self, event: EventRef<'_>) -> u64 {
         match self {
             Ties::Ordered => event.index() as u64,
@@ -65,12 +66,13 @@ impl Ties {
     }
 }
 
-/// Checks a history by a checker that goes by the order of events, and that a later answer can only
-/// calm: a violation counts if it is one however late answers came, as far as ties and clocks leave
-/// that open.
+/// Applies ties and clock error to a checker that relies on event order, and for which delaying a
+/// completion never creates a violation. A violation counts only if it remains when completions are
+/// delayed as far as the clocks allow.
 ///
-/// Of one process it is known what it did first, which clocks alone do not tell. Where just that
-/// makes the difference, it is unknown: no order of events says all that is known then.
+/// The order within one process is known even where timestamps are ambiguous. If the verdict
+/// depends on that order, it is `unknown`, because no single event order expresses both
+/// constraints.
 pub fn check(history: &History, budget: &Budget, check: impl Fn(&History) -> Checked) -> Checked {
     let found = check(history);
     let Ties::Concurrent { error_ns } = Ties::of(&history.header) else {
@@ -85,11 +87,11 @@ pub fn check(history: &History, budget: &Budget, check: impl Fn(&History) -> Che
     }
     let late = history.answered_late_by_clocks(error_ns);
     let mut by_clocks = check(&late);
-    if let Some(told) = &mut by_clocks.counterexample {
-        for row in &mut told.rows {
+    if let Some(counterexample) = &mut by_clocks.counterexample {
+        for row in &mut counterexample.rows {
             row.event = late.event(row.event).recorded();
         }
-        told.rows.sort_by_key(|row| row.event);
+        counterexample.rows.sort_by_key(|row| row.event);
     }
     if by_clocks.verdict != Verdict::Valid {
         return by_clocks;

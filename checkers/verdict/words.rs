@@ -7,13 +7,14 @@ use history::{EventRef, History, NONE, Process, ValueRef};
 use crate::actors;
 use crate::{Counterexample, Row};
 
-/// A story has at most so many rows.
+/// The maximum number of rows in a counterexample.
 pub const ROWS_MAX: usize = 10;
 
 const VALUE_CHARS_MAX: usize = 60;
 
-/// Who did it: `A`, or for a number the client node where the header's `clients` knows it: `c1`, or
-/// `process 3 on c1` where others run there too. Else `process 3`.
+/// Names the client of an event. A named process is `A`. A numbered one is its node from the
+/// header's `clients` (`c1`), `process 3 on c1` if the node has several clients, or else `process
+/// 3`.
 pub fn who(event: EventRef<'_>) -> String {
     let name = process(event.process());
     match actors::node(event.history(), event.process()) {
@@ -24,7 +25,7 @@ pub fn who(event: EventRef<'_>) -> String {
     }
 }
 
-/// A process in words.
+/// Formats a process: `A` or `process 3`.
 pub fn process(process: &Process) -> String {
     match process {
         Process::Number(number) => format!("process {number}"),
@@ -32,7 +33,7 @@ pub fn process(process: &Process) -> String {
     }
 }
 
-/// A value in words, cut where it gets long.
+/// Formats a value, truncating a long one.
 pub fn value(value: ValueRef<'_>) -> String {
     let text = value.in_words();
     if text.chars().count() <= VALUE_CHARS_MAX {
@@ -42,7 +43,7 @@ pub fn value(value: ValueRef<'_>) -> String {
     format!("{head}...")
 }
 
-/// ` of L` for a key, ` of key 4` for one that is no name, nothing for none.
+/// ` of L` for a string key, ` of key 4` for any other key, and empty without a key.
 pub fn of_key(history: &History, key: u32) -> String {
     if key == NONE {
         return String::new();
@@ -54,17 +55,17 @@ pub fn of_key(history: &History, key: u32) -> String {
     }
 }
 
-/// ` on L` for a key, ` on key 4` for one that is no name, nothing for none.
+/// ` on L` for a string key, ` on key 4` for any other key, and empty without a key.
 pub fn on_key(history: &History, key: u32) -> String {
     of_key(history, key).replacen(" of ", " on ", 1)
 }
 
-/// ` 33` for a number, nothing for none.
+/// ` 33` for a number, and empty for `None`.
 pub fn number(number: Option<i128>) -> String {
     number.map_or_else(String::new, |number| format!(" {number}"))
 }
 
-/// `a and b`; of many only how many they are.
+/// Joins operations as `a and b`, or gives only their number if there are many.
 pub fn all_of<T: AsRef<str>>(operations: &[T]) -> String {
     const NAMED_MAX: usize = 4;
     if operations.len() > NAMED_MAX {
@@ -74,7 +75,7 @@ pub fn all_of<T: AsRef<str>>(operations: &[T]) -> String {
     named.join(" and ")
 }
 
-/// A duration in words: `11.2 s` or `350 ms`.
+/// Formats a duration: `11.2 s` or `350 ms`.
 pub fn span(ns: u64) -> String {
     if ns >= 1_000_000_000 {
         format!("{}.{} s", ns / 1_000_000_000, ns / 100_000_000 % 10)
@@ -83,17 +84,17 @@ pub fn span(ns: u64) -> String {
     }
 }
 
-/// A moment in words: `15.100 s`.
+/// Formats a timestamp: `15.100 s`.
 pub fn at(ns: u64) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
-/// Whole milliseconds.
+/// Converts nanoseconds to whole milliseconds.
 pub fn ms(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
-/// A fault in words: `fault: freeze of c1 begins`.
+/// Describes a fault event: `fault: freeze of c1 begins`.
 pub fn fault(event: EventRef<'_>) -> String {
     let target = event
         .value()
@@ -114,7 +115,7 @@ pub struct Story {
 }
 
 impl Story {
-    /// Adds an event and what it means here.
+    /// Adds an event with a note on its role, unless it is already present or there is no room.
     pub fn add(&mut self, event: EventRef<'_>, note: impl Into<String>) {
         if self.rows.len() < ROWS_MAX && self.rows.iter().all(|row| row.event != event.index()) {
             self.rows.push(Row {
@@ -124,8 +125,8 @@ impl Story {
         }
     }
 
-    /// Adds the faults among these events, the last ones first, as far as there is room. At most
-    /// the last thousand events are looked at.
+    /// Adds the fault events in this range, latest first, while there is room. Only the last
+    /// thousand events are examined.
     pub fn add_faults(&mut self, history: &History, events: Range<usize>) {
         let start = events.start.max(events.end.saturating_sub(1000));
         for index in (start..events.end.min(history.len())).rev() {
@@ -139,7 +140,7 @@ impl Story {
         }
     }
 
-    /// Adds the faults between its first and its last event, as far as there is room.
+    /// Adds the fault events between the first and last row, while there is room.
     pub fn add_faults_within(&mut self, history: &History) {
         let events = || self.rows.iter().map(|row| row.event);
         if let (Some(from), Some(to)) = (events().min(), events().max()) {
@@ -147,7 +148,7 @@ impl Story {
         }
     }
 
-    /// The counterexample, its rows in the order of the history.
+    /// Builds the counterexample, with its rows in history order.
     pub fn finish(mut self, summary: impl Into<String>) -> Counterexample {
         self.rows.sort_by_key(|row| row.event);
         Counterexample {
@@ -162,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_operations_are_not_named_one_by_one() {
+    fn many_operations_are_counted_instead_of_listed() {
         assert_eq!(all_of(&["a", "b"]), "a and b");
         assert_eq!(all_of(&["a"; 260]), "260 other operations");
     }
@@ -183,14 +184,14 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_short() {
+    fn durations_are_formatted_in_seconds_or_milliseconds() {
         assert_eq!(span(350_000_000), "350 ms");
         assert_eq!(span(11_250_000_000), "11.2 s");
         assert_eq!(span(0), "0 ms");
     }
 
     #[test]
-    fn a_story_has_at_most_ten_rows_in_order() {
+    fn a_counterexample_has_at_most_ten_rows_in_history_order() {
         let history = testing::script::history(
             "register",
             "0 nemesis cut - {\"target\":\"n1\"}\n".repeat(20).as_str(),
@@ -198,10 +199,10 @@ mod tests {
         let mut story = Story::default();
         story.add(history.event(19), "the end");
         story.add_faults(&history, 0..20);
-        let told = story.finish("x");
-        assert_eq!(told.rows.len(), ROWS_MAX);
-        assert!(told.rows.is_sorted_by_key(|row| row.event));
-        assert_eq!(told.rows[9].note, "the end");
-        assert_eq!(told.rows[0].note, "fault: cut of n1");
+        let counterexample = story.finish("x");
+        assert_eq!(counterexample.rows.len(), ROWS_MAX);
+        assert!(counterexample.rows.is_sorted_by_key(|row| row.event));
+        assert_eq!(counterexample.rows[9].note, "the end");
+        assert_eq!(counterexample.rows[0].note, "fault: cut of n1");
     }
 }

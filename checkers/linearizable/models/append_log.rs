@@ -7,7 +7,7 @@ use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
 use crate::model::{Effect, Model, NEVER, RecordedOp, Shortcut, Timed};
-use crate::order::{Stages, known_order};
+use crate::order::{Stages, report_order_conflict};
 
 /// A list to which values are appended.
 pub struct AppendLog;
@@ -29,13 +29,17 @@ impl Model for AppendLog {
         Ok(AppendLog)
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, numbers: &mut Numbers) -> Result<Option<LogOp>, String> {
-        match asked.f {
+    fn read(
+        &self,
+        recorded: &RecordedOp<'_>,
+        numbers: &mut Numbers,
+    ) -> Result<Option<LogOp>, String> {
+        match recorded.f {
             "append" => {
-                let op = LogOp::Append(numbers.of(asked.input));
-                Ok((!asked.failed()).then_some(op))
+                let op = LogOp::Append(numbers.of(recorded.input));
+                Ok((!recorded.failed()).then_some(op))
             }
-            "read" => match asked.output() {
+            "read" => match recorded.output() {
                 None => Ok(None),
                 Some(list) => {
                     let items = list.as_list().ok_or("its result is not a list")?;
@@ -44,7 +48,7 @@ impl Model for AppendLog {
                     )))
                 }
             },
-            _ => asked.unknown("`append` and `read`"),
+            _ => recorded.unknown("`append` and `read`"),
         }
     }
 
@@ -72,25 +76,25 @@ impl Model for AppendLog {
 
     fn shortcut(&self, ops: &[Timed<LogOp>]) -> Shortcut {
         let longest = longest_read(ops);
-        let mut lives = vec![ElementState::default(); numbers(ops, longest)];
+        let mut elements = vec![ElementState::default(); value_id_bound(ops, longest)];
         for timed in ops {
             if let LogOp::Append(value) = &timed.op {
-                let life = &mut lives[*value as usize];
-                if std::mem::replace(&mut life.is_appended, true) {
+                let element = &mut elements[*value as usize];
+                if std::mem::replace(&mut element.is_appended, true) {
                     return Shortcut::None;
                 }
             }
         }
-        decide(ops, &mut lives, longest)
+        decide(ops, &mut elements, longest)
     }
 }
 
-/// What is done with a list.
+/// An operation on an append-only list.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum LogOp {
-    /// Appends this.
+    /// Appends this value.
     Append(u32),
-    /// It is this.
+    /// A read that returned this list.
     Read(Arc<[u32]>),
 }
 
@@ -98,24 +102,24 @@ pub enum LogOp {
 #[derive(Clone, Default)]
 struct ElementState {
     is_appended: bool,
-    /// One more than its index in the longest list; 0 if it is not there.
-    place: u32,
+    /// The value's position in the longest read, starting at 1; 0 if it is absent.
+    index: u32,
 }
 
 fn longest_read(ops: &[Timed<LogOp>]) -> Option<(usize, &[u32])> {
     let mut longest: Option<(usize, &[u32])> = None;
-    for (place, timed) in ops.iter().enumerate() {
+    for (index, timed) in ops.iter().enumerate() {
         if let LogOp::Read(list) = &timed.op
             && longest.is_none_or(|(_, longest)| longest.len() < list.len())
         {
-            longest = Some((place, list));
+            longest = Some((index, list));
         }
     }
     longest
 }
 
-/// One more than the largest number of what was appended and of the longest list.
-fn numbers(ops: &[Timed<LogOp>], longest: Option<(usize, &[u32])>) -> usize {
+/// One more than the largest interned value among the appends and the longest read.
+fn value_id_bound(ops: &[Timed<LogOp>], longest: Option<(usize, &[u32])>) -> usize {
     let appended = ops.iter().filter_map(|timed| match &timed.op {
         LogOp::Append(value) => Some(*value),
         LogOp::Read(_) => None,
@@ -129,53 +133,53 @@ fn numbers(ops: &[Timed<LogOp>], longest: Option<(usize, &[u32])>) -> usize {
 
 fn decide(
     ops: &[Timed<LogOp>],
-    lives: &mut [ElementState],
+    elements: &mut [ElementState],
     longest: Option<(usize, &[u32])>,
 ) -> Shortcut {
     if let Some((reader, list)) = longest {
-        for (place, value) in (1u32..).zip(list) {
-            let life = &mut lives[*value as usize];
-            if !life.is_appended {
-                return Shortcut::not_linearizable(vec![reader], |told| {
-                    format!("{} observed a value that was never appended", told[0])
+        for (index, value) in (1u32..).zip(list) {
+            let element = &mut elements[*value as usize];
+            if !element.is_appended {
+                return Shortcut::not_linearizable(vec![reader], |ops_text| {
+                    format!("{} observed a value that was never appended", ops_text[0])
                 });
             }
-            if std::mem::replace(&mut life.place, place) != 0 {
-                return Shortcut::not_linearizable(vec![reader], |told| {
+            if std::mem::replace(&mut element.index, index) != 0 {
+                return Shortcut::not_linearizable(vec![reader], |ops_text| {
                     format!(
                         "{} contains a duplicate of a value that was appended once",
-                        told[0]
+                        ops_text[0]
                     )
                 });
             }
         }
     }
-    let whole = longest.map_or(&[][..], |(_, list)| list);
-    // Between reads of so many values and of one more comes the append of the last of these.
-    let mut stages = Stages::new(ops, 2 * whole.len() + 2);
-    let after_all = 2 * u32::try_from(whole.len()).unwrap_or(NEVER) + 1;
-    for (place, timed) in (0u32..).zip(ops) {
+    let longest_list = longest.map_or(&[][..], |(_, list)| list);
+    // The append of the nth value comes between the reads of length n - 1 and those of length n.
+    let mut stages = Stages::new(ops, 2 * longest_list.len() + 2);
+    let after_all = 2 * u32::try_from(longest_list.len()).unwrap_or(NEVER) + 1;
+    for (index, timed) in (0u32..).zip(ops) {
         let stage = match &timed.op {
-            LogOp::Append(value) => match lives[*value as usize].place {
+            LogOp::Append(value) => match elements[*value as usize].index {
                 0 if timed.ret == NEVER => continue,
                 0 => after_all,
-                index => 2 * index - 1,
+                position => 2 * position - 1,
             },
             LogOp::Read(list) => {
-                if let Some((reader, whole)) = longest
-                    && !whole.starts_with(list)
+                if let Some((reader, longest_list)) = longest
+                    && !longest_list.starts_with(list)
                 {
-                    return Shortcut::not_linearizable(vec![place as usize, reader], |told| {
-                        format!("{} is not a prefix of {}", told[0], told[1])
+                    return Shortcut::not_linearizable(vec![index as usize, reader], |ops_text| {
+                        format!("{} is not a prefix of {}", ops_text[0], ops_text[1])
                     });
                 }
                 2 * u32::try_from(list.len()).unwrap_or(NEVER)
             }
         };
-        stages.put(stage, place);
+        stages.add(stage, index);
     }
-    match stages.clash() {
+    match stages.find_conflict() {
         None => Shortcut::Linearizable,
-        Some(clash) => known_order(clash, longest.map(|(reader, _)| reader)),
+        Some(conflict) => report_order_conflict(conflict, longest.map(|(reader, _)| reader)),
     }
 }

@@ -42,25 +42,29 @@ impl Model for Counter {
         Ok(Counter { initial })
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, _: &mut Numbers) -> Result<Option<CounterOp>, String> {
-        match asked.f {
+    fn read(
+        &self,
+        recorded: &RecordedOp<'_>,
+        _: &mut Numbers,
+    ) -> Result<Option<CounterOp>, String> {
+        match recorded.f {
             "add" => {
-                let by = if asked.input.is_null() {
+                let by = if recorded.input.is_null() {
                     Some(1)
                 } else {
-                    asked.input.as_i64()
+                    recorded.input.as_i64()
                 };
                 let by = by.ok_or("its argument is not an integer")?;
-                Ok((by != 0 && !asked.failed()).then_some(CounterOp::Add(by)))
+                Ok((by != 0 && !recorded.failed()).then_some(CounterOp::Add(by)))
             }
-            "read" | "final-read" => match asked.output() {
+            "read" | "final-read" => match recorded.output() {
                 None => Ok(None),
                 Some(value) => {
                     let value = value.as_i64().ok_or("its result is not an integer")?;
                     Ok(Some(CounterOp::Read(value)))
                 }
             },
-            _ => asked.unknown("`add` and `read`"),
+            _ => recorded.unknown("`add` and `read`"),
         }
     }
 
@@ -93,14 +97,15 @@ impl Model for Counter {
         });
         let by = added.next().unwrap_or(1);
         if added.all(|other| other == by) {
-            return first_wrong(ops, self.initial, by).map_or(Shortcut::Linearizable, Shortcut::At);
+            return first_impossible_op(ops, self.initial, by)
+                .map_or(Shortcut::Linearizable, Shortcut::At);
         }
-        out_of_bounds(ops, self.initial).map_or(Shortcut::None, Shortcut::At)
+        first_out_of_bounds_read(ops, self.initial).map_or(Shortcut::None, Shortcut::At)
     }
 
     fn why(&self, ops: &[CounterexampleOp<CounterOp>], _: &[Timed<CounterOp>]) -> Option<String> {
         let (last, others) = ops.split_last()?;
-        let others: Vec<&str> = others.iter().map(|told| told.words.as_str()).collect();
+        let others: Vec<&str> = others.iter().map(|shown| shown.words.as_str()).collect();
         Some(if others.is_empty() {
             format!(
                 "{} is not a possible sum of the increments up to that point",
@@ -116,18 +121,19 @@ impl Model for Counter {
     }
 }
 
-/// What is done with a counter.
+/// An operation on a counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CounterOp {
-    /// Adds this.
+    /// Adds this amount.
     Add(i64),
-    /// It is this.
+    /// A read that returned this value.
     Read(i64),
 }
 
-/// The first operation that cannot be explained if all add `by`, by its return. No more additions
-/// happen than must, and a read that is open sees every number that it can.
-fn first_wrong(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize> {
+/// The first operation, in completion order, that cannot be linearized when all increments equal
+/// `by`. Increments take effect as late as possible, and a pending read matches as soon as the
+/// counter has its value.
+fn first_impossible_op(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize> {
     let seen = |value: i64| {
         let difference = i128::from(value) - i128::from(initial);
         (difference % i128::from(by) == 0).then_some(difference / i128::from(by))
@@ -135,11 +141,11 @@ fn first_wrong(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize>
     let mut count: i128 = 0;
     let mut happened = vec![false; ops.len()];
     let mut open = BinaryHeap::new();
-    // Reads that are open, by the additions that they saw.
+    // Pending reads, by the number of increments that they observed.
     let mut waiting: FxHashMap<i128, Vec<usize>> = FxHashMap::default();
     let mut calls = ops.iter().enumerate().peekable();
-    for (ret, place) in ranks::returns(ops) {
-        let place = place as usize;
+    for (ret, index) in ranks::completion_order(ops) {
+        let index = index as usize;
         while let Some((called, timed)) = calls.next_if(|(_, timed)| timed.call < ret) {
             match timed.op {
                 CounterOp::Add(_) => open.push(Reverse((timed.ret, called))),
@@ -150,12 +156,12 @@ fn first_wrong(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize>
                 },
             }
         }
-        if happened[place] {
+        if happened[index] {
             continue;
         }
-        let until = match ops[place].op {
+        let until = match ops[index].op {
             CounterOp::Add(_) => {
-                happened[place] = true;
+                happened[index] = true;
                 count += 1;
                 waiting
                     .remove(&count)
@@ -167,13 +173,13 @@ fn first_wrong(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize>
             CounterOp::Read(value) => seen(value).filter(|&seen| seen > count),
         };
         let Some(until) = until else {
-            return Some(place);
+            return Some(index);
         };
         while count < until {
             let next = std::iter::from_fn(|| open.pop())
                 .map(|Reverse((_, add))| add)
                 .find(|&add: &usize| !happened[add]);
-            let Some(add) = next else { return Some(place) };
+            let Some(add) = next else { return Some(index) };
             happened[add] = true;
             count += 1;
             waiting
@@ -186,9 +192,9 @@ fn first_wrong(ops: &[Timed<CounterOp>], initial: i64, by: i64) -> Option<usize>
     None
 }
 
-/// The first read, by its return, that returned less than what was certainly added by then and not
-/// taken off, or more than what may have been.
-fn out_of_bounds(ops: &[Timed<CounterOp>], initial: i64) -> Option<usize> {
+/// The first read, in completion order, whose value is outside the bounds given by the definite and
+/// the possible increments.
+fn first_out_of_bounds_read(ops: &[Timed<CounterOp>], initial: i64) -> Option<usize> {
     let sums = |mut ranks: Vec<(u32, i64)>| {
         ranks.sort_unstable();
         let mut sum: (i128, i128) = (0, 0);
@@ -210,16 +216,16 @@ fn out_of_bounds(ops: &[Timed<CounterOp>], initial: i64) -> Option<usize> {
         let count = sums.partition_point(|&(rank, _)| rank < end);
         count.checked_sub(1).map_or((0, 0), |at| sums[at].1)
     };
-    let (asked, over) = (adds(|timed| timed.call), adds(|timed| timed.ret));
-    let returns = ranks::returns(ops);
-    let wrong = returns.into_iter().find(|&(ret, place)| {
-        let read = &ops[place as usize];
+    let (recorded, over) = (adds(|timed| timed.call), adds(|timed| timed.ret));
+    let returns = ranks::completion_order(ops);
+    let wrong = returns.into_iter().find(|&(ret, index)| {
+        let read = &ops[index as usize];
         let CounterOp::Read(value) = read.op else {
             return false;
         };
-        let (may, must) = (before(&asked, ret), before(&over, read.call));
+        let (may, must) = (before(&recorded, ret), before(&over, read.call));
         let value = i128::from(value) - i128::from(initial);
         value < must.0 + may.1 || value > may.0 + must.1
     });
-    wrong.map(|(_, place)| place as usize)
+    wrong.map(|(_, index)| index as usize)
 }

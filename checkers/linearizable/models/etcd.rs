@@ -12,9 +12,9 @@ use crate::model::{Model, RecordedOp, Shortcut, Timed};
 
 /// The keys of etcd as one object.
 pub struct Etcd {
-    /// The least revision of any answer, if it takes more changes than may have been asked for:
-    /// then somebody else had changed something before.
-    is_older: Option<i64>,
+    /// The lowest observed revision, if it implies more changes than were requested. Another client
+    /// had then modified the store before the history began.
+    preexisting_revision: Option<i64>,
 }
 
 impl Model for Etcd {
@@ -34,22 +34,24 @@ impl Model for Etcd {
     type Op = EtcdOp;
 
     fn of_header(_: &Header) -> Result<Etcd, String> {
-        Ok(Etcd { is_older: None })
+        Ok(Etcd {
+            preexisting_revision: None,
+        })
     }
 
     fn knowing(self, history: &History) -> Etcd {
         let mut numbers = Numbers::default();
-        let answered = history.ops().filter_map(|op| {
-            let ask = ask(op.f(), op.input(), &mut numbers).ok()??;
-            let answer = answer(op.f(), op.output()?, &mut numbers)?;
-            let made = ask.made_revision(&answer) == Some(true);
+        let completed = history.ops().filter_map(|op| {
+            let request = parse_request(op.f(), op.input(), &mut numbers).ok()??;
+            let answer = parse_response(op.f(), op.output()?, &mut numbers)?;
+            let made = request.created_revision(&answer) == Some(true);
             Some((answer.revision, answer.revision - i64::from(made)))
         });
-        let first = answered.min();
+        let first = completed.min();
         let lost = history.ops().filter(|op| op.outcome() == Outcome::Info);
         let most = NEW + lost.count() as i64;
         Etcd {
-            is_older: first
+            preexisting_revision: first
                 .filter(|&(_, before)| before > most)
                 .map(|(first, _)| first),
         }
@@ -57,29 +59,29 @@ impl Model for Etcd {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<EtcdOp>, String> {
-        if asked.failed() {
+        if recorded.failed() {
             return Ok(None);
         }
-        let Some(ask) = ask(asked.f, asked.input, numbers)? else {
+        let Some(request) = parse_request(recorded.f, recorded.input, numbers)? else {
             return Ok(None);
         };
-        let answer = asked.output().map(|output| {
-            let answer = answer(asked.f, output, numbers);
+        let answer = recorded.output().map(|output| {
+            let answer = parse_response(recorded.f, output, numbers);
             answer.map(Arc::new).ok_or("its result has no revision")
         });
         let answer = answer.transpose()?;
-        if let Some(first) = self.is_older {
+        if let Some(first) = self.preexisting_revision {
             return Err(format!(
                 "the store was not new: the lowest observed revision, {first}, implies more \
                  changes than were requested"
             ));
         }
-        let says_nothing = answer.is_none() && ask.only_looks();
-        let ask = Arc::new(ask);
-        Ok((!says_nothing).then_some(EtcdOp { ask, answer }))
+        let says_nothing = answer.is_none() && request.is_read_only();
+        let request = Arc::new(request);
+        Ok((!says_nothing).then_some(EtcdOp { request, answer }))
     }
 
     fn initial(&self) -> Store {
@@ -91,14 +93,17 @@ impl Model for Etcd {
     }
 
     fn step(&self, store: &Store, op: &EtcdOp) -> Option<Store> {
-        // What does not lead to the right revision need not be tried.
+        // Skip operations whose revision is unreachable from this state.
         let revision = op.answer.as_ref().map(|answer| answer.revision);
         let may_be = |revision| (store.revision..=store.revision + 1).contains(&revision);
         if !revision.is_none_or(may_be) {
             return None;
         }
-        let (next, said) = store.after(&op.ask);
-        let fits = op.answer.as_ref().is_none_or(|answer| answer.fits(&said));
+        let (next, response_part) = store.apply(&op.request);
+        let fits = op
+            .answer
+            .as_ref()
+            .is_none_or(|answer| answer.matches(&response_part));
         fits.then_some(next)
     }
 
@@ -107,17 +112,21 @@ impl Model for Etcd {
     }
 }
 
-/// What a function asks for; nothing if that says nothing of the latest keys.
-fn ask(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Result<Option<Request>, String> {
-    let ask = match f {
+/// Parses a request; `None` if it neither observes nor changes the current keys.
+fn parse_request(
+    f: &str,
+    input: ValueRef<'_>,
+    numbers: &mut Numbers,
+) -> Result<Option<Request>, String> {
+    let request = match f {
         "get" if input.get("revision").is_some() => return Ok(None),
-        "get" | "put" | "delete" => part(f, input, numbers).map(|part| Request::Txn {
+        "get" | "put" | "delete" => parse_part(f, input, numbers).map(|part| Request::Txn {
             expected: Vec::new(),
             then: vec![part],
             otherwise: Vec::new(),
         }),
-        "txn" => txn(input, numbers),
-        "revoke" => number(input, "lease").map(Request::Revoke),
+        "txn" => parse_txn(input, numbers),
+        "revoke" => integer_field(input, "lease").map(Request::Revoke),
         "grant" | "compact" | "defragment" => return Ok(None),
         _ => {
             return Err(
@@ -127,38 +136,38 @@ fn ask(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Result<Option<Req
             );
         }
     };
-    let ask = ask.ok_or("its argument is not valid for this function")?;
-    Ok(Some(ask))
+    let request = request.ok_or("its argument is not valid for this function")?;
+    Ok(Some(request))
 }
 
-fn name(value: ValueRef<'_>, key: &str) -> Option<Arc<str>> {
+fn string_field(value: ValueRef<'_>, key: &str) -> Option<Arc<str>> {
     value.get(key)?.as_str().map(Arc::from)
 }
 
-fn number(value: ValueRef<'_>, key: &str) -> Option<i64> {
+fn integer_field(value: ValueRef<'_>, key: &str) -> Option<i64> {
     value.get(key)?.as_i64()
 }
 
-fn part(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Part> {
-    let key = name(input, "key")?;
+fn parse_part(f: &str, input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Part> {
+    let key = string_field(input, "key")?;
     Some(match f {
         "get" => Part::Get {
             from: key,
-            end: name(input, "end"),
-            limit: number(input, "limit").map_or(0, i64::unsigned_abs),
+            end: string_field(input, "end"),
+            limit: integer_field(input, "limit").map_or(0, i64::unsigned_abs),
             keys_only: input.get("keys_only").and_then(ValueRef::as_bool) == Some(true),
         },
         "put" => Part::Put {
             key,
             value: numbers.of(input.get("value")?),
-            lease: number(input, "lease").unwrap_or(0),
+            lease: integer_field(input, "lease").unwrap_or(0),
         },
         "delete" => Part::Delete(key),
         _ => return None,
     })
 }
 
-fn txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
+fn parse_txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
     let list = |key| {
         input
             .get(key)
@@ -168,16 +177,16 @@ fn txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
     };
     let expected = list("compare").map(|expected| {
         Some(Expected {
-            key: name(expected, "key")?,
-            revision: number(expected, "revision"),
-            version: number(expected, "version"),
+            key: string_field(expected, "key")?,
+            revision: integer_field(expected, "revision"),
+            version: integer_field(expected, "version"),
         })
     });
     let expected = expected.collect::<Option<Vec<Expected>>>()?;
     let mut parts = |key| {
         let parts = list(key).map(|entry| {
             let (f, input) = entry.as_map()?.next()?;
-            part(f, input, numbers)
+            parse_part(f, input, numbers)
         });
         parts.collect::<Option<Vec<Part>>>()
     };
@@ -188,8 +197,8 @@ fn txn(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<Request> {
     })
 }
 
-fn answer(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Answer> {
-    let mut said = |part: ValueRef<'_>| {
+fn parse_response(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Answer> {
+    let mut response_part = |part: ValueRef<'_>| {
         let entries = part
             .get("kvs")
             .and_then(ValueRef::as_list)
@@ -198,28 +207,32 @@ fn answer(f: &str, output: ValueRef<'_>, numbers: &mut Numbers) -> Option<Answer
         let entries = entries.filter_map(|entry| {
             let held = KeyState {
                 value: entry.get("value").map_or(0, |value| numbers.of(value)),
-                revision: number(entry, "revision").unwrap_or(0),
-                version: number(entry, "version").unwrap_or(0),
+                revision: integer_field(entry, "revision").unwrap_or(0),
+                version: integer_field(entry, "version").unwrap_or(0),
                 lease: 0,
             };
-            Some((name(entry, "key")?, held))
+            Some((string_field(entry, "key")?, held))
         });
         PartResult {
             entries: entries.collect(),
-            count: number(part, "count").map_or(0, i64::unsigned_abs),
-            deleted: number(part, "deleted").map_or(0, i64::unsigned_abs),
+            count: integer_field(part, "count").map_or(0, i64::unsigned_abs),
+            deleted: integer_field(part, "deleted").map_or(0, i64::unsigned_abs),
         }
     };
     let parts = match f {
         "txn" => {
             let results = output.get("results").and_then(ValueRef::as_list);
-            results.into_iter().flatten().map(&mut said).collect()
+            results
+                .into_iter()
+                .flatten()
+                .map(&mut response_part)
+                .collect()
         }
         "revoke" => Vec::new(),
-        _ => vec![said(output)],
+        _ => vec![response_part(output)],
     };
     Some(Answer {
-        revision: number(output, "revision").filter(|&revision| revision >= NEW)?,
+        revision: integer_field(output, "revision").filter(|&revision| revision >= NEW)?,
         succeeded: f != "txn" || output.get("succeeded")?.as_bool()?,
         parts,
     })

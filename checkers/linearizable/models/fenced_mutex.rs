@@ -24,7 +24,7 @@ impl Model for FencedMutex {
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
-    /// Who holds it, and the largest token of a grant so far, or the least that it can be.
+    /// The holder, and the largest token granted so far or a lower bound on it.
     type State = (Option<u32>, Option<i64>);
     type Op = OwnedOp;
 
@@ -42,10 +42,10 @@ impl Model for FencedMutex {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(asked, numbers, self.owners, Tokens::Read)
+        OwnedOp::read(recorded, numbers, self.owners, Tokens::Read)
     }
 
     fn initial(&self) -> Self::State {
@@ -56,7 +56,8 @@ impl Model for FencedMutex {
         match op.kind {
             Kind::Acquire(token) => {
                 let grows = token.is_none() || last.is_none() || token > last;
-                // An unanswered grant has some token, which is larger by at least one.
+                // An indeterminate grant consumed an unknown token, which is larger by at least
+                // one.
                 let token = token.or_else(|| last.map(|last| last.saturating_add(1)));
                 (holder.is_none() && grows).then_some((Some(op.owner), token))
             }
@@ -77,7 +78,7 @@ mod tests {
     use verdict::{Budget, Verdict};
 
     #[test]
-    fn a_grant_whose_answer_was_lost_took_a_token() {
+    fn a_grant_with_a_lost_response_consumes_a_token() {
         let text = r#"
             0-10 A acquire L null -> {"token":5}
             20-30 A release L null -> null
@@ -90,17 +91,17 @@ mod tests {
         let text = text.replace(":7", ":6");
         let bad = check(&text);
         assert_eq!(bad.verdict, Verdict::Invalid);
-        let told = bad.counterexample.expect("a counterexample");
-        assert_eq!(told.rows.len(), 5, "{told:#?}");
+        let counterexample = bad.counterexample.expect("a counterexample");
+        assert_eq!(counterexample.rows.len(), 5, "{counterexample:#?}");
         let fences = text.replace("token", "fence");
         assert_eq!(check(&fences).verdict, Verdict::Invalid);
         let unknown = fences.replace(":6", ":0");
         assert_eq!(check(&unknown).verdict, Verdict::Valid);
-        // Owners that only some operations name are nobody's.
+        // Owner names are ignored unless every operation has one.
         let named = text.replace("A acquire L null", r#"A acquire L {"client":"c1"}"#);
         let named = named.replace(":6", ":7");
         assert_eq!(check(&named).verdict, Verdict::Valid);
-        // It may have been granted and given back after the others.
+        // The lost grant and its release may have taken effect after the others.
         let late = text.replace("60-70", "60-200") + "\n100-110 C release L null -> null";
         assert_eq!(check(&late).verdict, Verdict::Valid);
     }

@@ -7,7 +7,7 @@ use verdict::params::{self, Param};
 use crate::model::{Core, Effect, ExplainFn, Model, RecordedOp, Shortcut, Timed};
 use crate::queues::{Answer, Pattern, Queue, Span};
 
-/// A queue from which values come in the order in which they went in.
+/// A first-in, first-out queue.
 pub struct FifoQueue;
 
 impl Model for FifoQueue {
@@ -31,10 +31,10 @@ impl Model for FifoQueue {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
-        QueueOp::read(asked, numbers)
+        QueueOp::read(recorded, numbers)
     }
 
     fn initial(&self) -> Vec<u32> {
@@ -66,75 +66,78 @@ impl Model for FifoQueue {
     }
 }
 
-/// What is done with a queue.
+/// An operation on a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QueueOp {
-    /// Puts this in.
+    /// Enqueues this value.
     Enqueue(u32),
-    /// Takes this out.
+    /// A dequeue that returned this value.
     Dequeue(u32),
-    /// Takes nothing out, because there is nothing.
+    /// A dequeue that found the queue empty.
     FindEmpty,
-    /// Takes something out, and nobody knows what.
+    /// An indeterminate dequeue, which may have removed an unknown value.
     MaybeDequeue,
 }
 
 impl QueueOp {
     pub(super) fn read(
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
-        let op = match asked.f {
-            "enqueue" if asked.input.is_null() => return Err("it enqueues null".to_owned()),
-            "enqueue" => QueueOp::Enqueue(numbers.of(asked.input)),
-            "dequeue" => match asked.output() {
+        let op = match recorded.f {
+            "enqueue" if recorded.input.is_null() => return Err("it enqueues null".to_owned()),
+            "enqueue" => QueueOp::Enqueue(numbers.of(recorded.input)),
+            "dequeue" => match recorded.output() {
                 None => QueueOp::MaybeDequeue,
                 Some(value) if value.is_null() => QueueOp::FindEmpty,
                 Some(value) => QueueOp::Dequeue(numbers.of(value)),
             },
-            _ => return asked.unknown("`enqueue` and `dequeue`"),
+            _ => return recorded.unknown("`enqueue` and `dequeue`"),
         };
-        Ok((!asked.failed()).then_some(op))
+        Ok((!recorded.failed()).then_some(op))
     }
 }
 
-/// Decides by patterns.
+/// Checks a queue for the forbidden patterns.
 pub(super) fn shortcut(ops: &[Timed<QueueOp>], mut queue: Queue) -> Shortcut {
-    for (place, timed) in (0u32..).zip(ops) {
+    for (index, timed) in (0u32..).zip(ops) {
         let span = Span {
             call: timed.call,
             ret: timed.ret,
-            place,
+            index,
         };
         match timed.op {
-            QueueOp::Enqueue(value) => queue.put(value, span),
-            QueueOp::Dequeue(value) => queue.take(value, span),
-            QueueOp::FindEmpty => queue.find_empty(span),
-            QueueOp::MaybeDequeue => queue.maybe_take(span),
+            QueueOp::Enqueue(value) => queue.add_enqueue(value, span),
+            QueueOp::Dequeue(value) => queue.add_dequeue(value, span),
+            QueueOp::FindEmpty => queue.add_empty_dequeue(span),
+            QueueOp::MaybeDequeue => queue.add_indeterminate_dequeue(span),
         }
     }
     match queue.decide() {
         Answer::Linearizable => Shortcut::Linearizable,
         Answer::Undecided => Shortcut::None,
-        Answer::None(pattern) => Shortcut::NotLinearizable(core(pattern)),
+        Answer::None(pattern) => Shortcut::NotLinearizable(explain_pattern(pattern)),
     }
 }
 
-fn core(pattern: Pattern) -> Core {
+fn explain_pattern(pattern: Pattern) -> Core {
     let (places, why): (Vec<u32>, ExplainFn) = match pattern {
-        Pattern::Unknown { taken, put: None } => (vec![taken], |told| {
-            format!("{} delivered a value that was never enqueued", told[0])
+        Pattern::Unknown { taken, put: None } => (vec![taken], |ops_text| {
+            format!("{} delivered a value that was never enqueued", ops_text[0])
         }),
         Pattern::Unknown {
             taken,
             put: Some(put),
-        } => (vec![taken, put], |told| {
-            format!("{} completed before {} was invoked", told[0], told[1])
+        } => (vec![taken, put], |ops_text| {
+            format!(
+                "{} completed before {} was invoked",
+                ops_text[0], ops_text[1]
+            )
         }),
-        Pattern::Twice { first, second } => (vec![first, second], |told| {
+        Pattern::Twice { first, second } => (vec![first, second], |ops_text| {
             format!(
                 "{} and {} delivered the same value, which was enqueued once",
-                told[0], told[1]
+                ops_text[0], ops_text[1]
             )
         }),
         Pattern::Overtaken {
@@ -146,19 +149,19 @@ fn core(pattern: Pattern) -> Core {
             let mut places = vec![first_put, second_put, second_taken];
             places.extend(first_taken);
             if first_taken.is_some() {
-                (places, |told| {
+                (places, |ops_text| {
                     format!(
                         "{} completed before {} was invoked, although {} completed before {} \
                          was invoked",
-                        told[2], told[3], told[0], told[1]
+                        ops_text[2], ops_text[3], ops_text[0], ops_text[1]
                     )
                 })
             } else {
-                (places, |told| {
+                (places, |ops_text| {
                     format!(
                         "{} skipped an older value that no other operation can have removed: {} \
                          completed before {} was invoked",
-                        told[2], told[0], told[1]
+                        ops_text[2], ops_text[0], ops_text[1]
                     )
                 })
             }
@@ -169,16 +172,16 @@ fn core(pattern: Pattern) -> Core {
                 places.push(put);
                 places.extend(taken);
             }
-            (places, |told| {
+            (places, |ops_text| {
                 format!(
                     "{} found the queue empty, although it held a value throughout",
-                    told[0]
+                    ops_text[0]
                 )
             })
         }
     };
     Core {
-        places: places.into_iter().map(|place| place as usize).collect(),
+        places: places.into_iter().map(|index| index as usize).collect(),
         why,
     }
 }

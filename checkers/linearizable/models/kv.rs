@@ -7,7 +7,7 @@ use history::{Header, History};
 use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
-use super::register::pair;
+use super::register::as_pair;
 use crate::model::{CounterexampleOp, Effect, Model, RecordedOp, Shortcut, Timed};
 use crate::strings::{self, Datum, KvOp};
 use crate::zones::{self, Action, INITIAL};
@@ -15,9 +15,9 @@ use crate::zones::{self, Action, INITIAL};
 /// A map of keys to values.
 #[derive(Default)]
 pub struct Kv {
-    /// What the numbers of strings stand for.
+    /// The history's interned strings.
     strings: Arc<Strings>,
-    /// The empty one, which is as good as no value.
+    /// The empty string, which counts as an absent value.
     empty: Option<Datum>,
 }
 
@@ -51,27 +51,31 @@ impl Model for Kv {
         }
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, numbers: &mut Numbers) -> Result<Option<KvOp>, String> {
-        let op = match (asked.f, asked.output()) {
+    fn read(
+        &self,
+        recorded: &RecordedOp<'_>,
+        numbers: &mut Numbers,
+    ) -> Result<Option<KvOp>, String> {
+        let op = match (recorded.f, recorded.output()) {
             ("get", None) => None,
             ("get", Some(answer)) => Some(KvOp::Get(Datum::of(answer, numbers))),
             ("put", _) => {
-                let value = Datum::of(asked.input, numbers).ok_or("it puts null")?;
+                let value = Datum::of(recorded.input, numbers).ok_or("it puts null")?;
                 Some(KvOp::Put(value))
             }
             ("append", _) => {
-                let text = asked.input.packed().as_string();
+                let text = recorded.input.packed().as_string();
                 Some(KvOp::Append(text.ok_or("its argument is not a string")?))
             }
             ("cas", _) => {
-                let (old, new) = pair(asked.input).ok_or("its argument is not [old, new]")?;
+                let (old, new) = as_pair(recorded.input).ok_or("its argument is not [old, new]")?;
                 let new = Datum::of(new, numbers).ok_or("its new value is null")?;
                 Some(KvOp::Cas(Datum::of(old, numbers), new))
             }
             ("delete", _) => Some(KvOp::Delete),
-            _ => return asked.unknown("`get`, `put`, `append`, `cas` and `delete`"),
+            _ => return recorded.unknown("`get`, `put`, `append`, `cas` and `delete`"),
         };
-        Ok(op.filter(|_| !asked.failed()))
+        Ok(op.filter(|_| !recorded.failed()))
     }
 
     fn initial(&self) -> Self::State {
@@ -79,16 +83,16 @@ impl Model for Kv {
     }
 
     fn effect(&self, op: &KvOp) -> Effect<Self::State> {
-        let content = |value: Option<Datum>| value.map(|value| self.content(value));
-        // A value that is an empty string can be told from none only by an answer of null.
+        let content = |value: Option<Datum>| value.map(|value| self.to_content(value));
+        // A read of an empty string matches both an absent value and an empty one.
         let is_vague = |value: Option<Datum>| value.is_some_and(|value| self.is_empty(value));
         match *op {
-            KvOp::Put(value) => Effect::Overwrites(Some(self.content(value))),
+            KvOp::Put(value) => Effect::Overwrites(Some(self.to_content(value))),
             KvOp::Delete => Effect::Overwrites(None),
             KvOp::Get(value) if is_vague(value) => Effect::Passive,
             KvOp::Get(value) => Effect::Observes(content(value)),
             KvOp::Cas(old, new) if !is_vague(old) => {
-                Effect::Moves(content(old), Some(self.content(new)))
+                Effect::Moves(content(old), Some(self.to_content(new)))
             }
             KvOp::Append(_) | KvOp::Cas(..) => Effect::Any,
         }
@@ -103,8 +107,8 @@ impl Model for Kv {
 
     fn step(&self, state: &Self::State, op: &KvOp) -> Option<Self::State> {
         match *op {
-            KvOp::Get(value) => self.is(state, value).then(|| state.clone()),
-            KvOp::Put(value) => Some(Some(self.content(value))),
+            KvOp::Get(value) => self.matches_value(state, value).then(|| state.clone()),
+            KvOp::Put(value) => Some(Some(self.to_content(value))),
             KvOp::Append(text) => {
                 let text = self.strings.get(text);
                 match state {
@@ -115,14 +119,16 @@ impl Model for Kv {
                     Some(Content::Other(_)) => None,
                 }
             }
-            KvOp::Cas(old, new) => self.is(state, old).then(|| Some(self.content(new))),
+            KvOp::Cas(old, new) => self
+                .matches_value(state, old)
+                .then(|| Some(self.to_content(new))),
             KvOp::Delete => Some(None),
         }
     }
 
     fn shortcut(&self, ops: &[Timed<KvOp>]) -> Shortcut {
-        let known = match self.register(ops).map(|ops| zones::decide(&ops)) {
-            // Values that came back are no easier as strings.
+        let known = match self.to_register_actions(ops).map(|ops| zones::decide(&ops)) {
+            // If values repeat, the string algorithm cannot decide either.
             Some(known @ (Shortcut::Linearizable | Shortcut::None)) => return known,
             Some(known) => known,
             None => Shortcut::None,
@@ -133,8 +139,8 @@ impl Model for Kv {
         }
     }
 
-    fn why(&self, told: &[CounterexampleOp<KvOp>], _: &[Timed<KvOp>]) -> Option<String> {
-        let [append, get] = told else { return None };
+    fn why(&self, shown: &[CounterexampleOp<KvOp>], _: &[Timed<KvOp>]) -> Option<String> {
+        let [append, get] = shown else { return None };
         let (KvOp::Append(text), KvOp::Get(Some(Datum::Text(seen)))) = (append.op, get.op) else {
             return None;
         };
@@ -149,17 +155,17 @@ impl Model for Kv {
     }
 }
 
-/// What a key has.
+/// The value of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Content {
     /// A string, to which more can be appended.
     Text(Arc<str>),
-    /// Anything else.
+    /// A non-string value.
     Other(u32),
 }
 
 impl Kv {
-    fn content(&self, value: Datum) -> Content {
+    fn to_content(&self, value: Datum) -> Content {
         match value {
             Datum::Text(text) => Content::Text(self.strings.get(text).into()),
             Datum::Other(value) => Content::Other(value),
@@ -170,12 +176,12 @@ impl Kv {
         self.empty == Some(value)
     }
 
-    /// Whether a value is the one that was returned or expected.
-    fn is(&self, state: &Option<Content>, seen: Option<Datum>) -> bool {
+    /// Whether the state matches a returned or expected value.
+    fn matches_value(&self, state: &Option<Content>, seen: Option<Datum>) -> bool {
         match (state, seen) {
             (None, None) => true,
             (Some(_), None) => false,
-            // An empty string is as good as none.
+            // An empty string counts as absent.
             (None, Some(seen)) => self.is_empty(seen),
             (Some(Content::Text(text)), Some(Datum::Text(seen))) => {
                 **text == *self.strings.get(seen)
@@ -185,9 +191,9 @@ impl Kv {
         }
     }
 
-    /// The operations as those of a register, if nothing is appended or deleted and nothing is
-    /// empty but at the beginning.
-    fn register(&self, ops: &[Timed<KvOp>]) -> Option<Vec<Timed<Action>>> {
+    /// Converts the operations to register actions; `None` if any appends, deletes or writes an
+    /// empty string.
+    fn to_register_actions(&self, ops: &[Timed<KvOp>]) -> Option<Vec<Timed<Action>>> {
         let number = |value: Datum| match value {
             value if self.is_empty(value) => Some(INITIAL),
             Datum::Text(text) => text.checked_mul(2)?.checked_add(1),

@@ -57,25 +57,26 @@ impl Model for Lease {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<Action>, String> {
-        let named = asked.input.get("owner").filter(|_| self.has_owners);
-        if named.is_none() && self.successors.contains(&asked.owner) {
+        let named = recorded.input.get("owner").filter(|_| self.has_owners);
+        if named.is_none() && self.successors.contains(&recorded.owner) {
             return Err(
                 "its process may have inherited a lock from one that crashed; name the \
                 owner with --map .PATH=owner, or the number of clients with --param threads=N"
                     .to_owned(),
             );
         }
-        let owner = 1 + named.map_or(asked.owner, |name| numbers.of(name));
-        let is_refused = asked.failed() || asked.output().is_some_and(|result| !is_grant(result));
-        let op = match asked.f {
+        let owner = 1 + named.map_or(recorded.owner, |name| numbers.of(name));
+        let is_refused =
+            recorded.failed() || recorded.output().is_some_and(|result| !is_grant(result));
+        let op = match recorded.f {
             "acquire" => Some(Action::Write(owner)),
-            "renew" => asked.output().map(|_| Action::Read(owner)),
+            "renew" => recorded.output().map(|_| Action::Read(owner)),
             // An unanswered release enables nothing: the next acquire may succeed anyway.
-            "release" => asked.output().map(|_| Action::Cas(owner, INITIAL)),
-            _ => return asked.unknown("`acquire`, `renew` and `release`"),
+            "release" => recorded.output().map(|_| Action::Cas(owner, INITIAL)),
+            _ => return recorded.unknown("`acquire`, `renew` and `release`"),
         };
         Ok(op.filter(|_| !is_refused))
     }
@@ -85,18 +86,20 @@ impl Model for Lease {
     }
 
     fn step(&self, &holder: &Val, op: &Action) -> Option<Val> {
-        let is_allowed = op.needs().is_none_or(|owner| owner == holder);
-        is_allowed.then(|| op.leaves().unwrap_or(holder))
+        let is_allowed = op.required_value().is_none_or(|owner| owner == holder);
+        is_allowed.then(|| op.written_value().unwrap_or(holder))
     }
 
     fn effect(&self, op: &Action) -> Effect<Val> {
         super::register::effect(*op)
     }
 
-    fn why(&self, told: &[CounterexampleOp<Action>], _: &[Timed<Action>]) -> Option<String> {
-        let late = told.iter().rfind(|one| one.op.needs().is_some())?;
-        let other = told.iter().rfind(|one| {
-            matches!(one.op, Action::Write(owner) if Some(owner) != late.op.needs())
+    fn why(&self, shown: &[CounterexampleOp<Action>], _: &[Timed<Action>]) -> Option<String> {
+        let late = shown
+            .iter()
+            .rfind(|one| one.op.required_value().is_some())?;
+        let other = shown.iter().rfind(|one| {
+            matches!(one.op, Action::Write(owner) if Some(owner) != late.op.required_value())
                 && one.ret < late.call
         })?;
         Some(format!(

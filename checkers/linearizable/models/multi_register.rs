@@ -23,7 +23,7 @@ impl Model for MultiRegister {
                                   are checked independently.";
     const PARAMS: &'static [Param] = &[params::INITIAL, params::STARTS_EMPTY, params::NIL_READS];
 
-    /// The registers with another value than that at the beginning, sorted.
+    /// The registers whose value differs from the initial one, sorted by key.
     type State = Vec<(u32, u32)>;
     type Op = Vec<RegisterOp>;
 
@@ -36,20 +36,20 @@ impl Model for MultiRegister {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<Vec<RegisterOp>>, String> {
-        if asked.f != "txn" {
-            return asked.unknown("`txn`");
+        if recorded.f != "txn" {
+            return recorded.unknown("`txn`");
         }
         let wanted = "its value is not a list of [\"read\" or \"write\", k, v]";
-        let ops = self.ops(
-            asked.output().unwrap_or(asked.input),
-            asked.output().is_some(),
+        let ops = self.parse_ops(
+            recorded.output().unwrap_or(recorded.input),
+            recorded.output().is_some(),
             numbers,
         );
         let ops = ops.ok_or(wanted)?;
-        Ok((!ops.is_empty() && !asked.failed()).then_some(ops))
+        Ok((!ops.is_empty() && !recorded.failed()).then_some(ops))
     }
 
     fn initial(&self) -> Self::State {
@@ -98,7 +98,7 @@ impl Model for MultiRegister {
     }
 }
 
-/// A part of a transaction.
+/// A read or write of one register within a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct RegisterOp {
     pub(super) key: u32,
@@ -106,12 +106,12 @@ pub struct RegisterOp {
     pub(super) writes: bool,
 }
 
-/// The number of the value at the beginning, and that of null where it is another.
+/// The id of the initial value. `NIL` is the id of null if the initial value is not null.
 const INITIAL: u32 = 0;
 const NIL: u32 = u32::MAX;
 
 impl MultiRegister {
-    fn number(&self, value: &Value, numbers: &mut Numbers) -> u32 {
+    fn intern_value(&self, value: &Value, numbers: &mut Numbers) -> u32 {
         match value {
             value if *value == self.initial => INITIAL,
             Value::Null => NIL,
@@ -119,21 +119,21 @@ impl MultiRegister {
         }
     }
 
-    /// The parts of a transaction that say something; nothing if it is none.
-    fn ops(
+    /// Parses the writes and informative reads of a transaction; `None` if it is malformed.
+    fn parse_ops(
         &self,
         value: ValueRef<'_>,
-        answered: bool,
+        completed: bool,
         numbers: &mut Numbers,
     ) -> Option<Vec<RegisterOp>> {
         let mut ops = Vec::new();
         let mut add = |f: &str, key: &Value, value: &Value| {
             let writes = matches!(f, "write" | "w");
-            let says = writes || (answered && !(self.nil_reads_unknown && value.is_null()));
+            let says = writes || (completed && !(self.nil_reads_unknown && value.is_null()));
             if says {
                 ops.push(RegisterOp {
                     key: numbers.of_json(key),
-                    value: self.number(value, numbers),
+                    value: self.intern_value(value, numbers),
                     writes,
                 });
             }

@@ -8,7 +8,7 @@ use verdict::words;
 use crate::model::{CounterexampleOp, ExplainFn, Model, RecordedOp, Shortcut, Timed};
 use crate::permits::{self, Kind, Stretch, Unit};
 
-/// A lock without owners, as Knossos has it.
+/// A lock without owners, like Knossos' `mutex`.
 pub struct Mutex;
 
 impl Model for Mutex {
@@ -28,8 +28,8 @@ impl Model for Mutex {
         Ok(Mutex)
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, _: &mut Numbers) -> Result<Option<LockOp>, String> {
-        LockOp::read(asked)
+    fn read(&self, recorded: &RecordedOp<'_>, _: &mut Numbers) -> Result<Option<LockOp>, String> {
+        LockOp::read(recorded)
     }
 
     fn initial(&self) -> bool {
@@ -48,44 +48,47 @@ impl Model for Mutex {
     }
 
     fn why(&self, ops: &[CounterexampleOp<LockOp>], _: &[Timed<LockOp>]) -> Option<String> {
-        why(ops, "the lock", |op| *op)
+        explain_last_op(ops, "the lock", |op| *op)
     }
 }
 
-/// What is done with a lock that has no owners.
+/// An operation on a lock without owners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LockOp {
-    /// Takes it.
+    /// Acquires the lock.
     Acquire,
-    /// Gives it back.
+    /// Releases the lock.
     Release,
 }
 
 impl LockOp {
-    pub(super) fn read(asked: &RecordedOp<'_>) -> Result<Option<LockOp>, String> {
-        let op = match asked.f {
+    pub(super) fn read(recorded: &RecordedOp<'_>) -> Result<Option<LockOp>, String> {
+        let op = match recorded.f {
             "acquire" => LockOp::Acquire,
             "release" => LockOp::Release,
-            _ => return asked.unknown("`acquire` and `release`"),
+            _ => return recorded.unknown("`acquire` and `release`"),
         };
-        Ok((!asked.failed() && !took_nothing(asked)).then_some(op))
+        Ok((!recorded.failed() && !is_refused_acquire(recorded)).then_some(op))
     }
 }
 
-/// Whether an acquire says that it was not granted.
-pub(super) fn took_nothing(asked: &RecordedOp<'_>) -> bool {
-    asked.f == "acquire" && asked.output().is_some_and(|answer| !is_grant(answer))
+/// Whether the operation is an acquire whose result says that it was refused.
+pub(super) fn is_refused_acquire(recorded: &RecordedOp<'_>) -> bool {
+    recorded.f == "acquire" && recorded.output().is_some_and(|answer| !is_grant(answer))
 }
 
-/// Why these have no order: the last takes what the others hold, or gives what nobody has.
-pub(super) fn why<O>(
+/// Explains a counterexample whose last operation acquires `resource` while the others hold it, or
+/// releases it while it is free.
+pub(super) fn explain_last_op<O>(
     ops: &[CounterexampleOp<O>],
     resource: &str,
     kind: impl Fn(&O) -> LockOp,
 ) -> Option<String> {
     let (last, others) = ops.split_last()?;
-    let all_take = others.iter().all(|told| kind(&told.op) == LockOp::Acquire);
-    let others: Vec<&str> = others.iter().map(|told| told.words.as_str()).collect();
+    let all_take = others
+        .iter()
+        .all(|shown| kind(&shown.op) == LockOp::Acquire);
+    let others: Vec<&str> = others.iter().map(|shown| shown.words.as_str()).collect();
     match kind(&last.op) {
         LockOp::Acquire if others.is_empty() => {
             Some(format!("{} exceeded the number of permits", last.words))
@@ -103,7 +106,7 @@ pub(super) fn why<O>(
     }
 }
 
-/// Decides operations that take or give one permit each.
+/// Checks operations that acquire or release one permit each.
 pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> LockOp) -> Shortcut {
     let unit = |timed: &Timed<O>| Unit {
         kind: match kind(&timed.op) {
@@ -114,73 +117,78 @@ pub(super) fn shortcut<O>(ops: &[Timed<O>], permits: u64, kind: impl Fn(&O) -> L
         ret: timed.ret,
     };
     let units: Vec<Unit> = ops.iter().map(unit).collect();
-    let Some(wrong) = permits::first_wrong(&units, permits) else {
+    let Some(failing) = permits::first_impossible_op(&units, permits) else {
         return Shortcut::Linearizable;
     };
-    permits::stretch(&units, permits, wrong).map_or(Shortcut::At(wrong), |stretch| {
-        told(kind(&ops[wrong].op), wrong, stretch, permits)
+    permits::overfull_interval(&units, permits, failing).map_or(Shortcut::At(failing), |stretch| {
+        explain_stretch(kind(&ops[failing].op), failing, stretch, permits)
     })
 }
 
-/// More operations than this are counted and not named.
+/// With more operations than this, an explanation gives counts instead of descriptions.
 const FEW: usize = 4;
 
-/// Why an operation cannot be explained by what happened shortly before.
-fn told(op: LockOp, wrong: usize, stretch: Stretch, permits: u64) -> Shortcut {
-    let others = stretch.happened.iter().filter(|&&place| place != wrong);
-    let mut places: Vec<usize> = others.copied().collect();
-    places.sort_unstable();
-    places.insert(0, wrong);
+/// Explains why the operation at `failing` is impossible, given the operations shortly before it.
+fn explain_stretch(op: LockOp, failing: usize, stretch: Stretch, permits: u64) -> Shortcut {
+    let others = stretch.happened.iter().filter(|&&index| index != failing);
+    let mut indices: Vec<usize> = others.copied().collect();
+    indices.sort_unstable();
+    indices.insert(0, failing);
     let why: ExplainFn = match (op, stretch.possible.is_empty()) {
-        _ if places.len() == 1 && stretch.possible.is_empty() => match op {
-            LockOp::Acquire => |told| format!("{} exceeded the number of permits", told[0]),
-            LockOp::Release => |told| format!("{} succeeded although nothing was held", told[0]),
+        _ if indices.len() == 1 && stretch.possible.is_empty() => match op {
+            LockOp::Acquire => |ops_text| format!("{} exceeded the number of permits", ops_text[0]),
+            LockOp::Release => {
+                |ops_text| format!("{} succeeded although nothing was held", ops_text[0])
+            }
         },
-        (LockOp::Acquire, true) if permits == 1 => |told| {
-            let holders = words::all_of(&told[1..]);
-            format!("{} succeeded while {holders} still held the lock", told[0])
+        (LockOp::Acquire, true) if permits == 1 => |ops_text| {
+            let holders = words::all_of(&ops_text[1..]);
+            format!(
+                "{} succeeded while {holders} still held the lock",
+                ops_text[0]
+            )
         },
-        (LockOp::Acquire, true) => |told| {
-            let holders = words::all_of(&told[1..]);
+        (LockOp::Acquire, true) => |ops_text| {
+            let holders = words::all_of(&ops_text[1..]);
             format!(
                 "{} succeeded while {holders} still held the permits",
-                told[0]
+                ops_text[0]
             )
         },
-        (LockOp::Release, true) => |told| {
+        (LockOp::Release, true) => |ops_text| {
             format!(
                 "{} succeeded although nothing was left to release after {}",
-                told[0],
-                words::all_of(&told[1..])
+                ops_text[0],
+                words::all_of(&ops_text[1..])
             )
         },
-        (LockOp::Acquire, false) if stretch.happened.len() > FEW => |told| {
-            let granted = told[1..]
+        (LockOp::Acquire, false) if stretch.happened.len() > FEW => |ops_text| {
+            let granted = ops_text[1..]
                 .iter()
                 .filter(|op| op.contains(" acquire"))
                 .count();
             format!(
                 "{} succeeded although no permit was free: it closely followed {granted} \
                  grants and at most {} releases",
-                told[0],
-                told.len() - 1 - granted
+                ops_text[0],
+                ops_text.len() - 1 - granted
             )
         },
-        (LockOp::Acquire, false) => |told| {
+        (LockOp::Acquire, false) => |ops_text| {
             format!(
                 "{} succeeded although no permit was free, given {}",
-                told[0],
-                words::all_of(&told[1..])
+                ops_text[0],
+                words::all_of(&ops_text[1..])
             )
         },
-        (LockOp::Release, false) => |told| {
+        (LockOp::Release, false) => |ops_text| {
             format!(
                 "{} released more than was held, given {}",
-                told[0],
-                words::all_of(&told[1..])
+                ops_text[0],
+                words::all_of(&ops_text[1..])
             )
         },
     };
-    places.extend(stretch.possible);
-    Shortcut::not_linearizable(places, why)
+    indices.extend(stretch.possible);
+    Shortcut::not_linearizable(indices, why)
 }

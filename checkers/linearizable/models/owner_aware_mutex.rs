@@ -4,11 +4,11 @@ use history::{Header, History, ValueRef};
 use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
-use super::mutex::took_nothing;
+use super::mutex::is_refused_acquire;
 use crate::cores::{self, Kind, LockViolation, OwnedOp};
 use crate::model::{Answer, Core, ExplainFn, Model, NEVER, RecordedOp, Shortcut, Timed};
 
-/// A lock with owners, who may not take it twice.
+/// A non-reentrant lock that only its holder may release.
 pub struct OwnerAwareMutex {
     owners: Owners,
 }
@@ -44,10 +44,10 @@ impl Model for OwnerAwareMutex {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(asked, numbers, self.owners, Tokens::Ignored)
+        OwnedOp::read(recorded, numbers, self.owners, Tokens::Ignored)
     }
 
     fn initial(&self) -> Option<u32> {
@@ -66,32 +66,32 @@ impl Model for OwnerAwareMutex {
     }
 }
 
-/// Who the owners of a lock are.
+/// How the owner of a lock operation is identified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owners {
-    /// The threads that ask.
+    /// By the invoking thread.
     Threads,
-    /// Those that the arguments name.
+    /// By a name in the argument.
     Named,
 }
 
 impl Owners {
-    /// Owners are named where each operation names one. Where some do not, as a release without an
-    /// argument, nobody knows whom they would name, but each thread gives back what it took.
+    /// Uses names only if every operation has one. Otherwise, as with releases without an argument,
+    /// each thread is assumed to release what it acquired.
     pub(super) fn of(history: &History) -> Owners {
-        let mut asked = history.ops_of(&["acquire", "release"]);
-        match asked.all(|op| name(op.input()).is_some()) {
+        let mut recorded = history.ops_of(&["acquire", "release"]);
+        match recorded.all(|op| owner_name(op.input()).is_some()) {
             true => Owners::Named,
             false => Owners::Threads,
         }
     }
 }
 
-fn name(input: ValueRef<'_>) -> Option<ValueRef<'_>> {
+fn owner_name(input: ValueRef<'_>) -> Option<ValueRef<'_>> {
     input.get("owner").or_else(|| input.get("client"))
 }
 
-/// Whether grants carry tokens that are looked at.
+/// Whether the fencing tokens of grants are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tokens {
     Ignored,
@@ -100,49 +100,56 @@ pub(super) enum Tokens {
 
 impl OwnedOp {
     pub(super) fn read(
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
         owners: Owners,
         tokens: Tokens,
     ) -> Result<Option<OwnedOp>, String> {
-        let kind = match (asked.f, asked.answer) {
-            ("acquire", Answer::Ok(answer)) if tokens == Tokens::Read && !took_nothing(asked) => {
+        let kind = match (recorded.f, recorded.answer) {
+            ("acquire", Answer::Ok(answer))
+                if tokens == Tokens::Read && !is_refused_acquire(recorded) =>
+            {
                 let fence = answer.get("fence");
                 let token = answer.get("token").or(fence).unwrap_or(answer).as_i64();
                 let token = token.ok_or("it was granted without an integer token")?;
-                // That is what Hazelcast says where it does not know the fence.
+                // Hazelcast returns a fence of 0 if it is unknown.
                 Kind::Acquire(Some(token).filter(|&token| fence.is_none() || token != 0))
             }
             ("acquire", _) => Kind::Acquire(None),
             ("release", _) => Kind::Release,
-            _ => return asked.unknown("`acquire` and `release`"),
+            _ => return recorded.unknown("`acquire` and `release`"),
         };
-        let named = name(asked.input).filter(|_| owners == Owners::Named);
-        let owner = named.map_or(asked.owner, |name| numbers.of(name));
-        Ok((!asked.failed() && !took_nothing(asked)).then_some(OwnedOp { owner, kind }))
+        let named = owner_name(recorded.input).filter(|_| owners == Owners::Named);
+        let owner = named.map_or(recorded.owner, |name| numbers.of(name));
+        Ok(
+            (!recorded.failed() && !is_refused_acquire(recorded))
+                .then_some(OwnedOp { owner, kind }),
+        )
     }
 }
 
-/// Decides by cores.
+/// Checks a lock by the cores of its holds.
 pub(super) fn shortcut(ops: &[Timed<OwnedOp>], depth_max: u64) -> Shortcut {
     match cores::decide(ops, depth_max) {
         cores::Answer::Linearizable => Shortcut::Linearizable,
         cores::Answer::Undecided => Shortcut::None,
-        cores::Answer::None(wrong) => Shortcut::NotLinearizable(core(ops, wrong)),
+        cores::Answer::None(violation) => {
+            Shortcut::NotLinearizable(explain_violation(ops, violation))
+        }
     }
 }
 
-fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
-    match wrong {
+fn explain_violation(ops: &[Timed<OwnedOp>], violation: LockViolation) -> Core {
+    match violation {
         LockViolation::NotHeld {
             release,
             last: Some(last),
         } => Core {
             places: vec![last, release],
-            why: |told| {
+            why: |ops_text| {
                 format!(
                     "{} succeeded although its owner did not hold the lock after {}",
-                    told[1], told[0]
+                    ops_text[1], ops_text[0]
                 )
             },
         },
@@ -151,20 +158,22 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             last: None,
         } => Core {
             places: vec![release],
-            why: |told| {
+            why: |ops_text| {
                 format!(
                     "{} succeeded although its owner never acquired the lock",
-                    told[0]
+                    ops_text[0]
                 )
             },
         },
         LockViolation::TooOften { held, again } => Core {
             places: std::iter::once(again).chain(held).collect(),
-            why: |told| {
-                let since = told.get(1).map(|held| format!(", starting with {held}"));
+            why: |ops_text| {
+                let since = ops_text
+                    .get(1)
+                    .map(|held| format!(", starting with {held}"));
                 format!(
                     "{} succeeded although its owner had reached the maximum hold count{}",
-                    told[0],
+                    ops_text[0],
                     since.unwrap_or_default()
                 )
             },
@@ -176,10 +185,10 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
             places.extend(first.release);
             Core {
                 places,
-                why: |told| {
+                why: |ops_text| {
                     format!(
                         "{} succeeded while {} held the lock throughout",
-                        told[1], told[0]
+                        ops_text[1], ops_text[0]
                     )
                 },
             }
@@ -187,19 +196,19 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
         LockViolation::Overlap { first, second } => {
             let mut places = vec![first.acquire, second.acquire];
             places.extend(first.release);
-            places.extend(second.release.filter(|&place| ops[place].ret != NEVER));
+            places.extend(second.release.filter(|&index| ops[index].ret != NEVER));
             let why: ExplainFn = if first.release.is_some() {
-                |told| {
+                |ops_text| {
                     format!(
                         "{} succeeded while {} still held the lock: {} had not been invoked yet",
-                        told[1], told[0], told[2]
+                        ops_text[1], ops_text[0], ops_text[2]
                     )
                 }
             } else {
-                |told| {
+                |ops_text| {
                     format!(
                         "{} succeeded while {} still held the lock, which was never released",
-                        told[1], told[0]
+                        ops_text[1], ops_text[0]
                     )
                 }
             };
@@ -210,10 +219,10 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
                 .into_iter()
                 .chain(first.release)
                 .collect(),
-            why: |told| {
+            why: |ops_text| {
                 format!(
                     "{} received a fencing token no larger than that of the earlier grant, {}",
-                    told[0], told[1]
+                    ops_text[0], ops_text[1]
                 )
             },
         },
@@ -224,11 +233,11 @@ fn core(ops: &[Timed<OwnedOp>], wrong: LockViolation) -> Core {
                 .flat_map(|ends| [Some(ends.acquire), ends.release])
                 .flatten()
                 .collect(),
-            why: |told| {
+            why: |ops_text| {
                 format!(
                     "{} had no response but took effect, and the other grants leave no fencing \
                      token for it",
-                    told[0]
+                    ops_text[0]
                 )
             },
         },

@@ -1,4 +1,4 @@
-//! A lock that its holder may take again.
+//! A lock that its holder may reacquire.
 
 use history::{Header, History};
 use verdict::numbers::Numbers;
@@ -8,7 +8,7 @@ use super::owner_aware_mutex::{self, Owners, Tokens};
 use crate::cores::{Kind, OwnedOp};
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 
-/// A lock that its holder may take again, and must give back as often.
+/// A lock that its holder may reacquire, and must release as many times.
 pub struct ReentrantMutex {
     depth_max: u64,
     owners: Owners,
@@ -30,7 +30,7 @@ impl Model for ReentrantMutex {
         },
     ];
 
-    /// Who holds it, and how often.
+    /// The holder and its hold count.
     type State = Option<(u32, u64)>;
     type Op = OwnedOp;
 
@@ -50,10 +50,10 @@ impl Model for ReentrantMutex {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<OwnedOp>, String> {
-        OwnedOp::read(asked, numbers, self.owners, Tokens::Ignored)
+        OwnedOp::read(recorded, numbers, self.owners, Tokens::Ignored)
     }
 
     fn initial(&self) -> Self::State {

@@ -55,32 +55,37 @@ impl Model for Register {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<Action>, String> {
-        if asked.f == "write" {
-            let written = (!asked.failed()).then(|| self.number(asked.input, numbers));
+        if recorded.f == "write" {
+            let written = (!recorded.failed()).then(|| self.intern_value(recorded.input, numbers));
             return Ok(written.map(Action::Write));
         }
-        if asked.f == "cas" {
-            let (old, new) = old_and_new(asked.input)?;
-            let (old, new) = (self.number(old, numbers), self.number(new, numbers));
-            return Ok(match asked.failed() {
+        if recorded.f == "cas" {
+            let (old, new) = parse_cas_argument(recorded.input)?;
+            let (old, new) = (
+                self.intern_value(old, numbers),
+                self.intern_value(new, numbers),
+            );
+            return Ok(match recorded.failed() {
                 false => Some(Action::Cas(old, new)),
-                true => self.observes(asked).then_some(Action::NotValue(old)),
+                true => self
+                    .failed_cas_saw_mismatch(recorded)
+                    .then_some(Action::NotValue(old)),
             });
         }
-        if !self.is_read(asked.f) {
+        if !self.is_read(recorded.f) {
             return Ok(None);
         }
-        let answer = asked.output();
+        let answer = recorded.output();
         let answer = answer.filter(|answer| !(self.nil_reads_unknown && answer.is_null()));
-        Ok(answer.map(|answer| Action::Read(self.number(answer, numbers))))
+        Ok(answer.map(|answer| Action::Read(self.intern_value(answer, numbers))))
     }
 
-    /// A failed cas that saw another value certainly did not happen, whatever `fails` says.
-    fn is_certain(&self, asked: &RecordedOp<'_>) -> bool {
-        asked.f == "cas" && self.observes(asked)
+    /// A cas that failed on a mismatch definitely had no effect, regardless of `fails`.
+    fn is_certain(&self, recorded: &RecordedOp<'_>) -> bool {
+        recorded.f == "cas" && self.failed_cas_saw_mismatch(recorded)
     }
 
     fn initial(&self) -> Val {
@@ -107,19 +112,24 @@ impl Model for Register {
     fn gravest(
         &self,
         ops: &[Timed<Action>],
-        weigh: &dyn Fn(u32, u32) -> Gravity,
+        severity: &dyn Fn(u32, u32) -> Gravity,
     ) -> Option<(Gravity, Vec<usize>)> {
-        stale::worst(ops, weigh)
+        stale::worst_stale_read(ops, severity)
     }
 
-    fn why(&self, told: &[CounterexampleOp<Action>], all: &[Timed<Action>]) -> Option<String> {
-        let readers = || told.iter().rev().filter(|one| one.op.needs().is_some());
+    fn why(&self, shown: &[CounterexampleOp<Action>], all: &[Timed<Action>]) -> Option<String> {
+        let readers = || {
+            shown
+                .iter()
+                .rev()
+                .filter(|one| one.op.required_value().is_some())
+        };
         readers()
-            .find_map(|reader| unwritten(reader, all))
-            .or_else(|| readers().find_map(|reader| overwritten(told, reader, all)))
-            .or_else(|| readers().find_map(|reader| taken(told, reader, all)))
-            .or_else(|| readers().find_map(|reader| beside(told, reader, all)))
-            .or_else(|| went_back(told))
+            .find_map(|reader| explain_unwritten_value(reader, all))
+            .or_else(|| readers().find_map(|reader| explain_stale_value(shown, reader, all)))
+            .or_else(|| readers().find_map(|reader| explain_forked_cas(shown, reader, all)))
+            .or_else(|| readers().find_map(|reader| explain_unorderable_write(shown, reader, all)))
+            .or_else(|| explain_non_monotonic_reads(shown))
     }
 }
 
@@ -128,7 +138,7 @@ impl Register {
         self.reads.iter().any(|known| known == f)
     }
 
-    fn number(&self, value: ValueRef<'_>, numbers: &mut Numbers) -> Val {
+    fn intern_value(&self, value: ValueRef<'_>, numbers: &mut Numbers) -> Val {
         let is_initial = match &self.initial {
             Value::Null => value.is_null(),
             Value::Number(initial) if initial.as_i64().is_some() => {
@@ -143,9 +153,9 @@ impl Register {
         }
     }
 
-    /// Whether a failed cas says that the value was another.
-    fn observes(&self, asked: &RecordedOp<'_>) -> bool {
-        self.failed_cas_observes && matches!(asked.error, None | Some("mismatch"))
+    /// Whether a failed cas counts as an observation of a different value.
+    fn failed_cas_saw_mismatch(&self, recorded: &RecordedOp<'_>) -> bool {
+        self.failed_cas_observes && matches!(recorded.error, None | Some("mismatch"))
     }
 }
 
@@ -158,39 +168,46 @@ pub(super) fn effect(op: Action) -> Effect<Val> {
     }
 }
 
-/// The argument of a cas, from its invocation; the completion of an unanswered one says nothing.
-fn old_and_new(input: ValueRef<'_>) -> Result<(ValueRef<'_>, ValueRef<'_>), String> {
-    pair(input).ok_or_else(|| format!("takes {input}, expected [old, new]"))
+/// Parses the `[old, new]` argument from the invocation of a cas; an indeterminate completion has
+/// none.
+fn parse_cas_argument(input: ValueRef<'_>) -> Result<(ValueRef<'_>, ValueRef<'_>), String> {
+    as_pair(input).ok_or_else(|| format!("takes {input}, expected [old, new]"))
 }
 
 /// The items of a list of exactly two values.
-pub(super) fn pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
+pub(super) fn as_pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
     let mut items = value.as_list()?;
     let pair = (items.next()?, items.next()?);
     items.next().is_none().then_some(pair)
 }
 
-/// A read or cas in words, without its result: `read by c3`.
-fn what(told: &CounterexampleOp<Action>) -> String {
-    let CounterexampleOp { f, input, who, .. } = told;
-    match told.op {
+/// Describes a read or cas without its result: `read by c3`.
+fn describe_op(shown: &CounterexampleOp<Action>) -> String {
+    let CounterexampleOp { f, input, who, .. } = shown;
+    match shown.op {
         Action::Read(_) => format!("{f} by {who}"),
         _ => format!("{f} of {input} by {who}"),
     }
 }
 
-/// The value that it saw had not been written.
-fn unwritten(reader: &CounterexampleOp<Action>, all: &[Timed<Action>]) -> Option<String> {
-    let value = reader.op.needs().filter(|&value| value != INITIAL)?;
+/// Explains a read or cas of a value that had not been written.
+fn explain_unwritten_value(
+    reader: &CounterexampleOp<Action>,
+    all: &[Timed<Action>],
+) -> Option<String> {
+    let value = reader
+        .op
+        .required_value()
+        .filter(|&value| value != INITIAL)?;
     let writers = all
         .iter()
-        .filter(|timed| timed.op.leaves() == Some(value))
+        .filter(|timed| timed.op.written_value() == Some(value))
         .map(|timed| timed.call);
     let first = writers.min();
     if first.is_some_and(|call| call < reader.ret) {
         return None;
     }
-    let (what, output) = (what(reader), &reader.output);
+    let (what, output) = (describe_op(reader), &reader.output);
     Some(match (reader.op, first) {
         (Action::Read(_), None) if reader.denied.is_some() => format!("{what} returned {output}"),
         (Action::Read(_), None) => format!("{what} returned {output}, which nobody wrote"),
@@ -204,21 +221,21 @@ fn unwritten(reader: &CounterexampleOp<Action>, all: &[Timed<Action>]) -> Option
     })
 }
 
-/// The value that it saw was certainly overwritten before it began.
-fn overwritten(
-    told: &[CounterexampleOp<Action>],
+/// Explains a read or cas of a value that was definitely overwritten before its invocation.
+fn explain_stale_value(
+    shown: &[CounterexampleOp<Action>],
     reader: &CounterexampleOp<Action>,
     all: &[Timed<Action>],
 ) -> Option<String> {
-    let value = reader.op.needs()?;
-    let over = told.iter().rev().find(|one| {
-        let changes = one.op.leaves().is_some_and(|left| left != value);
+    let value = reader.op.required_value()?;
+    let over = shown.iter().rev().find(|one| {
+        let changes = one.op.written_value().is_some_and(|left| left != value);
         changes && one.ret < reader.call
     })?;
-    // Whoever may have left the value must have been done with it before.
+    // Every possible writer of the value must have completed before the overwrite began.
     let mut writers = all
         .iter()
-        .filter(|timed| timed.op.leaves() == Some(value) && timed.call < reader.ret);
+        .filter(|timed| timed.op.written_value() == Some(value) && timed.call < reader.ret);
     if !writers.all(|timed| timed.ret < over.call) {
         return None;
     }
@@ -233,52 +250,54 @@ fn overwritten(
     };
     Some(format!(
         "{} began after {f} {input} {done} {who}, and {ends}",
-        what(reader)
+        describe_op(reader)
     ))
 }
 
-/// Another cas had found the same value, which was there only once.
-fn taken(
-    told: &[CounterexampleOp<Action>],
+/// Explains two cas operations that both replaced a value that occurred only once.
+fn explain_forked_cas(
+    shown: &[CounterexampleOp<Action>],
     reader: &CounterexampleOp<Action>,
     all: &[Timed<Action>],
 ) -> Option<String> {
-    let value = reader.op.needs()?;
+    let value = reader.op.required_value()?;
     let takes = |op: Action| matches!(op, Action::Cas(old, new) if old == value && new != value);
-    let other = told
+    let other = shown
         .iter()
         .find(|one| takes(one.op) && takes(reader.op) && one.call != reader.call)?;
-    let mut writers = all.iter().filter(|timed| timed.op.leaves() == Some(value));
+    let mut writers = all
+        .iter()
+        .filter(|timed| timed.op.written_value() == Some(value));
     let is_once = match value {
         INITIAL => writers.next().is_none(),
         _ => writers.nth(1).is_none(),
     };
-    let (other, reader) = (what(other), what(reader));
+    let (other, reader) = (describe_op(other), describe_op(reader));
     is_once
         .then(|| format!("{other} and {reader} both succeeded on a value that occurred only once"))
 }
 
-/// Only a cas left the value that it saw, and a write that was over by then came neither before
-/// that cas, which would not have found what it did, nor after it.
-fn beside(
-    told: &[CounterexampleOp<Action>],
+/// Explains a read of a value that only one cas wrote, where a completed write fits neither before
+/// that cas, which would have failed, nor after it.
+fn explain_unorderable_write(
+    shown: &[CounterexampleOp<Action>],
     reader: &CounterexampleOp<Action>,
     all: &[Timed<Action>],
 ) -> Option<String> {
     let Action::Read(value) = reader.op else {
         return None;
     };
-    let leaves = |op: Action| op.leaves() == Some(value);
-    let source = told.iter().find(|one| leaves(one.op))?;
+    let leaves = |op: Action| op.written_value() == Some(value);
+    let source = shown.iter().find(|one| leaves(one.op))?;
     let Action::Cas(found, _) = source.op else {
         return None;
     };
     let other = |written| written != value && written != found;
-    let over = told.iter().rev().find(|one| {
+    let over = shown.iter().rev().find(|one| {
         matches!(one.op, Action::Write(written) if other(written)) && one.ret < reader.call
     })?;
     let is_found_again =
-        |timed: &&Timed<Action>| timed.op.leaves() == Some(found) && timed.ret > over.call;
+        |timed: &&Timed<Action>| timed.op.written_value() == Some(found) && timed.ret > over.call;
     if all.iter().filter(|timed| leaves(timed.op)).count() > 1
         || all.iter().any(|op| is_found_again(&op))
     {
@@ -288,27 +307,27 @@ fn beside(
         "{} returned {}, which only {} wrote; write {} by {} had completed earlier, but fits \
          neither after that cas, whose value was still present, nor before it, as the cas found \
          its expected value",
-        what(reader),
+        describe_op(reader),
         reader.output,
-        what(source),
+        describe_op(source),
         over.input,
         over.who
     ))
 }
 
-/// A later read saw an older value than an earlier one.
-fn went_back(told: &[CounterexampleOp<Action>]) -> Option<String> {
+/// Explains a read that returned an older value than an earlier read.
+fn explain_non_monotonic_reads(shown: &[CounterexampleOp<Action>]) -> Option<String> {
     let reads = || {
-        let reads = told.iter().rev();
+        let reads = shown.iter().rev();
         reads.filter(|one| matches!(one.op, Action::Read(_)))
     };
     let last = reads().next()?;
     let before = reads().find(|one| one.ret < last.call && one.op != last.op)?;
     Some(format!(
         "{} returned {} after {} had returned {}, and no order of the writes explains both",
-        what(last),
+        describe_op(last),
         last.output,
-        what(before),
+        describe_op(before),
         before.output
     ))
 }

@@ -7,7 +7,7 @@ use verdict::params::{self, Param, Takes};
 use super::mutex::{self, LockOp};
 use crate::model::{CounterexampleOp, Model, RecordedOp, Shortcut, Timed};
 
-/// A semaphore with so many permits.
+/// A semaphore with a fixed number of permits.
 pub struct Semaphore {
     permits: u64,
 }
@@ -38,10 +38,10 @@ impl Model for Semaphore {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         _: &mut Numbers,
     ) -> Result<Option<(LockOp, u64)>, String> {
-        let count = match asked.input {
+        let count = match recorded.input {
             value if value.is_null() => 1,
             // A string identifies the call or the client.
             value if value.as_str().is_some_and(|id| id.parse::<u64>().is_err()) => 1,
@@ -54,7 +54,7 @@ impl Model for Semaphore {
                     .value=ignore",
             )?,
         };
-        Ok(LockOp::read(asked)?.map(|op| (op, count)))
+        Ok(LockOp::read(recorded)?.map(|op| (op, count)))
     }
 
     fn initial(&self) -> u64 {
@@ -82,6 +82,6 @@ impl Model for Semaphore {
         ops: &[CounterexampleOp<(LockOp, u64)>],
         _: &[Timed<(LockOp, u64)>],
     ) -> Option<String> {
-        mutex::why(ops, "the permits", |op| op.0)
+        mutex::explain_last_op(ops, "the permits", |op| op.0)
     }
 }

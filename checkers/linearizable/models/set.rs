@@ -7,7 +7,7 @@ use verdict::numbers::Numbers;
 use verdict::params::{self, Param};
 
 use crate::model::{Effect, Model, NEVER, RecordedOp, Shortcut, Timed};
-use crate::order::{Clash, Stages, known_order};
+use crate::order::{Conflict, Stages, report_order_conflict};
 use crate::ranks;
 
 /// A set of values.
@@ -25,7 +25,7 @@ impl Model for Set {
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
-    /// Sorted.
+    /// The elements, sorted.
     type State = Arc<[u32]>;
     type Op = SetOp;
 
@@ -33,15 +33,19 @@ impl Model for Set {
         Ok(Set)
     }
 
-    fn read(&self, asked: &RecordedOp<'_>, numbers: &mut Numbers) -> Result<Option<SetOp>, String> {
-        let op = match (asked.f, asked.output()) {
-            ("add", _) => Some(SetOp::Add(numbers.of(asked.input))),
-            ("remove", _) => Some(SetOp::Remove(numbers.of(asked.input))),
+    fn read(
+        &self,
+        recorded: &RecordedOp<'_>,
+        numbers: &mut Numbers,
+    ) -> Result<Option<SetOp>, String> {
+        let op = match (recorded.f, recorded.output()) {
+            ("add", _) => Some(SetOp::Add(numbers.of(recorded.input))),
+            ("remove", _) => Some(SetOp::Remove(numbers.of(recorded.input))),
             ("contains", Some(answer)) => {
                 let is = answer
                     .as_bool()
                     .ok_or("its result is neither true nor false")?;
-                Some(SetOp::Contains(numbers.of(asked.input), is))
+                Some(SetOp::Contains(numbers.of(recorded.input), is))
             }
             ("read" | "final-read", Some(answer)) => {
                 let items = answer.as_list().ok_or("its result is not a list")?;
@@ -50,9 +54,9 @@ impl Model for Set {
                 Some(SetOp::Read(items.into()))
             }
             ("contains" | "read" | "final-read", None) => None,
-            _ => return asked.unknown("`add`, `remove`, `contains` and `read`"),
+            _ => return recorded.unknown("`add`, `remove`, `contains` and `read`"),
         };
-        Ok(op.filter(|_| !asked.failed()))
+        Ok(op.filter(|_| !recorded.failed()))
     }
 
     fn initial(&self) -> Self::State {
@@ -119,41 +123,41 @@ impl Model for Set {
             }
         }
         match (asks, reads) {
-            (false, _) => growing(ops),
+            (false, _) => check_grow_only(ops),
             (true, false)
                 if ops
                     .iter()
                     .all(|timed| self.part(&timed.op) == self.part(&ops[0].op)) =>
             {
-                growing(ops)
+                check_grow_only(ops)
             }
             _ => Shortcut::None,
         }
     }
 }
 
-/// What is done with a set.
+/// An operation on a set.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SetOp {
-    /// Puts this in, if it is not there.
+    /// Adds this value, unless it is present.
     Add(u32),
-    /// Takes this out, if it is there.
+    /// Removes this value, if it is present.
     Remove(u32),
-    /// Whether this is in it.
+    /// A membership test for this value, and its result.
     Contains(u32, bool),
-    /// All that is in it.
+    /// A read that returned these elements.
     Read(Arc<[u32]>),
 }
 
-/// Decides a set from which nothing is removed. A value that was asked for is a set of that value
-/// or of none.
-fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
+/// Checks a grow-only set. A membership test counts as a read of that one value or of the empty
+/// set.
+fn check_grow_only(ops: &[Timed<SetOp>]) -> Shortcut {
     let mut reads: Vec<(&[u32], usize)> = Vec::new();
-    for (place, timed) in ops.iter().enumerate() {
+    for (index, timed) in ops.iter().enumerate() {
         match &timed.op {
-            SetOp::Read(all) => reads.push((all, place)),
-            SetOp::Contains(value, true) => reads.push((std::slice::from_ref(value), place)),
-            SetOp::Contains(_, false) => reads.push((&[], place)),
+            SetOp::Read(all) => reads.push((all, index)),
+            SetOp::Contains(value, true) => reads.push((std::slice::from_ref(value), index)),
+            SetOp::Contains(_, false) => reads.push((&[], index)),
             SetOp::Add(_) | SetOp::Remove(_) => {}
         }
     }
@@ -163,19 +167,19 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
     let mut levels = Vec::with_capacity(reads.len());
     let mut level = 0;
     let mut before: &[u32] = &[];
-    for (at, &(all, place)) in reads.iter().enumerate() {
+    for (at, &(all, index)) in reads.iter().enumerate() {
         if at == 0 || all != before {
             level += 1;
             let mut new = 0;
-            for value in missing(all, before) {
+            for value in sorted_difference(all, before) {
                 values[value as usize].level = level;
                 new += 1;
             }
             if new + before.len() != all.len() {
-                return Shortcut::not_linearizable(vec![place, reads[at - 1].1], |told| {
+                return Shortcut::not_linearizable(vec![index, reads[at - 1].1], |ops_text| {
                     format!(
                         "{} and {} each observed a value that the other lacks",
-                        told[0], told[1]
+                        ops_text[0], ops_text[1]
                     )
                 });
             }
@@ -184,11 +188,11 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
         levels.push(level);
     }
     let mut stages = Stages::new(ops, 2 * level as usize + 3);
-    for (&(_, place), level) in reads.iter().zip(levels) {
-        stages.put(2 * level + 1, ranks::to_u32(place));
+    for (&(_, index), level) in reads.iter().zip(levels) {
+        stages.add(2 * level + 1, ranks::to_u32(index));
     }
     let mut again: Vec<(u32, usize)> = Vec::new();
-    for (place, timed) in ops.iter().enumerate() {
+    for (index, timed) in ops.iter().enumerate() {
         let SetOp::Add(value) = &timed.op else {
             continue;
         };
@@ -196,44 +200,46 @@ fn growing(ops: &[Timed<SetOp>]) -> Shortcut {
             .get_mut(*value as usize)
             .filter(|seen| seen.level > 0)
         {
-            Some(seen) if seen.is_added => again.push((2 * seen.level, place)),
+            Some(seen) if seen.is_added => again.push((2 * seen.level, index)),
             Some(seen) => {
                 seen.is_added = true;
-                stages.put(2 * seen.level, ranks::to_u32(place));
+                stages.add(2 * seen.level, ranks::to_u32(index));
             }
             None if timed.ret == NEVER => {}
-            None => stages.put(2 * level + 2, ranks::to_u32(place)),
+            None => stages.add(2 * level + 2, ranks::to_u32(index)),
         }
     }
     let added = |&value: &u32| values[value as usize].is_added;
     if let Some((_, reader)) = reads.iter().find(|(all, _)| !all.iter().all(added)) {
-        return Shortcut::not_linearizable(vec![*reader], |told| {
-            format!("{} observed a value that was never added", told[0])
+        return Shortcut::not_linearizable(vec![*reader], |ops_text| {
+            format!("{} observed a value that was never added", ops_text[0])
         });
     }
-    let clash = stages.clash().or_else(|| added_again(&stages, &again));
-    let Some(clash) = clash else {
+    let conflict = stages
+        .find_conflict()
+        .or_else(|| find_early_repeated_add(&stages, &again));
+    let Some(conflict) = conflict else {
         return Shortcut::Linearizable;
     };
-    // Of two adds, one set tells which was first.
-    let between = match clash {
-        Clash::Stages(_, earlier) => stages.first_of(earlier.stage + 1),
-        Clash::Blocks(_) => None,
+    // For two adds, a read between them shows their order.
+    let between = match conflict {
+        Conflict::Stages(_, earlier) => stages.first_completion(earlier.stage + 1),
+        Conflict::Blocks(_) => None,
     };
-    known_order(clash, between)
+    report_order_conflict(conflict, between)
 }
 
 /// The state of a value in a grow-only set.
 #[derive(Clone, Default)]
 struct ElementState {
-    /// The first set in which it was, counted from 1; 0 for none.
+    /// The position, from 1, of the smallest read set that contains the value; 0 if none does.
     level: u32,
-    /// Whether its first add was seen.
+    /// Whether an add of the value has been processed.
     is_added: bool,
 }
 
-/// The values of a sorted list that are not in another.
-fn missing<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Item = u32> + 'l {
+/// The values in `all` that are not in `before`. Both lists are sorted.
+fn sorted_difference<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Item = u32> + 'l {
     let mut known = before.iter().peekable();
     all.iter().copied().filter(move |value| {
         while known.next_if(|&known| known < value).is_some() {}
@@ -241,15 +247,15 @@ fn missing<'l>(all: &'l [u32], before: &'l [u32]) -> impl Iterator<Item = u32> +
     })
 }
 
-/// A value may be added again at any time, but not before what was read without it.
-fn added_again(stages: &Stages<'_, SetOp>, again: &[(u32, usize)]) -> Option<Clash> {
+/// Finds a repeated add that completed before a read without its value was invoked.
+fn find_early_repeated_add(stages: &Stages<'_, SetOp>, again: &[(u32, usize)]) -> Option<Conflict> {
     if again.is_empty() {
         return None;
     }
-    let before = stages.last_before();
-    again.iter().find_map(|&(stage, place)| {
-        let add = stages.placed(stage, place);
+    let before = stages.last_invocations_before();
+    again.iter().find_map(|&(stage, index)| {
+        let add = stages.staged_op(stage, index);
         let last = before[stage as usize]?;
-        (add.ret < last.call).then_some(Clash::Stages(add, last))
+        (add.ret < last.call).then_some(Conflict::Stages(add, last))
     })
 }

@@ -13,9 +13,9 @@ use crate::model::{Effect, Model, RecordedOp, Shortcut, Timed};
 use crate::permits::{self, Kind, Unit};
 use crate::queues::Queue;
 
-/// A queue from which values come in any order.
+/// A queue that delivers values in any order.
 pub struct UnorderedQueue {
-    /// Whether it is not known of some dequeue what it took.
+    /// Whether some dequeue may have removed an unknown value.
     maybe_taken: bool,
 }
 
@@ -30,8 +30,8 @@ impl Model for UnorderedQueue {
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
-    /// All that may be inside, each as a sorted list: it is not known what an unanswered dequeue
-    /// took.
+    /// All possible contents, each as a sorted list: an indeterminate dequeue may have removed any
+    /// value.
     type State = BTreeSet<Vec<u32>>;
     type Op = QueueOp;
 
@@ -48,10 +48,10 @@ impl Model for UnorderedQueue {
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<QueueOp>, String> {
-        QueueOp::read(asked, numbers)
+        QueueOp::read(recorded, numbers)
     }
 
     fn initial(&self) -> Self::State {
@@ -60,8 +60,8 @@ impl Model for UnorderedQueue {
 
     fn effect(&self, op: &QueueOp) -> Effect<Self::State> {
         match op {
-            // Where it is not known what was taken, finding nothing rules out what else may be
-            // inside.
+            // With indeterminate dequeues, an empty result changes the state: it rules out the
+            // other possible contents.
             QueueOp::FindEmpty if !self.maybe_taken => Effect::Observes(self.initial()),
             _ => Effect::Any,
         }
@@ -75,7 +75,10 @@ impl Model for UnorderedQueue {
     }
 
     fn step(&self, state: &Self::State, op: &QueueOp) -> Option<Self::State> {
-        let next: Self::State = state.iter().flat_map(|inside| after(inside, *op)).collect();
+        let next: Self::State = state
+            .iter()
+            .flat_map(|inside| possible_contents_after(inside, *op))
+            .collect();
         (!next.is_empty()).then_some(next)
     }
 
@@ -94,14 +97,14 @@ impl Model for UnorderedQueue {
             return fifo_queue::shortcut(ops, Queue::new(false));
         }
         match fifo_queue::shortcut(ops, Queue::new(false)) {
-            Shortcut::None => taken_too_often(ops),
+            Shortcut::None => check_delivery_counts(ops),
             decided => decided,
         }
     }
 }
 
-/// What may be inside after an operation.
-fn after(inside: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
+/// The possible contents of the queue after an operation.
+fn possible_contents_after(inside: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
     let without = |at: usize| [&inside[..at], &inside[at + 1..]].concat();
     match op {
         QueueOp::Enqueue(value) => {
@@ -118,43 +121,48 @@ fn after(inside: &[u32], op: QueueOp) -> Vec<Vec<u32>> {
     }
 }
 
-/// Looks for a dequeue that cannot be explained by what was enqueued of its value, the first one if
-/// there are more. A dequeue that was not answered need not have happened.
-fn taken_too_often(ops: &[Timed<QueueOp>]) -> Shortcut {
+/// Finds the first dequeue that delivers a value more often than it was enqueued. Indeterminate
+/// dequeues are ignored, since they need not have taken effect.
+fn check_delivery_counts(ops: &[Timed<QueueOp>]) -> Shortcut {
     let mut by_value: FxHashMap<u32, (Vec<usize>, Vec<Unit>)> = FxHashMap::default();
-    for (place, timed) in ops.iter().enumerate() {
+    for (index, timed) in ops.iter().enumerate() {
         let (kind, value) = match timed.op {
             QueueOp::Enqueue(value) => (Kind::Take, value),
             QueueOp::Dequeue(value) => (Kind::Give, value),
             QueueOp::FindEmpty | QueueOp::MaybeDequeue => continue,
         };
-        let (places, units) = by_value.entry(value).or_default();
-        places.push(place);
+        let (indices, units) = by_value.entry(value).or_default();
+        indices.push(index);
         units.push(Unit {
             kind,
             call: timed.call,
             ret: timed.ret,
         });
     }
-    let wrong = by_value.values().filter_map(|(places, units)| {
-        let wrong = permits::first_wrong(units, u64::MAX)?;
-        Some((places, units, wrong))
+    let failing = by_value.values().filter_map(|(indices, units)| {
+        let failing = permits::first_impossible_op(units, u64::MAX)?;
+        Some((indices, units, failing))
     });
-    let first = wrong.min_by_key(|(_, units, wrong)| units[*wrong].ret);
-    let Some((places, units, wrong)) = first else {
+    let first = failing.min_by_key(|(_, units, failing)| units[*failing].ret);
+    let Some((indices, units, failing)) = first else {
         return Shortcut::Linearizable;
     };
-    let Some(stretch) = permits::stretch(units, u64::MAX, wrong) else {
-        return Shortcut::At(places[wrong]);
+    let Some(stretch) = permits::overfull_interval(units, u64::MAX, failing) else {
+        return Shortcut::At(indices[failing]);
     };
-    let others = stretch.happened.into_iter().filter(|&at| at != wrong);
-    let all = std::iter::once(wrong).chain(others).chain(stretch.possible);
-    Shortcut::not_linearizable(all.map(|at| places[at]).collect(), |told| match told {
-        [one] => format!("{one} delivered a value that was not in the queue"),
-        [one, others @ ..] => format!(
-            "{one} delivered a value more often than it was enqueued, given {}",
-            words::all_of(others)
-        ),
-        [] => String::new(),
-    })
+    let others = stretch.happened.into_iter().filter(|&at| at != failing);
+    let all = std::iter::once(failing)
+        .chain(others)
+        .chain(stretch.possible);
+    Shortcut::not_linearizable(
+        all.map(|at| indices[at]).collect(),
+        |ops_text| match ops_text {
+            [one] => format!("{one} delivered a value that was not in the queue"),
+            [one, others @ ..] => format!(
+                "{one} delivered a value more often than it was enqueued, given {}",
+                words::all_of(others)
+            ),
+            [] => String::new(),
+        },
+    )
 }

@@ -4,14 +4,14 @@ use history::{Header, History, ValueRef};
 use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param};
 
-use super::register::pair;
+use super::register::as_pair;
 use crate::model::{Model, RecordedOp, Shortcut, Timed};
 use crate::revisions;
 use crate::versioned::{Expected, Revision, State, VersionedOp};
 
 /// A register whose every write has a larger revision than all before.
 pub struct VersionedRegister {
-    /// Whether values are `[revision, value]`.
+    /// Whether values are `[revision, value]` pairs.
     has_pairs: bool,
     nil_reads_unknown: bool,
 }
@@ -44,36 +44,38 @@ impl Model for VersionedRegister {
         let answers = history.ops().filter_map(|op| op.output());
         let mut answers = answers.filter(|answer| !answer.is_null());
         VersionedRegister {
-            has_pairs: answers.next().is_some_and(|answer| pair(answer).is_some()),
+            has_pairs: answers
+                .next()
+                .is_some_and(|answer| as_pair(answer).is_some()),
             ..self
         }
     }
 
     fn read(
         &self,
-        asked: &RecordedOp<'_>,
+        recorded: &RecordedOp<'_>,
         numbers: &mut Numbers,
     ) -> Result<Option<VersionedOp>, String> {
         let revision = |answer: ValueRef<'_>| {
             let revision = match self.has_pairs {
-                true => pair(answer).map(|(revision, _)| revision),
+                true => as_pair(answer).map(|(revision, _)| revision),
                 false => answer.get("revision"),
             };
             let revision = revision.and_then(ValueRef::as_u64);
             revision.ok_or_else(|| "its result has no valid revision".to_owned())
         };
-        let written = || asked.output().map(revision).transpose();
-        // What stands beside the revision, if values are pairs.
-        let value = |value| match pair(value).filter(|_| self.has_pairs) {
+        let written = || recorded.output().map(revision).transpose();
+        // Strips the revision if values are pairs.
+        let value = |value| match as_pair(value).filter(|_| self.has_pairs) {
             Some((_, value)) => value,
             None => value,
         };
-        let input = value(asked.input);
-        let is_nothing = |answer: ValueRef<'_>| match pair(answer).filter(|_| self.has_pairs) {
+        let input = value(recorded.input);
+        let is_nothing = |answer: ValueRef<'_>| match as_pair(answer).filter(|_| self.has_pairs) {
             Some((revision, value)) => revision.is_null() && value.is_null(),
             None => answer.is_null(),
         };
-        let op = match (asked.f, asked.output()) {
+        let op = match (recorded.f, recorded.output()) {
             ("read", Some(answer)) if is_nothing(answer) => {
                 (!self.nil_reads_unknown).then_some(VersionedOp::Read(NULL, 0))
             }
@@ -88,14 +90,14 @@ impl Model for VersionedRegister {
             ("read", None) => None,
             ("write", _) => Some(VersionedOp::Write(numbers.of(input), written()?)),
             ("cas", _) => {
-                let (expected, new) = expected(input, numbers).ok_or(
+                let (expected, new) = parse_cas_argument(input, numbers).ok_or(
                     "its argument is neither [old, new] nor {\"revision\": r, \"value\": new}",
                 )?;
                 Some(VersionedOp::Cas(expected, new, written()?))
             }
-            _ => return asked.unknown("`read`, `write` and `cas`"),
+            _ => return recorded.unknown("`read`, `write` and `cas`"),
         };
-        Ok(op.filter(|_| !asked.failed()))
+        Ok(op.filter(|_| !recorded.failed()))
     }
 
     fn initial(&self) -> Self::State {
@@ -103,7 +105,7 @@ impl Model for VersionedRegister {
     }
 
     fn step(&self, state: &Self::State, op: &VersionedOp) -> Option<Self::State> {
-        op.after(*state)
+        op.apply(*state)
     }
 
     fn shortcut(&self, ops: &[Timed<VersionedOp>]) -> Shortcut {
@@ -111,7 +113,7 @@ impl Model for VersionedRegister {
     }
 }
 
-fn expected(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<(Expected, u32)> {
+fn parse_cas_argument(input: ValueRef<'_>, numbers: &mut Numbers) -> Option<(Expected, u32)> {
     if let Some(mut pair) = input.as_list() {
         let (old, new) = (numbers.of(pair.next()?), numbers.of(pair.next()?));
         return pair.next().is_none().then_some((Expected::Value(old), new));

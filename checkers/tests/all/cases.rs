@@ -14,12 +14,12 @@ struct Case {
     checkers: Vec<String>,
 }
 
-fn folder() -> &'static Path {
+fn cases_dir() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases"))
 }
 
 fn cases() -> Vec<Case> {
-    let index = std::fs::read_to_string(folder().join("INDEX.tsv")).expect("an index");
+    let index = std::fs::read_to_string(cases_dir().join("INDEX.tsv")).expect("an index");
     index
         .lines()
         .skip(1)
@@ -36,7 +36,7 @@ fn cases() -> Vec<Case> {
 }
 
 fn read(file: &str) -> History {
-    let read = history::read_path(&folder().join(file)).expect("a history");
+    let read = history::read_path(&cases_dir().join(file)).expect("a history");
     assert!(read.warnings.is_empty(), "{file}: {:?}", read.warnings);
     read.history
 }
@@ -62,22 +62,29 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
                 Verdict::Unknown(_) => "unknown",
             };
             assert_eq!(verdict, case.expected, "{} {name}: {found:?}", case.file);
-            if let Some(told) = found.counterexample {
+            if let Some(counterexample) = found.counterexample {
                 assert!(
-                    (1..=10).contains(&told.rows.len()),
-                    "{}: {told:?}",
+                    (1..=10).contains(&counterexample.rows.len()),
+                    "{}: {counterexample:?}",
                     case.file
                 );
-                assert!(!told.summary.is_empty() && !told.summary.ends_with('.'));
-                assert!(told.rows.is_sorted_by_key(|row| row.event));
-                assert!(told.rows.iter().all(|row| row.event < history.len()));
+                assert!(
+                    !counterexample.summary.is_empty() && !counterexample.summary.ends_with('.')
+                );
+                assert!(counterexample.rows.is_sorted_by_key(|row| row.event));
+                assert!(
+                    counterexample
+                        .rows
+                        .iter()
+                        .all(|row| row.event < history.len())
+                );
             }
         }
     }
 }
 
 #[test]
-fn no_checker_reports_a_good_case() {
+fn no_checker_reports_a_violation_in_a_valid_case() {
     for case in cases().iter().filter(|case| case.expected == "valid") {
         let history = read(&case.file);
         for checker in CHECKERS {
@@ -93,9 +100,9 @@ fn no_checker_reports_a_good_case() {
     }
 }
 
-/// What a person reads first says what happened.
+/// A counterexample's summary states the violation.
 #[test]
-fn counterexamples_say_what_happened() {
+fn counterexample_summaries_describe_the_violation() {
     for (file, checker, summary) in [
         (
             "u01-bad.jsonl",
@@ -133,7 +140,11 @@ fn counterexamples_say_what_happened() {
             "Two leaders in term 1195: n1 and n2",
         ),
     ] {
-        let told = check(checker, &read(file)).counterexample;
-        assert_eq!(told.expect("a counterexample").summary, summary, "{file}");
+        let counterexample = check(checker, &read(file)).counterexample;
+        assert_eq!(
+            counterexample.expect("a counterexample").summary,
+            summary,
+            "{file}"
+        );
     }
 }

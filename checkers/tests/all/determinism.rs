@@ -13,17 +13,17 @@ use serde_json::json;
 use crate::made::{build, cases, events, header, lock_steps, register_steps};
 use crate::script;
 
-fn said(checker: &dyn Checker, history: &History) -> String {
+fn result_json(checker: &dyn Checker, history: &History) -> String {
     let found = checkers::run(checker, history, &Budget::unlimited());
     serde_json::to_string(&found).expect("a result is JSON")
 }
 
-/// What all checkers say, each on a thread of its own.
-fn said_at_once(history: &History) -> Vec<String> {
+/// Runs all checkers concurrently, and returns their results as JSON.
+fn results_in_parallel(history: &History) -> Vec<String> {
     std::thread::scope(|scope| {
         let running: Vec<_> = CHECKERS
             .iter()
-            .map(|checker| scope.spawn(|| said(*checker, history)))
+            .map(|checker| scope.spawn(|| result_json(*checker, history)))
             .collect();
         let join =
             |thread: std::thread::ScopedJoinHandle<'_, String>| thread.join().expect("no panic");
@@ -39,19 +39,20 @@ proptest! {
         steps in prop_oneof![lock_steps().boxed(), register_steps(16).boxed()],
     ) {
         let events = events(&steps);
-        // Built twice: the tables of a history are hashed with seeds of their own.
+        // Build the history twice, because each history's hash tables have their own seed.
         let one = build(header("lock", json!({"drift_ms": 0})), events.clone());
         let other = build(header("lock", json!({"drift_ms": 0})), events);
-        let alone: Vec<String> = CHECKERS.iter().map(|checker| said(*checker, &one)).collect();
-        prop_assert_eq!(&alone, &said_at_once(&one));
-        prop_assert_eq!(&alone, &said_at_once(&other));
+        let alone: Vec<String> = CHECKERS.iter().map(|checker| result_json(*checker, &one)).collect();
+        prop_assert_eq!(&alone, &results_in_parallel(&one));
+        prop_assert_eq!(&alone, &results_in_parallel(&other));
     }
 }
 
-/// Large histories are read in groups of keys on several threads, and told as by one.
+/// Large histories are parsed in parallel groups of keys, which must not affect the result.
 #[test]
-fn a_large_history_is_told_the_same_on_any_number_of_threads() {
-    // Each key gets what is read of it next, but for one read of each of some keys near the end.
+fn a_large_history_has_the_same_result_on_any_number_of_threads() {
+    // Each write is followed by a read of its value, except for one bad read near the end on each
+    // key in `wrong`.
     let made = |model: &str, [write, read]: [&str; 2], wrong: &[u64]| {
         let mut events = Vec::new();
         for round in 0..15_000 {
@@ -80,7 +81,7 @@ fn a_large_history_is_told_the_same_on_any_number_of_threads() {
         for wrong in [&[][..], &[3], &[12, 5, 8]] {
             let history = made(model, functions, wrong);
             let linearizable = find("linearizable").expect("the checker");
-            let said = |threads| {
+            let result_on = |threads| {
                 let budget = Budget::unlimited().on_threads(threads);
                 let found = checkers::run(linearizable, &history, &budget);
                 let expected = if wrong.is_empty() {
@@ -91,21 +92,25 @@ fn a_large_history_is_told_the_same_on_any_number_of_threads() {
                 assert_eq!(found.verdict, expected, "{model} {functions:?} {found:?}");
                 serde_json::to_string(&found).expect("a result is JSON")
             };
-            let one = said(1);
-            assert!([2, 3, 8].into_iter().all(|threads| said(threads) == one));
+            let one = result_on(1);
+            assert!(
+                [2, 3, 8]
+                    .into_iter()
+                    .all(|threads| result_on(threads) == one)
+            );
         }
     }
 }
 
-/// No map of a checker is hashed with a seed of the process.
+/// No checker uses a randomly seeded hash map.
 #[test]
-fn no_checker_hashes_by_chance() {
-    let mut folders = vec![std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR"))];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).expect("a folder") {
+fn no_checker_uses_a_randomly_seeded_hash_map() {
+    let mut dirs = vec![std::path::PathBuf::from(env!("CARGO_MANIFEST_DIR"))];
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(dir).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() && !path.ends_with("tests") {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a file");
                 for seeded in [
@@ -160,7 +165,7 @@ impl Checker for Panics {
 }
 
 #[test]
-fn a_checker_that_panics_is_its_own_bug() {
+fn a_panic_in_a_checker_gives_unknown() {
     let history = script::history("register", "0-1 A read x null -> 1");
     let found = checkers::run(&Panics, &history, &Budget::unlimited());
     let bug = Reason::Bug("2 events are too many".to_owned());
@@ -168,7 +173,7 @@ fn a_checker_that_panics_is_its_own_bug() {
 }
 
 #[test]
-fn what_a_verdict_depends_on_is_repeated() {
+fn results_record_their_effective_parameters() {
     let text = "0-1 A read x null -> 1";
     let settings = |checker: &dyn Checker, text: &str| {
         let history = script::history("register", text);
@@ -198,7 +203,7 @@ fn what_a_verdict_depends_on_is_repeated() {
 }
 
 #[test]
-fn a_parameter_that_cannot_be_taken_is_never_a_default() {
+fn an_invalid_parameter_never_falls_back_to_its_default() {
     for checker in CHECKERS {
         for param in checker.params() {
             let mut history = script::history("register", "0-1 A read x null -> 1");
@@ -228,7 +233,7 @@ fn a_parameter_that_cannot_be_taken_is_never_a_default() {
 }
 
 #[test]
-fn what_failed_may_have_happened_if_that_is_declared() {
+fn a_failed_write_may_take_effect_if_failures_are_uncertain() {
     let text = "0-1 A write x 1 -> fail refused\n2-3 A read x null -> 1";
     let verdict = |text: &str| {
         let history = script::history("register", text);
@@ -240,7 +245,7 @@ fn what_failed_may_have_happened_if_that_is_declared() {
         verdict(&format!("param fails \"uncertain\"\n{text}")),
         Verdict::Valid
     );
-    // A read that failed says nothing either way, and then nothing is left that does.
+    // A failed read is uninformative either way, so no informative operation remains.
     let read = format!(
         "param fails \"uncertain\"\n{}",
         text.replace("read x null -> 1", "read x null -> fail x")

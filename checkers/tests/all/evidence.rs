@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::made::build;
 use crate::script;
 
-/// What clients did in the examples of all checkers, each with its header.
+/// The header and the client operations of each checker's example.
 fn examples() -> Vec<(Header, Vec<Event>)> {
     let example = |text: &str| {
         let history = script::history("", text);
@@ -23,7 +23,7 @@ fn examples() -> Vec<(Header, Vec<Event>)> {
         .collect()
 }
 
-fn passes(history: &History) -> Vec<&'static str> {
+fn passing_checkers(history: &History) -> Vec<&'static str> {
     let run = |checker: &&&dyn checkers::Checker| {
         checkers::run(**checker, history, &Budget::unlimited()).verdict == Verdict::Valid
     };
@@ -34,7 +34,7 @@ fn passes(history: &History) -> Vec<&'static str> {
         .collect()
 }
 
-fn answered(events: &[Event], kind: Kind) -> Vec<Event> {
+fn with_all_outcomes(events: &[Event], kind: Kind) -> Vec<Event> {
     let mut events = events.to_vec();
     let mut asked: Vec<Event> = Vec::new();
     for event in &mut events {
@@ -44,27 +44,33 @@ fn answered(events: &[Event], kind: Kind) -> Vec<Event> {
         }
         let own = asked.iter().rfind(|asked| asked.process == event.process);
         event.kind = kind;
-        event.value = own.expect("it was asked for").value.clone();
+        event.value = own.expect("an invocation").value.clone();
         event.error = Some("refused".to_owned());
     }
     events
 }
 
 #[test]
-fn nothing_is_no_evidence() {
+fn no_checker_passes_without_a_successful_operation() {
     let nothing: Vec<&str> = Vec::new();
-    assert_eq!(passes(&build(Header::new("", &[]), Vec::new())), nothing);
+    assert_eq!(
+        passing_checkers(&build(Header::new("", &[]), Vec::new())),
+        nothing
+    );
     for (header, events) in examples() {
-        assert_eq!(passes(&build(header.clone(), Vec::new())), nothing);
+        assert_eq!(
+            passing_checkers(&build(header.clone(), Vec::new())),
+            nothing
+        );
         for kind in [Kind::Info, Kind::Fail] {
-            let history = build(header.clone(), answered(&events, kind));
-            assert_eq!(passes(&history), nothing, "{kind:?} {events:?}");
+            let history = build(header.clone(), with_all_outcomes(&events, kind));
+            assert_eq!(passing_checkers(&history), nothing, "{kind:?} {events:?}");
         }
     }
 }
 
 #[test]
-fn what_takes_evidence_counts_it() {
+fn required_evidence_names_declared_metrics() {
     for checker in CHECKERS {
         let name = checker.name();
         assert!(!checker.evidence().is_empty(), "{name}");
@@ -85,7 +91,7 @@ fn check(text: &[u8]) -> Checked {
     checkers::run(checker, &history, &Budget::unlimited())
 }
 
-fn lines(header: Value, read: i64) -> String {
+fn write_then_read_jsonl(header: Value, read: i64) -> String {
     let event = |i: u64, p: u64, kind: &str, f: &str, value: Value| {
         json!({"i": i, "t": i, "p": p, "type": kind, "f": f, "value": value}).to_string()
     };
@@ -98,23 +104,23 @@ fn lines(header: Value, read: i64) -> String {
     format!("{header}\n{}\n", events.join("\n"))
 }
 
-/// What is missing is no evidence that nothing happened, but what is there may be a violation.
+/// A truncated history cannot pass, but its readable part can show a violation.
 #[test]
-fn a_history_that_was_cut_short_does_not_pass() {
+fn a_truncated_history_does_not_pass() {
     let header = json!({"schism": 1, "kind": "history", "workload": "register"});
     assert_eq!(
-        check(lines(header.clone(), 1).as_bytes()).verdict,
+        check(write_then_read_jsonl(header.clone(), 1).as_bytes()).verdict,
         Verdict::Valid
     );
-    let torn = |read| lines(header.clone(), read) + r#"{"i":4,"t"#;
+    let torn = |read| write_then_read_jsonl(header.clone(), read) + r#"{"i":4,"t"#;
     assert!(matches!(
         check(torn(1).as_bytes()).verdict,
         Verdict::Unknown(Reason::Coverage(_))
     ));
     assert_eq!(check(torn(7).as_bytes()).verdict, Verdict::Invalid);
-    // Killed between two lines.
+    // The recorder was killed between two lines.
     let marked = json!({"schism": 1, "kind": "history", "workload": "register", "end": "marked"});
-    let killed = lines(marked, 1);
+    let killed = write_then_read_jsonl(marked, 1);
     assert!(matches!(
         check(killed.as_bytes()).verdict,
         Verdict::Unknown(Reason::Coverage(_))

@@ -6,7 +6,7 @@ use checkers::{Budget, CHECKERS, Verdict};
 
 use crate::script;
 
-/// These say that there is too little to check, and nothing else.
+/// These checkers only report insufficient coverage, never a violation.
 const NEVER_VIOLATED: &[&str] = &["stats", "coverage"];
 
 #[test]
@@ -33,12 +33,12 @@ fn every_example_passes_and_is_a_violation_when_changed() {
 }
 
 #[test]
-fn every_checker_is_held_against_an_oracle() {
+fn every_checker_is_compared_with_an_oracle() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folders = [".", "linearizable", "transactions"].map(|name| own.join(name));
-    let entries = folders.iter().flat_map(|folder| {
-        let oracles = folder.join("tests/all/oracles");
-        std::fs::read_dir(oracles).expect("the folder")
+    let dirs = [".", "linearizable", "transactions"].map(|name| own.join(name));
+    let entries = dirs.iter().flat_map(|dir| {
+        let oracles = dir.join("tests/all/oracles");
+        std::fs::read_dir(oracles).expect("a directory")
     });
     let mut oracles = String::new();
     for entry in entries {
@@ -55,15 +55,16 @@ fn every_checker_is_held_against_an_oracle() {
             name.replace('-', "_")
         );
         let own = std::fs::read_to_string(own).unwrap_or_default();
-        // It is asked for by name, or in a list of names.
+        // An oracle test names the checker in a call or in a list of names.
         let calls = [
             format!("check(\"{name}\""),
+            format!("is_invalid(\"{name}\""),
             format!("reports(\"{name}\""),
             format!("\n    \"{name}\",\n"),
         ];
         assert!(
             own.contains("oracle::agrees") || calls.iter().any(|call| oracles.contains(call)),
-            "nothing holds {name} against its definition: state that naively in the tests of its \
+            "{name} has no oracle: implement its definition naively in the tests of its \
              file and call `oracle::agrees`, as unique_ids.rs does"
         );
     }

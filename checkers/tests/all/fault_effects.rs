@@ -18,30 +18,30 @@ fn verdict(checker: &str, parts: &[&str]) -> Verdict {
 }
 
 /// A fault from 1 s to 9 s that is recorded at 2 s. Its name must not matter.
-fn fault(target: &str, effect: &str) -> String {
+fn fault_events(target: &str, effect: &str) -> String {
     format!(
         r#"2000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","since_ns":1000000000,{effect}}}
         9000 nemesis kill - {{"id":1,"phase":"end"}}"#
     )
 }
 
-fn exit(ms: u64) -> String {
+fn exit_event(ms: u64) -> String {
     format!(r#"{ms} observer exit - {{"service":"db","how":"signal 9"}} @n1"#)
 }
 
-fn status(ms: u64, node: &str, leader: &str, term: u64) -> String {
+fn status_event(ms: u64, node: &str, leader: &str, term: u64) -> String {
     format!(r#"{ms} observer leader - {{"leader":"{leader}","term":{term}}} @{node}"#)
 }
 
 #[test]
 fn exits_follow_the_declared_effect() {
     let crash = |effect, exits: &[u64]| {
-        let exits: Vec<String> = exits.iter().copied().map(exit).collect();
+        let exits: Vec<String> = exits.iter().copied().map(exit_event).collect();
         verdict(
             "crash",
             &[
                 r#"0 observer start - {"service":"db"} @n1"#,
-                &fault("n1", effect),
+                &fault_events("n1", effect),
                 &exits.join("\n"),
             ],
         )
@@ -61,11 +61,11 @@ fn a_damaged_node_needs_a_final_read_unless_it_is_down() {
     let with = |more: &str| {
         verdict(
             "convergence",
-            &[&fault("n1", DAMAGED), &exit(1500), reads, more],
+            &[&fault_events("n1", DAMAGED), &exit_event(1500), reads, more],
         )
     };
     assert!(matches!(with(""), Unknown(_)));
-    assert_eq!(with(&exit(3000)), Valid);
+    assert_eq!(with(&exit_event(3000)), Valid);
     assert_eq!(with("10004-10005 A final-read - null -> [] @n1"), Invalid);
 }
 
@@ -75,10 +75,10 @@ fn only_damage_excuses_a_forgotten_term() {
         verdict(
             "split-brain",
             &[
-                &status(0, "n2", "n2", 5),
-                &fault("n1", effect),
-                &exit(1500),
-                &status(3000, "n1", "n1", term),
+                &status_event(0, "n2", "n2", 5),
+                &fault_events("n1", effect),
+                &exit_event(1500),
+                &status_event(3000, "n1", "n1", term),
                 more,
             ],
         )
@@ -88,20 +88,23 @@ fn only_damage_excuses_a_forgotten_term() {
         assert_eq!(with(ENDED, term, ""), Invalid);
         assert_eq!(with(RESTARTING, term, ""), Invalid);
     }
-    assert_eq!(with(DAMAGED, 5, &status(3100, "n2", "n2", 5)), Invalid);
+    assert_eq!(
+        with(DAMAGED, 5, &status_event(3100, "n2", "n2", 5)),
+        Invalid
+    );
 }
 
 #[test]
 fn removed_and_damaged_nodes_may_stay_silent() {
     let with = |effect: &str| {
         let polls = [
-            status(0, "n2", "n2", 5),
-            status(50_000, "n1", "n2", 5),
-            status(60_000, "n1", "n2", 5),
+            status_event(0, "n2", "n2", 5),
+            status_event(50_000, "n1", "n2", 5),
+            status_event(60_000, "n1", "n2", 5),
         ];
         let text = format!(
             "nodes n1 n2 n3\n{}\n{}",
-            fault("n1", effect),
+            fault_events("n1", effect),
             polls.join("\n")
         );
         let history = script::history("register", &text);
@@ -126,15 +129,20 @@ fn removed_and_damaged_nodes_may_stay_silent() {
 #[test]
 fn the_default_availability_bound_needs_a_reliable_leader_and_quorum() {
     let with = |target, effect: &str, param| {
-        let polls = ["n1", "n2", "n3"].map(|node| status(0, node, "n1", 1));
+        let polls = ["n1", "n2", "n3"].map(|node| status_event(0, node, "n1", 1));
         let stall = "param election_timeout_ms 500\nparam bound_ms 1000
             10-20 A write x 1 -> 1 @n1\n3000-8000 A write x 2 -> 2 @n1";
         verdict(
             "availability",
-            &[&polls.join("\n"), &fault(target, effect), stall, param],
+            &[
+                &polls.join("\n"),
+                &fault_events(target, effect),
+                stall,
+                param,
+            ],
         )
     };
-    // The bound is suspended, but so long a gap must not pass.
+    // The bound is suspended, but a gap this long must not pass.
     let is_undecided = |verdict| matches!(verdict, checkers::Verdict::Unknown(_));
     assert!(is_undecided(with("n1", DEGRADED, "")));
     assert_eq!(
@@ -179,7 +187,11 @@ fn only_a_degraded_leader_may_expire_a_lease_late() {
     let with = |target| {
         verdict(
             "lease-stuck",
-            &[stuck, &status(0, "n1", "n1", 1), &fault(target, DEGRADED)],
+            &[
+                stuck,
+                &status_event(0, "n1", "n1", 1),
+                &fault_events(target, DEGRADED),
+            ],
         )
     };
     assert_eq!(with("n1"), Valid);
@@ -190,11 +202,11 @@ fn only_a_degraded_leader_may_expire_a_lease_late() {
 fn a_restarted_client_begins_a_new_session() {
     let stale = "0-1 A write x 1 -> 1\n2-3 A read x null -> 1\n10000-10001 A read x null -> null";
     assert_eq!(
-        verdict("read-your-writes", &[stale, &fault("A", ENDED)]),
+        verdict("read-your-writes", &[stale, &fault_events("A", ENDED)]),
         Valid
     );
     assert_eq!(
-        verdict("read-your-writes", &[stale, &fault("n1", ENDED)]),
+        verdict("read-your-writes", &[stale, &fault_events("n1", ENDED)]),
         Invalid
     );
 }

@@ -56,7 +56,7 @@ fn generated_histories_get_their_verdicts_level_by_level() {
     assert!(checked > 9 * 20, "{checked}");
 }
 
-/// Those of Elle and elle-cli, each with levels that it keeps and levels that it breaks.
+/// The histories from Elle and elle-cli, each with the levels that it satisfies and violates.
 #[test]
 fn histories_of_elle_get_their_verdicts() {
     let known: [(&str, &[&str], &[&str]); 4] = [

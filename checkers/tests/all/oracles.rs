@@ -1,17 +1,17 @@
-//! Each checker against a naive statement of its definition.
+//! Compares each checker with a naive implementation of its definition.
 //!
-//! An oracle looks at all pairs, all instants or all orders; it shares no code with the checker.
+//! An oracle enumerates all pairs, instants or orders; it shares no code with the checker.
 
 mod causal;
 pub mod collections;
-pub mod ends;
-mod facts;
+pub mod final_states;
 mod locks;
 mod outages;
 mod resources;
 mod sequential;
 pub mod sessions;
-mod times;
+mod stats_crashes_logs;
+mod timing;
 pub mod watches;
 
 use checkers::{Budget, Checked, Verdict, find};
@@ -21,29 +21,33 @@ use serde_json::Value;
 
 use crate::made::build;
 
-/// What the checker of this name says.
+/// Runs the named checker.
 pub(crate) fn check(name: &str, history: &History) -> Checked {
     find(name)
         .expect("a checker of this name")
         .check(history, &Budget::unlimited())
 }
 
-/// Whether it reports; the oracles decide everything that applies.
-fn reports(name: &str, history: &History) -> bool {
+/// Whether the named checker reports a violation.
+fn is_invalid(name: &str, history: &History) -> bool {
     check(name, history).verdict == Verdict::Invalid
 }
 
-/// All answered and unanswered operations that call one of these.
-fn ops<'h>(history: &'h History, functions: &[&str]) -> Vec<Op<'h>> {
+/// All operations with one of these functions, whatever their outcome.
+fn ops_with_function<'h>(history: &'h History, functions: &[&str]) -> Vec<Op<'h>> {
     history
         .ops()
         .filter(|op| functions.contains(&op.f()))
         .collect()
 }
 
-/// What a checker counts of the keys `x` and `y` is the sum of what it counts of each by itself,
-/// and it reports if it reports one.
-fn are_sums(name: &str, history: &History, counts: &[&str]) -> Result<(), TestCaseError> {
+/// Asserts that the counts for the keys `x` and `y` together are the sums of their separate counts,
+/// and that the history is invalid if and only if one of the keys is.
+fn assert_keys_are_independent(
+    name: &str,
+    history: &History,
+    counts: &[&str],
+) -> Result<(), TestCaseError> {
     let parts = ["x", "y"].map(|key| {
         let own = history.events().map(|event| event.to_event());
         let own = own.filter(|event| event.key == Some(Value::from(key)));
@@ -60,17 +64,17 @@ fn are_sums(name: &str, history: &History, counts: &[&str]) -> Result<(), TestCa
     Ok(())
 }
 
-/// Where an operation was answered, in the order of the history; `usize::MAX` if never.
-fn answered(op: Op<'_>) -> usize {
+/// The event index of an operation's completion; `usize::MAX` if it has none.
+fn completion_index(op: Op<'_>) -> usize {
     op.completion.map_or(usize::MAX, EventRef::index)
 }
 
 /// The entry of a map as an integer.
-fn int(value: history::ValueRef<'_>, name: &str) -> Option<i64> {
+fn int_field(value: history::ValueRef<'_>, name: &str) -> Option<i64> {
     value.get(name)?.as_i64()
 }
 
-/// Whether the event is the answer to an operation.
-fn is_answer(event: EventRef<'_>) -> bool {
+/// Whether the event completes an operation.
+fn is_completion(event: EventRef<'_>) -> bool {
     event.kind() != Kind::Invoke && event.partner().is_some()
 }

@@ -1,4 +1,4 @@
-//! Public histories with known verdicts: those of other tools' tests, and generated ones.
+//! Public histories with known verdicts, generated or taken from other tools' tests.
 //!
 //! `tests/public` holds the files whose licence lets us redistribute them. `$SCHISM_HISTORIES`
 //! may name a directory with more, indexed the same way.
@@ -9,7 +9,7 @@ use checkers::{Budget, Verdict};
 use history::{History, Kind, Outcome};
 use serde_json::Value;
 
-/// A history, and what is known of it.
+/// A public history and its entry in the index.
 pub struct Public {
     /// The file.
     pub path: PathBuf,
@@ -19,17 +19,17 @@ pub struct Public {
     pub format: String,
     /// The model or property that the verdict is about, as the index names it.
     pub model: String,
-    /// The verdict, as the index words it.
+    /// The expected verdict, as written in the index.
     pub expected: String,
-    /// Where the verdict comes from, or what was found.
+    /// The source of the verdict, or the anomalies found.
     pub note: String,
 }
 
 impl Public {
-    /// Reads it.
+    /// Reads the history from its file.
     pub fn read(&self) -> History {
         let read = match self.name.ends_with("etcd_095.log") {
-            // The cluster did not start and the log is empty: nothing tells its format.
+            // The cluster did not start and the log is empty, so its format cannot be detected.
             true => read_as(&self.path, "log"),
             false => history::read_path(&self.path),
         };
@@ -43,7 +43,8 @@ impl Public {
         read.history
     }
 
-    /// Whether the index says that it is linearizable; `None` if it is not about that.
+    /// Whether the index lists the history as linearizable; `None` if its verdict is about another
+    /// property.
     pub fn is_linearizable(&self) -> Option<bool> {
         match self.expected.as_str() {
             "NOT-linearizable" => Some(false),
@@ -52,7 +53,7 @@ impl Public {
         }
     }
 
-    /// The levels that the index says it violates: `INVALID for: a,b`.
+    /// The violated isolation levels, from the index's `INVALID for: a,b`.
     pub fn violated_levels(&self) -> Vec<&str> {
         let levels = self.expected.strip_prefix("INVALID for: ");
         levels.map_or(Vec::new(), |levels| levels.split(',').collect())
@@ -68,23 +69,23 @@ fn read_as(path: &Path, format: &str) -> Result<history::Read, history::Error> {
 }
 
 /// `$SCHISM_HISTORIES`, or the public histories in the repository.
-fn folder() -> PathBuf {
+fn histories_dir() -> PathBuf {
     let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/public");
     std::env::var_os("SCHISM_HISTORIES").map_or(bundled, PathBuf::from)
 }
 
 /// All histories with known verdicts, in the order of the index.
 pub fn histories() -> Vec<Public> {
-    histories_in(&folder())
+    histories_in(&histories_dir())
 }
 
-fn histories_in(folder: &Path) -> Vec<Public> {
-    let index = std::fs::read_to_string(folder.join("INDEX.tsv")).expect("an index");
+fn histories_in(dir: &Path) -> Vec<Public> {
+    let index = std::fs::read_to_string(dir.join("INDEX.tsv")).expect("an index");
     let entry = |line: &str| {
         let fields: Vec<&str> = line.split('\t').collect();
         let field = |at: usize| fields.get(at).copied().unwrap_or_default().to_owned();
         Public {
-            path: folder.join(fields[0]),
+            path: dir.join(fields[0]),
             name: field(0),
             format: field(1),
             model: field(2),
@@ -95,8 +96,8 @@ fn histories_in(folder: &Path) -> Vec<Public> {
     index.lines().skip(1).map(entry).collect()
 }
 
-/// How many operations a file holds, told by nothing but its text.
-fn count(format: &str, text: &str) -> usize {
+/// Counts the operations in a file by text matching, without the parser.
+fn count_ops_in_text(format: &str, text: &str) -> usize {
     let words = |word: &str| text.matches(word).count();
     match format {
         "jepsen-log-text" => words(":invoke"),
@@ -122,8 +123,9 @@ fn count(format: &str, text: &str) -> usize {
     }
 }
 
-/// Declares what the index says of the model: the value at first, and what a read of nil tells.
-fn declare(history: &mut History, model: &str) {
+/// Sets the header parameters that the index's model column implies: the initial value, and the
+/// meaning of nil reads.
+fn set_model_params(history: &mut History, model: &str) {
     let params = &mut history.header.params;
     if model.contains("init=0") {
         params.insert("initial".to_owned(), 0.into());
@@ -139,9 +141,9 @@ fn declare(history: &mut History, model: &str) {
     }
 }
 
-/// Registers, maps and locks: those of Knossos and Porcupine, and generated ones.
+/// Registers, maps and locks from Knossos and Porcupine, and generated ones.
 #[test]
-fn objects_get_their_verdicts() {
+fn linearizability_histories_get_their_verdicts() {
     let checker = checkers::find("linearizable").expect("a checker of this name");
     let mut checked = 0;
     for public in histories() {
@@ -157,10 +159,10 @@ fn objects_get_their_verdicts() {
         let mut history = public.read();
         let happened = history.ops().any(|op| op.outcome() != Outcome::Fail);
         if expected == Verdict::Valid && !happened {
-            // Nothing happened, and so nothing is checked.
+            // All operations failed, so there is nothing to check.
             continue;
         }
-        declare(&mut history, &public.model);
+        set_model_params(&mut history, &public.model);
         let found = checkers::run(checker, &history, &Budget::unlimited());
         assert_eq!(found.verdict, expected, "{} {found:?}", public.name);
         checked += 1;
@@ -168,9 +170,9 @@ fn objects_get_their_verdicts() {
     assert!(checked > 300, "{checked}");
 }
 
-/// What a test here or in `levels` and `transactions` asks for by its model.
+/// Every history's model is covered by a test here, in `levels` or in `transactions`.
 #[test]
-fn no_public_history_is_left_out() {
+fn every_public_history_has_a_tested_model() {
     let families = [
         "cas-register",
         "kv",
@@ -194,7 +196,8 @@ fn no_public_history_is_left_out() {
     }
 }
 
-/// Sets, counters, banks and forks, where they are there: their licence does not let us copy them.
+/// Checks set, counter, bank and long-fork histories if they are available; their licence does not
+/// allow bundling them.
 #[test]
 fn collections_get_their_verdicts() {
     let mut checked = 0;
@@ -213,7 +216,7 @@ fn collections_get_their_verdicts() {
         let checker = checkers::find(name).expect("a checker of this name");
         let found = checkers::run(checker, &history, &Budget::unlimited());
         let verdict = match public.expected.as_str() {
-            // elle-cli calls a counter valid that nobody read; nothing was shown of it.
+            // elle-cli passes a counter that was never read; schism finds no evidence in it.
             "valid"
                 if found.counted("additions").is_some() && found.counted("reads") == Some(0) =>
             {
@@ -234,20 +237,25 @@ fn collections_get_their_verdicts() {
 }
 
 #[test]
-fn violated_levels_are_named_one_by_one() {
+fn violated_levels_are_parsed_from_the_index() {
     let all = histories();
     let violated = |at: &Public| at.violated_levels().contains(&"serializable");
     assert!(all.iter().any(violated));
 }
 
 #[test]
-fn every_public_history_is_read_whole() {
+fn every_public_history_is_parsed_completely() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/public");
     for public in histories().into_iter().chain(histories_in(&own)) {
         let text = std::fs::read_to_string(&public.path).expect("a text");
         let history = public.read();
         let ops = history.ops().count();
-        assert_eq!(ops, count(&public.format, &text), "{}", public.name);
+        assert_eq!(
+            ops,
+            count_ops_in_text(&public.format, &text),
+            "{}",
+            public.name
+        );
         let completions = history.events().filter(|event| {
             matches!(event.kind(), Kind::Ok | Kind::Fail) && event.partner().is_none()
         });

@@ -19,9 +19,9 @@ fn linearizable(text: &str) -> Verdict {
     check("linearizable", text).verdict
 }
 
-/// knossos#5: whether a failed cas saw another value is a matter of what was declared.
+/// knossos#5: the `cas_fail` parameter decides whether a failed cas observed another value.
 #[test]
-fn a_failed_cas_happened_not_or_observed() {
+fn a_failed_cas_is_a_no_op_or_an_observation_as_declared() {
     let text = r#"
         0-1 A write x 0 -> 0
         2-3 A cas x [0,1] -> fail
@@ -35,9 +35,9 @@ fn a_failed_cas_happened_not_or_observed() {
     );
 }
 
-/// knossos#10: one crashed write cannot un-happen; a second one may bring the value back.
+/// knossos#10: an indeterminate write cannot be undone, but a second one may restore the value.
 #[test]
-fn a_crashed_write_happens_once() {
+fn an_indeterminate_write_takes_effect_at_most_once() {
     let text = r#"
         0-1 A write x 4 -> 4
         2-3 B write x 0 -> info timeout
@@ -48,9 +48,9 @@ fn a_crashed_write_happens_once() {
     assert_eq!(linearizable(&second), Verdict::Valid);
 }
 
-/// knossos#31: a process that goes on after an unanswered operation is a new one in logic.
+/// knossos#31: a process that continues after an indeterminate operation is logically a new one.
 #[test]
-fn a_process_may_go_on_after_an_unanswered_operation() {
+fn a_process_may_continue_after_an_indeterminate_operation() {
     let text = r#"
         param initial 0
         0-1 P1 cas x [2,0] -> info timeout
@@ -58,9 +58,9 @@ fn a_process_may_go_on_after_an_unanswered_operation() {
     assert_eq!(linearizable(text), Verdict::Valid);
 }
 
-/// knossos#36, maelstrom#92: the very first answer is impossible, and that can be told.
+/// knossos#36, maelstrom#92: a violation in the very first response has a counterexample.
 #[test]
-fn the_first_answer_may_be_wrong() {
+fn a_violation_in_the_first_response_is_explained() {
     let found = check(
         "linearizable",
         r#"
@@ -69,16 +69,16 @@ fn the_first_answer_may_be_wrong() {
         1-2 P2 write x 3 -> fail refused"#,
     );
     assert_eq!(found.verdict, Verdict::Invalid);
-    let told = found.counterexample.expect("a counterexample");
+    let counterexample = found.counterexample.expect("a counterexample");
     assert_eq!(
-        told.summary,
+        counterexample.summary,
         "key x: read by P1 returned 3; P2 submitted that value in an operation recorded as failed \
          (refused), but a client may report a failure only if the operation had no effect"
     );
-    assert_eq!(told.rows.len(), 2);
+    assert_eq!(counterexample.rows.len(), 2);
 }
 
-/// braft#57: a read of null is a read of null, unless it is declared to say nothing.
+/// braft#57: a read of null observes null, unless such reads are declared uninformative.
 #[test]
 fn a_read_of_null_is_not_a_wildcard() {
     let text = r#"
@@ -90,7 +90,7 @@ fn a_read_of_null_is_not_a_wildcard() {
     assert_eq!(linearizable(&declared), Verdict::Valid);
 }
 
-/// Knossos' mutex has no owners; maelstrom#36 ignored what was not answered.
+/// Knossos' mutex has no owners; maelstrom#36 ignored indeterminate operations.
 #[test]
 fn a_mutex_has_an_owner() {
     let released_by_another = r#"
@@ -112,9 +112,9 @@ fn a_mutex_has_an_owner() {
     );
 }
 
-/// porcupine#8: a crashed write may land late, and once it has it stays.
+/// porcupine#8: an indeterminate write may take effect late, and cannot be undone afterwards.
 #[test]
-fn a_crashed_write_may_land_late() {
+fn an_indeterminate_write_may_take_effect_late() {
     let text = r#"
         0-1 A write x 1 -> info timeout
         2-3 B read x null -> null
@@ -127,10 +127,10 @@ fn a_crashed_write_may_land_late() {
     assert_eq!(linearizable(&back), Verdict::Invalid);
 }
 
-/// Knossos, on a log of etcd: what an operation asked for stands in its question, whatever is
-/// repeated where there was no answer.
+/// Knossos, on an etcd log: an operation's argument comes from its invocation, whatever value its
+/// `info` completion has.
 #[test]
-fn an_answer_that_never_came_has_no_value() {
+fn the_value_of_an_info_completion_is_ignored() {
     for repeated in ["", ":value nil", ":value [1 2]", ":value 7"] {
         for (read, expected) in [
             (1, Verdict::Valid),
@@ -155,9 +155,10 @@ fn an_answer_that_never_came_has_no_value() {
     }
 }
 
-/// elasticsearch#101357, scalar-jepsen#222: nothing that ran out or did nothing is a pass.
+/// elasticsearch#101357, scalar-jepsen#222: neither an exhausted budget nor an empty history is a
+/// pass.
 #[test]
-fn what_was_not_decided_is_not_valid() {
+fn an_exhausted_budget_or_empty_history_is_unknown() {
     let mut text = String::new();
     for client in 0..12 {
         text.push_str(&format!(
@@ -190,10 +191,10 @@ fn what_was_not_decided_is_not_valid() {
     }
 }
 
-/// A value that a chain of cas led to, read after it was overwritten: what is told is the stale
-/// read, not that the chain begins with a value whose writer was left out.
+/// A stale read of a value written by a chain of cas operations is reported as a stale read, not as
+/// a chain that starts from an unwritten value.
 #[test]
-fn a_stale_read_of_what_cas_wrote_is_told_as_such() {
+fn a_stale_read_of_a_cas_value_is_reported_as_stale() {
     let found = check(
         "linearizable",
         r#"
@@ -204,22 +205,26 @@ fn a_stale_read_of_what_cas_wrote_is_told_as_such() {
         8-9 P4 read x null -> 220"#,
     );
     assert_eq!(found.verdict, Verdict::Invalid);
-    let told = found.counterexample.expect("a counterexample");
+    let counterexample = found.counterexample.expect("a counterexample");
     let stale = "read by P4 began after write 249 was acknowledged to P3, and returned 220";
-    assert!(told.summary.ends_with(stale), "{}", told.summary);
+    assert!(
+        counterexample.summary.ends_with(stale),
+        "{}",
+        counterexample.summary
+    );
 }
 
-fn wr(level: &str, text: &str) -> Checked {
+fn check_wr(level: &str, text: &str) -> Checked {
     check("wr", &format!("param level \"{level}\"\n{text}"))
 }
 
-/// elle#8: what nobody wrote cannot be read, from read committed up.
+/// elle#8: reading an unwritten value violates read committed and all stronger levels.
 #[test]
-fn a_read_of_what_nobody_wrote_is_reported() {
+fn a_read_of_an_unwritten_value_is_reported() {
     let text = r#"
         0-1 A txn - [["w","x",1]] -> [["w","x",1]]
         2-3 A txn - [["r","x",null]] -> [["r","x",2]]"#;
-    assert_eq!(wr("read-uncommitted", text).verdict, Verdict::Valid);
+    assert_eq!(check_wr("read-uncommitted", text).verdict, Verdict::Valid);
     for level in [
         "read-committed",
         "causal",
@@ -227,41 +232,47 @@ fn a_read_of_what_nobody_wrote_is_reported() {
         "serializable",
         "strict-serializable",
     ] {
-        let found = wr(level, text);
+        let found = check_wr(level, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{level}");
-        let told = found.counterexample.expect("a counterexample").summary;
-        assert!(told.contains("x = 2, which no transaction wrote"), "{told}");
+        let counterexample = found.counterexample.expect("a counterexample").summary;
+        assert!(
+            counterexample.contains("x = 2, which no transaction wrote"),
+            "{counterexample}"
+        );
     }
 }
 
 /// elle-cli#47: serializable, but not in the order of sessions.
 #[test]
-fn sessions_that_read_each_others_overwritten_values() {
+fn crossed_session_reads_violate_only_session_levels() {
     let text = r#"
         0-1 P1 txn - [["w","x",1]] -> [["w","x",1]]
         2-3 P2 txn - [["w","x",2]] -> [["w","x",2]]
         4-5 P1 txn - [["r","x",null]] -> [["r","x",2]]
         6-7 P2 txn - [["r","x",null]] -> [["r","x",1]]"#;
     for level in ["causal-cerone", "snapshot-isolation", "serializable"] {
-        assert_eq!(wr(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(check_wr(level, text).verdict, Verdict::Valid, "{level}");
     }
     for level in [
         "strong-session-snapshot-isolation",
         "strong-session-serializable",
         "strict-serializable",
     ] {
-        assert_eq!(wr(level, text).verdict, Verdict::Invalid, "{level}");
+        assert_eq!(check_wr(level, text).verdict, Verdict::Invalid, "{level}");
     }
     for keys in ["sequential_keys", "linearizable_keys"] {
-        let found = wr("serializable", &format!("param {keys} true\n{text}"));
-        let told = found.counterexample.expect("a counterexample").summary;
-        assert!(told.starts_with("cyclic-versions"), "{told}");
+        let found = check_wr("serializable", &format!("param {keys} true\n{text}"));
+        let counterexample = found.counterexample.expect("a counterexample").summary;
+        assert!(
+            counterexample.starts_with("cyclic-versions"),
+            "{counterexample}"
+        );
     }
 }
 
 /// elle#21, with registers.
 #[test]
-fn sessions_count_for_registers_where_the_level_says_so() {
+fn session_order_applies_to_registers_only_at_session_levels() {
     let text = r#"
         0-1 A txn - [["r","x",null],["w","y",1]] -> [["r","x",1],["w","y",1]]
         0-1 B txn - [["r","y",null]] -> [["r","y",1]]
@@ -273,37 +284,44 @@ fn sessions_count_for_registers_where_the_level_says_so() {
         ("strong-session-serializable", Verdict::Invalid),
         ("strict-serializable", Verdict::Invalid),
     ] {
-        assert_eq!(wr(level, text).verdict, verdict, "{level}");
+        assert_eq!(check_wr(level, text).verdict, verdict, "{level}");
     }
     for level in ["read-committed", "read-atomic", "causal-cerone"] {
         let counting = format!("param session_order \"always\"\n{text}");
-        assert_eq!(wr(level, &counting).verdict, Verdict::Invalid, "{level}");
+        assert_eq!(
+            check_wr(level, &counting).verdict,
+            Verdict::Invalid,
+            "{level}"
+        );
     }
 }
 
-/// elle#28: where the value before the first write is written too, a lost update is not proven.
+/// elle#28: a lost update is not proven if the initial value is also written.
 #[test]
-fn an_initial_value_that_is_written_makes_it_unknown() {
+fn writing_the_initial_value_makes_the_verdict_unknown() {
     let text = r#"
         0-9 A txn - [["r","x",null],["w","x",2]] -> [["r","x",2],["w","x",2]]
         0-9 B txn - [["r","x",null],["w","x",3]] -> [["r","x",2],["w","x",3]]"#;
-    match wr("strict-serializable", &format!("param initial 2\n{text}")).verdict {
+    match check_wr("strict-serializable", &format!("param initial 2\n{text}")).verdict {
         Verdict::Unknown(checkers::Reason::Coverage(text)) => {
             assert!(text.contains("x = 2 is the initial value"), "{text}");
         }
         other => panic!("expected unknown, got {other:?}"),
     }
     let other = text.replace(r#""x",2]]"#, r#""x",4]]"#);
-    let found = wr("strict-serializable", &format!("param initial 2\n{other}"));
-    let told = found.counterexample.expect("a counterexample").summary;
-    assert!(told.starts_with("lost-update"), "{told}");
+    let found = check_wr("strict-serializable", &format!("param initial 2\n{other}"));
+    let counterexample = found.counterexample.expect("a counterexample").summary;
+    assert!(
+        counterexample.starts_with("lost-update"),
+        "{counterexample}"
+    );
 }
 
 /// maelstrom#57, with registers.
 #[test]
-fn an_answer_without_all_reads_and_writes_is_refused() {
+fn a_response_with_missing_micro_operations_is_unknown() {
     let text = r#"0-1 A txn - [["r","a",null],["w","b",1]] -> [["r","a",null]]"#;
-    match wr("strict-serializable", text).verdict {
+    match check_wr("strict-serializable", text).verdict {
         Verdict::Unknown(checkers::Reason::Coverage(text)) => {
             assert!(text.contains("event 0"), "{text}");
         }
@@ -311,9 +329,9 @@ fn an_answer_without_all_reads_and_writes_is_refused() {
     }
 }
 
-/// dbcop: a transaction may write again what it wrote and read.
+/// dbcop: a transaction may overwrite a key that it has written and read.
 #[test]
-fn a_transaction_overwrites_what_it_read_of_itself() {
+fn a_transaction_may_overwrite_its_own_write() {
     let text = r#"0-1 A txn - [["w","a",1],["r","a",null],["w","a",2]] -> [["w","a",1],["r","a",1],["w","a",2]]"#;
     for level in [
         "read-uncommitted",
@@ -327,19 +345,22 @@ fn a_transaction_overwrites_what_it_read_of_itself() {
         "serializable",
         "strict-serializable",
     ] {
-        assert_eq!(wr(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(check_wr(level, text).verdict, Verdict::Valid, "{level}");
     }
 }
 
-/// A value that two transactions wrote names neither: both are named.
+/// A read of a value with two writers is ambiguous, and the reason names both.
 #[test]
-fn a_value_that_was_written_twice_makes_it_unknown() {
+fn reading_a_value_with_two_writers_is_unknown() {
     let text = r#"
         0-1 A txn - [["w","x",1]] -> [["w","x",1]]
         2-3 B txn - [["w","x",1]] -> [["w","x",1]]"#;
-    assert_eq!(wr("strict-serializable", text).verdict, Verdict::Valid);
+    assert_eq!(
+        check_wr("strict-serializable", text).verdict,
+        Verdict::Valid
+    );
     let text = format!("{text}\n4-5 A txn - [[\"r\",\"x\",null]] -> [[\"r\",\"x\",1]]");
-    match wr("causal", &text).verdict {
+    match check_wr("causal", &text).verdict {
         Verdict::Unknown(checkers::Reason::Coverage(text)) => {
             assert!(
                 text.contains("event 1 and by the transaction of event 3"),

@@ -1,4 +1,4 @@
-//! Public histories of transactions over registers, level by level.
+//! Checks public histories of register transactions at each isolation level.
 
 use checkers::{Budget, Checked, Verdict, find, run};
 use history::History;
@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::public::histories;
 
-/// What `wr` says, by these parameters.
-fn checked(history: &History, params: Value) -> Checked {
+/// Runs the `wr` checker with these parameters.
+fn check_wr(history: &History, params: Value) -> Checked {
     let mut history = history.clone();
     for (name, value) in params.as_object().expect("parameters") {
         history.header.params.insert(name.clone(), value.clone());
@@ -16,10 +16,9 @@ fn checked(history: &History, params: Value) -> Checked {
     run(checker, &history, &Budget::unlimited())
 }
 
-/// AWDIT counts the order of sessions at every level, and its read committed is the one of Biswas
-/// and Enea.
+/// AWDIT includes session order at every level, and uses Biswas and Enea's read committed.
 #[test]
-fn weak_levels_are_those_of_awdit() {
+fn weak_levels_agree_with_awdit() {
     let levels = [
         ("read-committed", "monotonic-atomic-view"),
         ("read-atomic", "read-atomic"),
@@ -37,7 +36,7 @@ fn weak_levels_are_those_of_awdit() {
         let kept = kept.map_or(0, |at| at + 1);
         let history = public.read();
         for (at, (_, level)) in levels.iter().enumerate() {
-            let found = checked(&history, json!({"level": level, "session_order": "always"}));
+            let found = check_wr(&history, json!({"level": level, "session_order": "always"}));
             let expected = if at < kept {
                 Verdict::Valid
             } else {
@@ -50,19 +49,20 @@ fn weak_levels_are_those_of_awdit() {
     assert!(checked_count > 30, "{checked_count}");
 }
 
-/// IsoVista names the level at which a bug was found; the exact ones are these. The writes of the
-/// values before the first reads are transactions of their own there.
+/// IsoVista names the level at which it found each bug; these cases give the exact levels. Its
+/// histories write the initial values in separate transactions.
 #[test]
 fn bugs_of_databases_are_found_at_their_levels() {
     let cases = [
-        // Read atomic also by AWDIT; causality is broken even without sessions.
+        // AWDIT also finds it read atomic; causality is violated even without session order.
         ("dgraph_si", "read-atomic", "always", Verdict::Valid),
         ("dgraph_si", "causal-cerone", "level", Verdict::Invalid),
         ("dgraph_si", "snapshot-isolation", "level", Verdict::Invalid),
-        // Two transactions that read what the other overwrites.
+        // Write skew: each of two transactions reads what the other overwrites.
         ("pg_ser_bug", "causal-cerone", "always", Verdict::Valid),
         ("pg_ser_bug", "serializable", "level", Verdict::Invalid),
-        // A session reads what is older than its own write: causal only where sessions count.
+        // A session reads a value older than its own write, which violates causality only with
+        // session order.
         ("yugabyte_tcc", "causal-cerone", "level", Verdict::Valid),
         ("yugabyte_tcc", "causal-cerone", "always", Verdict::Invalid),
     ];
@@ -74,17 +74,16 @@ fn bugs_of_databases_are_found_at_their_levels() {
             .find(|public| public.name == path)
             .expect("a history");
         let params = json!({"level": level, "session_order": session_order});
-        let found = checked(&public.read(), params);
+        let found = check_wr(&public.read(), params);
         assert_eq!(found.verdict, expected, "{name} {level} {found:?}");
     }
 }
 
-/// What Elle reports is reported, at the same levels, by these tables: `:ssi` is serializable, and
-/// what Elle found nothing in is either shown to be of the level or reported by another method:
-/// Elle does not look for an order of the transactions, and knows no order of versions that nobody
-/// read and overwrote.
+/// Every violation that Elle reports is reported at the same level, and `:ssi` histories are
+/// serializable. Other levels that Elle passes are not compared: Elle does not search for a
+/// transaction order, and cannot order versions that were never read and overwritten.
 #[test]
-fn what_elle_reports_is_reported() {
+fn violations_found_by_elle_are_reported() {
     let levels = [
         "read-committed",
         "read-atomic",
@@ -108,7 +107,7 @@ fn what_elle_reports_is_reported() {
             if !expected && !is_serializable {
                 continue;
             }
-            let found = checked(&history, json!({"level": level, "wfr_keys": true}));
+            let found = check_wr(&history, json!({"level": level, "wfr_keys": true}));
             let verdict = if expected {
                 Verdict::Invalid
             } else {

@@ -9,23 +9,23 @@ use verdict::{Budget, Checked, Verdict};
 
 const THREADS: u64 = 5;
 const HOLDS: u64 = 20_000;
-/// Every so many holds a release, or an acquire, has no answer.
+/// One in this many holds has an indeterminate release; `ACQUIRE_LOST` is the same for acquires.
 const RELEASE_LOST: u64 = 10;
 const ACQUIRE_LOST: u64 = 15;
 
 /// The bug at the end of the history.
 #[derive(Clone, Copy, PartialEq)]
 enum SeededBug {
-    Nothing,
-    /// Somebody is granted what another has.
-    Granted,
-    /// Somebody gives back twice.
-    GivenBack,
+    None,
+    /// The lock is granted while another thread holds it.
+    DoubleGrant,
+    /// The holder releases twice.
+    DoubleRelease,
 }
 
 struct Clients {
     events: Vec<Event>,
-    /// Which process a thread is.
+    /// The current process of each thread.
     process: Vec<u64>,
     token: u64,
 }
@@ -54,7 +54,7 @@ impl Clients {
     }
 }
 
-/// Threads that hold a lock in turn.
+/// A history of threads that hold a lock in turn, with a seeded bug near the end.
 fn history(model: &str, wrong: SeededBug) -> History {
     let mut clients = Clients {
         events: Vec::new(),
@@ -66,12 +66,12 @@ fn history(model: &str, wrong: SeededBug) -> History {
         let thread = (hold % THREADS) as usize;
         clients.call(thread, "acquire", !lost(hold, ACQUIRE_LOST));
         let goes_wrong = hold == HOLDS - 9;
-        if wrong == SeededBug::Granted && goes_wrong {
+        if wrong == SeededBug::DoubleGrant && goes_wrong {
             clients.call((thread + 1) % 5, "acquire", true);
         }
         let is_answered = goes_wrong || lost(hold, ACQUIRE_LOST) || !lost(hold, RELEASE_LOST);
         clients.call(thread, "release", is_answered);
-        if wrong == SeededBug::GivenBack && goes_wrong {
+        if wrong == SeededBug::DoubleRelease && goes_wrong {
             clients.call(thread, "release", true);
         }
     }
@@ -89,24 +89,31 @@ fn check(history: &History) -> Checked {
 }
 
 #[test]
-fn a_violation_of_a_lock_is_told_without_search() {
+fn a_lock_violation_is_explained_without_search() {
     let locks = MODELS.iter().map(|model| model.name);
     let locks = locks.filter(|name| name.contains("mutex") || *name == "semaphore");
     for model in locks {
-        let good = check(&history(model, SeededBug::Nothing));
+        let good = check(&history(model, SeededBug::None));
         assert_eq!(good.verdict, Verdict::Valid, "{model}");
         assert_eq!(good.counted("keys_by_shortcut"), Some(1), "{model}");
-        for wrong in [SeededBug::Granted, SeededBug::GivenBack] {
+        for wrong in [SeededBug::DoubleGrant, SeededBug::DoubleRelease] {
             let history = history(model, wrong);
             let bad = check(&history);
             assert_eq!(bad.verdict, Verdict::Invalid, "{model}");
             assert_eq!(bad.counted("keys_by_shortcut"), Some(1), "{model}");
             let are_left_out = |note: &String| note.contains("are shown");
             assert!(!bad.notes.iter().any(are_left_out), "{model}");
-            let told = bad.counterexample.expect("a counterexample");
-            assert!(told.rows.len() <= 10, "{model}: {told:?}");
-            let part = crate::counterexample_history(&history, &told);
-            assert_eq!(check(&part).verdict, Verdict::Invalid, "{model}: {told:?}");
+            let counterexample = bad.counterexample.expect("a counterexample");
+            assert!(
+                counterexample.rows.len() <= 10,
+                "{model}: {counterexample:?}"
+            );
+            let part = crate::counterexample_history(&history, &counterexample);
+            assert_eq!(
+                check(&part).verdict,
+                Verdict::Invalid,
+                "{model}: {counterexample:?}"
+            );
         }
     }
 }

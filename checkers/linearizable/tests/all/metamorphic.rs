@@ -8,17 +8,17 @@ use verdict::{Budget, Checked, Verdict};
 
 use crate::made::{Step, build, cases, events, header, may_come_later, register_steps};
 
-fn linearizable(history: &History, threads: usize) -> Checked {
+fn check_on_threads(history: &History, threads: usize) -> Checked {
     let budget = Budget::unlimited().on_threads(threads);
     verdict::run(&Linearizable, history, &budget)
 }
 
-fn made(events: &[Event]) -> History {
+fn register_history(events: &[Event]) -> History {
     build(header("register", Value::Null), events.to_vec())
 }
 
 fn verdict(events: &[Event]) -> Verdict {
-    linearizable(&made(events), 1).verdict
+    check_on_threads(&register_history(events), 1).verdict
 }
 
 /// Steps on three keys.
@@ -35,7 +35,7 @@ fn keyed_steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(cases())]
 
-    /// The verdict of a history is that of its keys.
+    /// A history is invalid if and only if one of its keys is.
     #[test]
     fn keys_are_independent(steps in keyed_steps()) {
         let all = events(&steps);
@@ -51,16 +51,15 @@ proptest! {
         prop_assert_eq!(verdict(&all) == Verdict::Invalid, any);
     }
 
-    /// On many threads the same is said, word for word, as on one.
     #[test]
-    fn threads_change_nothing(steps in keyed_steps()) {
-        let history = made(&events(&steps));
-        prop_assert_eq!(linearizable(&history, 1), linearizable(&history, 5));
+    fn the_result_does_not_depend_on_the_thread_count(steps in keyed_steps()) {
+        let history = register_history(&events(&steps));
+        prop_assert_eq!(check_on_threads(&history, 1), check_on_threads(&history, 5));
     }
 
-    /// What has an order when an operation is over early has one when it is over later.
+    /// Delaying a completion keeps a linearizable history linearizable.
     #[test]
-    fn an_operation_may_take_longer(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
+    fn delaying_a_completion_keeps_a_history_valid(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
         let all = events(&steps);
         let places = may_come_later(&all);
         if places.is_empty() || verdict(&all) != Verdict::Valid {
@@ -75,13 +74,12 @@ proptest! {
         prop_assert_eq!(verdict(&wider), Verdict::Valid);
     }
 
-    /// Names of processes and values mean nothing.
     #[test]
-    fn names_mean_nothing(steps in register_steps(14)) {
-        fn renamed(value: &Value) -> Value {
+    fn renaming_processes_and_values_keeps_the_verdict(steps in register_steps(14)) {
+        fn rename_values(value: &Value) -> Value {
             match value {
                 Value::Number(number) => json!(format!("v{}", 7 - number.as_i64().unwrap_or(0))),
-                Value::Array(items) => items.iter().map(renamed).collect(),
+                Value::Array(items) => items.iter().map(rename_values).collect(),
                 other => other.clone(),
             }
         }
@@ -93,18 +91,18 @@ proptest! {
                 if let Process::Number(number) = event.process {
                     event.process = Process::Name(format!("p{}", 31 - number));
                 }
-                event.value = renamed(&event.value);
+                event.value = rename_values(&event.value);
                 event
             })
             .collect();
         prop_assert_eq!(verdict(&all), verdict(&others));
     }
 
-    /// Without an operation that was not answered less can be explained; a read of that kind, or
-    /// any operation that failed, explains nothing.
+    /// Removing an indeterminate write can only create a violation. Removing an indeterminate read
+    /// or a failed operation changes nothing.
     #[test]
-    fn what_was_not_answered_can_only_explain(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
-        let history = made(&events(&steps));
+    fn removing_an_indeterminate_operation_never_hides_a_violation(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
+        let history = register_history(&events(&steps));
         let unsure: Vec<usize> = history
             .ops()
             .filter(|op| !op.is_ok())
@@ -120,9 +118,9 @@ proptest! {
             .filter(|event| event.index() != gone.index() && Some(event.index()) != partner)
             .map(|event| event.to_event())
             .collect();
-        let (before, after) = (linearizable(&history, 1).verdict, verdict(&left));
+        let (before, after) = (check_on_threads(&history, 1).verdict, verdict(&left));
         let explains = gone.f() != "read" && gone.op().outcome() == history::Outcome::Info;
-        // The last operation may have been the only one.
+        // The removed operation may have been the only relevant one.
         if matches!(after, Verdict::Unknown(_)) {
             return Ok(());
         }
@@ -130,10 +128,11 @@ proptest! {
     }
 }
 
-/// More memory than it may have is never a verdict, on one thread or on many.
+/// Exceeding the memory limit gives `unknown`, with any number of threads.
 #[test]
 fn too_little_memory_is_unknown() {
-    // On each key fourteen writes at once, each of a register of its own and of one that all write.
+    // Each key has fourteen concurrent transactions, which write one private and one shared
+    // register.
     let event = |client: u64, kind| {
         let time = client + if kind == Kind::Ok { 100 } else { 0 };
         let value = json!([["w", client, 1], ["w", 100, client]]);
@@ -144,14 +143,14 @@ fn too_little_memory_is_unknown() {
     let all = asked.chain((0..42).map(|client| event(client, Kind::Ok)));
     let params = json!({"model": "multi-register"});
     let history = build(header("register", params), all.collect());
-    // Too little to read it, and enough for that but not for a search.
+    // The first limit is too small for parsing, the second only for the search.
     for bytes in [64, 10_000] {
-        let told = [1, 4].map(|threads| {
+        let results = [1, 4].map(|threads| {
             let budget = Budget::new(u64::MAX, bytes).on_threads(threads);
             verdict::run(&Linearizable, &history, &budget)
         });
-        assert_eq!(told[0], told[1]);
-        let verdict = &told[0].verdict;
+        assert_eq!(results[0], results[1]);
+        let verdict = &results[0].verdict;
         assert!(
             matches!(verdict, Verdict::Unknown(verdict::Reason::Memory(_))),
             "{verdict:?}"

@@ -16,16 +16,16 @@ pub fn check(model: &str, text: &str) -> Checked {
     )
 }
 
-/// A model, a good history, what is replaced in it to make it bad, and what is said then.
-struct Twin {
+/// A valid history for a model, a replacement that makes it invalid, and the expected summary.
+struct ModelCase {
     model: &'static str,
     good: &'static str,
     replace: (&'static str, &'static str),
-    says: &'static str,
+    expected: &'static str,
 }
 
-const TWINS: &[Twin] = &[
-    Twin {
+const MODEL_CASES: &[ModelCase] = &[
+    ModelCase {
         model: "register",
         good: r#"
             0-1 A write x 1 -> 1
@@ -33,28 +33,28 @@ const TWINS: &[Twin] = &[
             3-4 C read x null -> 2
             10-11 C cas x [2,3] -> [2,3]"#,
         replace: ("cas x [2,3] -> [2,3]", "read x null -> 1"),
-        says: "key x: read by C began after write 2 was acknowledged to B, and returned 1",
+        expected: "key x: read by C began after write 2 was acknowledged to B, and returned 1",
     },
-    Twin {
+    ModelCase {
         model: "lease",
         good: r#"
             0-1 A acquire l null -> null
             2-5 B acquire l null -> null
             3-6 A renew l null -> null"#,
         replace: ("3-6", "6-7"),
-        says: "key l: renew by A succeeded after the lock was granted to B",
+        expected: "key l: renew by A succeeded after the lock was granted to B",
     },
-    // What cas made of each other is one block.
-    Twin {
+    // Values linked by cas form one block.
+    ModelCase {
         model: "register",
         good: r#"
             0-1 A write x 1 -> 1
             2-9 B cas x [1,2] -> [1,2]
             2-9 C cas x [2,3] -> [2,3]"#,
         replace: ("cas x [2,3] -> [2,3]", "cas x [1,3] -> [1,3]"),
-        says: "key x: cas of [1,2] by B and cas of [1,3] by C both succeeded on a value that occurred only once",
+        expected: "key x: cas of [1,2] by B and cas of [1,3] by C both succeeded on a value that occurred only once",
     },
-    Twin {
+    ModelCase {
         model: "register",
         good: r#"
             0-1 A write x 1 -> 1
@@ -62,10 +62,10 @@ const TWINS: &[Twin] = &[
             4-5 C cas x [2,3] -> [2,3]
             6-9 D read x null -> 3"#,
         replace: ("read x null -> 3", "read x null -> 2"),
-        says: "key x: D's read (returned 2) cannot be linearized: no order of these 3 operations \
+        expected: "key x: D's read (returned 2) cannot be linearized: no order of these 3 operations \
                gives their results",
     },
-    Twin {
+    ModelCase {
         model: "register",
         good: r#"
             0-1 A write x 1 -> 1
@@ -73,27 +73,27 @@ const TWINS: &[Twin] = &[
             4-5 C cas x [2,3] -> [2,3]
             6-7 D read x null -> 3"#,
         replace: ("cas x [2,3] -> [2,3]", "cas x [1,3] -> [1,3]"),
-        says: "key x: cas of [1,3] by C began after write 2 was acknowledged to B, and succeeded",
+        expected: "key x: cas of [1,3] by C began after write 2 was acknowledged to B, and succeeded",
     },
-    Twin {
+    ModelCase {
         model: "register",
         good: r#"
             0-9 A cas x [null,1] -> [null,1]
             0-9 B cas x [1,2] -> [1,2]"#,
         replace: ("cas x [null,1] -> [null,1]", "cas x [2,1] -> [2,1]"),
-        says: "key x: B's cas of [1,2] cannot be linearized: no order of these 2 operations gives \
+        expected: "key x: B's cas of [1,2] cannot be linearized: no order of these 2 operations gives \
                their results",
     },
-    Twin {
+    ModelCase {
         model: "multi-register",
         good: r#"
             0-9 A txn - [["w",1,5],["w",2,5]] -> [["w",1,5],["w",2,5]]
             2-3 B txn - [["r",1,null],["r",2,null]] -> [["r",1,5],["r",2,5]]"#,
         replace: ("[[\"r\",1,5]", "[[\"r\",1,null]"),
-        says: "the object: B's txn of [[\"r\",1,null],[\"r\",2,null]] \
+        expected: "the object: B's txn of [[\"r\",1,null],[\"r\",2,null]] \
                (returned [[\"r\",1,null],[\"r\",2,5]]) cannot be linearized",
     },
-    Twin {
+    ModelCase {
         model: "versioned-register",
         good: r#"
             0-9 A write k 5 -> {"revision":3}
@@ -103,11 +103,11 @@ const TWINS: &[Twin] = &[
             "10-11 C read k null -> {\"value\":5,\"revision\":3}",
             "10-11 C read k null -> {\"value\":6,\"revision\":2}",
         ),
-        says: "key k: A's write of 5 (returned {\"revision\":3}) completed before C's read \
+        expected: "key k: A's write of 5 (returned {\"revision\":3}) completed before C's read \
                (returned {\"revision\":2,\"value\":6}) was invoked, but the results imply the \
                opposite order",
     },
-    Twin {
+    ModelCase {
         model: "etcd",
         good: r#"
             0-1 A put - {"key":"k","value":5} -> {"revision":2}
@@ -117,12 +117,12 @@ const TWINS: &[Twin] = &[
             r#""value":5,"revision":2,"v"#,
             r#""value":7,"revision":2,"v"#,
         ),
-        says: "the object: B's get of {\"key\":\"k\"} (returned {\"count\":1,\"kvs\":[{\"key\":\"k\",\
+        expected: "the object: B's get of {\"key\":\"k\"} (returned {\"count\":1,\"kvs\":[{\"key\":\"k\",\
                \"revision\":2,\"value\":7,\"version...) does not match the store's state after \
                A's put of {\"key\":\"k\",\"value\":5} (returned {\"revision\":2})",
     },
-    // Equal strings: which of them is where is told by time.
-    Twin {
+    // Appends of equal strings are matched by time.
+    ModelCase {
         model: "kv",
         good: r#"
             0-5 A append k "y" -> "y"
@@ -130,9 +130,9 @@ const TWINS: &[Twin] = &[
             8-9 B append k "y" -> "y"
             10-11 C get k null -> "yy""#,
         replace: ("6-7 C get k null -> \"y\"", "6-7 C get k null -> \"yy\""),
-        says: "key k: C's get (returned yy) cannot be linearized",
+        expected: "key k: C's get (returned yy) cannot be linearized",
     },
-    Twin {
+    ModelCase {
         model: "kv",
         good: r#"
             0-5 A put k "x" -> "x"
@@ -140,29 +140,29 @@ const TWINS: &[Twin] = &[
             6-9 C append k "z" -> "z"
             10-11 D get k null -> "xzy""#,
         replace: ("6-9 C", "10-11 C"),
-        says: "key k: B's append of y completed before C's append of z was invoked, but the \
+        expected: "key k: B's append of y completed before C's append of z was invoked, but the \
                results imply the opposite order",
     },
-    Twin {
+    ModelCase {
         model: "mutex",
         good: r#"
             0-1 A acquire L null -> null
             2-9 B release L null -> null
             3-4 C acquire L null -> null"#,
         replace: ("2-9 B", "5-9 B"),
-        says: "key L: C's acquire succeeded while A's acquire still held the lock",
+        expected: "key L: C's acquire succeeded while A's acquire still held the lock",
     },
-    Twin {
+    ModelCase {
         model: "owner-aware-mutex",
         good: r#"
             0-1 A acquire L null -> null
             2-9 A release L null -> null
             3-4 C acquire L null -> null"#,
         replace: ("2-9 A", "5-9 A"),
-        says: "key L: C's acquire succeeded while A's acquire still held the lock: A's release \
+        expected: "key L: C's acquire succeeded while A's acquire still held the lock: A's release \
                had not been invoked yet",
     },
-    Twin {
+    ModelCase {
         model: "reentrant-mutex",
         good: r#"
             0-1 A acquire L null -> null
@@ -171,20 +171,20 @@ const TWINS: &[Twin] = &[
             6-7 A release L null -> null
             8-9 B acquire L null -> null"#,
         replace: ("6-7 A release L null -> null", ""),
-        says: "key L: B's acquire succeeded while A's acquire still held the lock, which was \
+        expected: "key L: B's acquire succeeded while A's acquire still held the lock, which was \
                never released",
     },
-    Twin {
+    ModelCase {
         model: "fenced-mutex",
         good: r#"
             0-1 A acquire L null -> {"token":7}
             2-3 A release L null -> null
             4-5 B acquire L null -> {"token":9}"#,
         replace: (":9", ":7"),
-        says: "key L: B's acquire (returned {\"token\":7}) received a fencing token no larger \
+        expected: "key L: B's acquire (returned {\"token\":7}) received a fencing token no larger \
                than that of the earlier grant, A's acquire (returned {\"token\":7})",
     },
-    Twin {
+    ModelCase {
         model: "semaphore",
         good: r#"
             param permits 2
@@ -193,10 +193,10 @@ const TWINS: &[Twin] = &[
             4-9 A release S 1 -> null
             5-6 C acquire S 1 -> null"#,
         replace: ("4-9 A", "7-9 A"),
-        says: "key S: C's acquire of 1 succeeded while A's acquire of 1 and B's acquire of 1 \
+        expected: "key S: C's acquire of 1 succeeded while A's acquire of 1 and B's acquire of 1 \
                still held the permits",
     },
-    Twin {
+    ModelCase {
         model: "fifo-queue",
         good: r#"
             0-9 A enqueue q 1 -> null
@@ -204,10 +204,10 @@ const TWINS: &[Twin] = &[
             10-11 C dequeue q null -> 2
             12-13 C dequeue q null -> 1"#,
         replace: ("0-9", "0-1"),
-        says: "key q: C's dequeue (returned 2) completed before C's dequeue (returned 1) was \
+        expected: "key q: C's dequeue (returned 2) completed before C's dequeue (returned 1) was \
                invoked, although A's enqueue of 1 completed before B's enqueue of 2 was invoked",
     },
-    Twin {
+    ModelCase {
         model: "unordered-queue",
         good: r#"
             0-1 A enqueue q 1 -> null
@@ -216,10 +216,10 @@ const TWINS: &[Twin] = &[
             6-9 C dequeue q null -> 1
             7-8 B dequeue q null -> null"#,
         replace: ("6-9 C", "9-10 C"),
-        says: "key q: B's dequeue (returned null) found the queue empty, although it held a value \
+        expected: "key q: B's dequeue (returned null) found the queue empty, although it held a value \
                throughout",
     },
-    Twin {
+    ModelCase {
         model: "set",
         good: r#"
             0-1 A add s 1 -> null
@@ -227,19 +227,19 @@ const TWINS: &[Twin] = &[
             3-4 C read s null -> [2,1]
             5-6 D read s null -> [1,2]"#,
         replace: ("[1,2]", "[1]"),
-        says: "key s: C's read (returned [2,1]) completed before D's read (returned [1]) was \
+        expected: "key s: C's read (returned [2,1]) completed before D's read (returned [1]) was \
                invoked, but the results imply the opposite order",
     },
-    Twin {
+    ModelCase {
         model: "counter",
         good: r#"
             0-9 A add n 1 -> null
             1-2 B read n null -> 0
             3-4 C read n null -> 1"#,
         replace: ("3-4 C read n null -> 1", "3-4 C read n null -> 2"),
-        says: "key n: C's read (returned 2) is not a possible sum of the increments up to that point",
+        expected: "key n: C's read (returned 2) is not a possible sum of the increments up to that point",
     },
-    Twin {
+    ModelCase {
         model: "append-log",
         good: r#"
             0-1 A append l 1 -> null
@@ -247,37 +247,37 @@ const TWINS: &[Twin] = &[
             3-4 C read l null -> [1]
             5-6 D read l null -> [1,2]"#,
         replace: ("[1,2]", "[2,1]"),
-        says: "key l: C's read (returned [1]) is not a prefix of D's read (returned [2,1])",
+        expected: "key l: C's read (returned [1]) is not a prefix of D's read (returned [2,1])",
     },
 ];
 
 #[test]
-fn every_model_accepts_the_good_one_and_reports_the_bad_one() {
-    for twin in TWINS {
-        let found = check(twin.model, twin.good);
-        assert_eq!(found.verdict, Verdict::Valid, "{}", twin.model);
-        let ops = found.counts.iter().filter(|count| count.name == "ops");
+fn every_model_accepts_its_valid_history_and_explains_its_invalid_one() {
+    for case in MODEL_CASES {
+        let checked = check(case.model, case.good);
+        assert_eq!(checked.verdict, Verdict::Valid, "{}", case.model);
+        let ops = checked.counts.iter().filter(|count| count.name == "ops");
         assert!(
             ops.map(|count| count.number).sum::<u64>() > 0,
             "{}",
-            twin.model
+            case.model
         );
-        let (from, to) = twin.replace;
-        assert!(twin.good.contains(from), "{}", twin.model);
-        let found = check(twin.model, &twin.good.replace(from, to));
-        assert_eq!(found.verdict, Verdict::Invalid, "{}", twin.model);
-        let told = found.counterexample.expect("a counterexample");
-        assert_eq!(told.summary, twin.says, "{}", twin.model);
+        let (from, to) = case.replace;
+        assert!(case.good.contains(from), "{}", case.model);
+        let checked = check(case.model, &case.good.replace(from, to));
+        assert_eq!(checked.verdict, Verdict::Invalid, "{}", case.model);
+        let counterexample = checked.counterexample.expect("a counterexample");
+        assert_eq!(counterexample.summary, case.expected, "{}", case.model);
     }
     for model in MODELS {
-        let told = TWINS.iter().any(|twin| twin.model == model.name);
-        assert!(told, "{} has no twins", model.name);
+        let counterexample = MODEL_CASES.iter().any(|case| case.model == model.name);
+        assert!(counterexample, "{} has no test case", model.name);
     }
 }
 
-/// A model is chosen by the workload if its name is that of a model.
+/// A workload selects the model of the same name.
 #[test]
-fn the_model_is_that_of_the_workload_or_a_register() {
+fn the_model_comes_from_the_parameter_or_the_workload() {
     let text = "0-1 A enqueue q 1 -> null\n2-3 A dequeue q null -> 2";
     let run = |history| verdict::run(&Linearizable, &history, &Budget::unlimited());
     let found = run(script::history("fifo-queue", text));
@@ -301,8 +301,8 @@ fn the_model_is_that_of_the_workload_or_a_register() {
 }
 
 #[test]
-fn what_makes_no_sense_is_said_with_its_event() {
-    for (model, line, says) in [
+fn a_malformed_operation_is_reported_with_its_event() {
+    for (model, line, expected) in [
         (
             "mutex",
             "2-3 B lock L null -> null",
@@ -403,6 +403,6 @@ fn what_makes_no_sense_is_said_with_its_event() {
         let Verdict::Unknown(Reason::Coverage(text)) = found.verdict else {
             panic!("{line}: {:?}", found.verdict);
         };
-        assert!(text.starts_with(says), "{text}");
+        assert!(text.starts_with(expected), "{text}");
     }
 }

@@ -15,12 +15,12 @@ fn check(history: &History) -> Checked {
     Linearizable.check(history, &Budget::unlimited())
 }
 
-/// Whether it reports a violation; the oracles decide everything that applies.
-fn reports(history: &History) -> bool {
+/// Whether the checker reports a violation.
+fn is_invalid(history: &History) -> bool {
     check(history).verdict == Verdict::Invalid
 }
 
-/// Where an operation was answered, in the order of the history; `usize::MAX` if never.
-fn answered(op: Op<'_>) -> usize {
+/// The event index of an operation's completion; `usize::MAX` if it has none.
+fn completion_index(op: Op<'_>) -> usize {
     op.completion.map_or(usize::MAX, EventRef::index)
 }

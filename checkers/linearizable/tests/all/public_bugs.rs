@@ -7,9 +7,9 @@ use verdict::Verdict;
 
 use crate::models::check;
 
-/// Knossos' mutex has no owners: whether another may give it back is a matter of the model.
+/// Knossos' mutex has no owners: the model decides whether a non-holder may release.
 #[test]
-fn a_lock_that_another_gave_back() {
+fn release_by_a_non_holder_is_valid_only_without_owners() {
     let text = r#"
         0-1 P1 acquire L null -> null
         2-3 P2 release L null -> null
@@ -18,17 +18,18 @@ fn a_lock_that_another_gave_back() {
     for model in ["owner-aware-mutex", "reentrant-mutex"] {
         let found = check(model, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
-        let told = found.counterexample.expect("a counterexample");
+        let counterexample = found.counterexample.expect("a counterexample");
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "key L: P2's release succeeded although its owner never acquired the lock"
         );
     }
 }
 
-/// maelstrom#36 ignored what was not answered, and took the order of answers for that of events.
+/// maelstrom#36 ignored indeterminate operations, and took completion order for linearization
+/// order.
 #[test]
-fn a_lock_that_was_perhaps_not_taken() {
+fn an_indeterminate_or_late_acquire_is_no_violation() {
     let unanswered = r#"
         0-1 P1 acquire L null -> info timeout
         2-3 P2 acquire L null -> null"#;
@@ -43,9 +44,9 @@ fn a_lock_that_was_perhaps_not_taken() {
     }
 }
 
-/// jepsen#303: an addition that failed explains nothing, and which sums are possible is exact.
+/// jepsen#303: a failed add has no effect, and the set of possible sums is exact.
 #[test]
-fn a_counter_that_shows_what_was_not_added() {
+fn a_counter_read_must_be_a_possible_sum() {
     let text = r#"
         0-9 A read - null -> 1
         1-2 B add - 1 -> fail refused"#;
@@ -61,9 +62,9 @@ fn a_counter_that_shows_what_was_not_added() {
     assert_eq!(check("counter", &impossible).verdict, Verdict::Invalid);
 }
 
-/// yugabyte/jepsen#135: what comes out twice was not put in twice.
+/// yugabyte/jepsen#135: a value enqueued once must not be delivered twice.
 #[test]
-fn a_queue_that_delivers_twice() {
+fn a_duplicate_delivery_is_a_violation() {
     let text = r#"
         0-1 A enqueue q 1 -> null
         2-3 B dequeue q null -> 1
@@ -71,18 +72,18 @@ fn a_queue_that_delivers_twice() {
     for model in ["fifo-queue", "unordered-queue"] {
         let found = check(model, text);
         assert_eq!(found.verdict, Verdict::Invalid, "{model}");
-        let told = found.counterexample.expect("a counterexample");
+        let counterexample = found.counterexample.expect("a counterexample");
         assert!(
-            told.summary.contains("delivered the same value"),
+            counterexample.summary.contains("delivered the same value"),
             "{}",
-            told.summary
+            counterexample.summary
         );
     }
 }
 
-/// jepsen#282: what a dequeue took that was not answered is open, and nothing else.
+/// jepsen#282: an indeterminate dequeue may have removed a value, but an empty one did not.
 #[test]
-fn a_dequeue_without_an_answer() {
+fn an_indeterminate_dequeue_may_remove_a_value() {
     let text = r#"
         0-1 A enqueue q 1 -> null
         2-3 A enqueue q 2 -> null
@@ -96,9 +97,9 @@ fn a_dequeue_without_an_answer() {
     }
 }
 
-/// porcupine#35: three writes at once, whose revisions say in which order they were.
+/// porcupine#35: revisions determine the order of three concurrent writes.
 #[test]
-fn revisions_say_in_which_order_writes_were() {
+fn revisions_determine_the_order_of_writes() {
     let text = r#"
         0-9 A write k 1 -> {"revision":4}
         0-9 B write k 2 -> {"revision":2}
@@ -114,23 +115,23 @@ fn revisions_say_in_which_order_writes_were() {
     );
 }
 
-/// porcupine#35, as large as it comes: no search, although hundreds of writes and cas have no
-/// answer and half of them happened.
+/// porcupine#35 at full size: no search is needed, although hundreds of writes and cas operations
+/// are indeterminate and half of them took effect.
 #[test]
-fn revisions_leave_nothing_to_search() {
-    let good = unanswered_revisions(None);
+fn revisions_decide_a_large_history_without_search() {
+    let good = check_with_indeterminate_writes(None);
     assert_eq!(good.verdict, Verdict::Valid);
     assert_eq!(good.counted("keys_by_shortcut"), Some(1));
     assert_eq!(good.counted("unanswered"), Some(667));
-    let bad = unanswered_revisions(Some(1_500));
+    let bad = check_with_indeterminate_writes(Some(1_500));
     assert_eq!(bad.verdict, Verdict::Invalid);
-    let told = bad.counterexample.expect("a counterexample");
-    assert!(told.rows.len() <= 10, "{told:?}");
+    let counterexample = bad.counterexample.expect("a counterexample");
+    assert!(counterexample.rows.len() <= 10, "{counterexample:?}");
 }
 
-/// Clients of a register whose every third change is not answered, and every other of those
-/// happened; the read after so many changes is of a value that nobody wrote.
-fn unanswered_revisions(wrong: Option<u64>) -> verdict::Checked {
+/// Checks a versioned register on which every third change is indeterminate, and half of those take
+/// effect. The read after change `wrong` returns an unwritten value.
+fn check_with_indeterminate_writes(wrong: Option<u64>) -> verdict::Checked {
     let mut builder = HistoryBuilder::new(Header::new("versioned-register", &[]));
     let (mut value, mut revision, mut time) = (Value::Null, 0u64, 0);
     let mut push = |process: u64, kind, f: &str, value: Value| {

@@ -1,25 +1,25 @@
-//! `causal` against its definitions: all orders of the writes, and causal pasts by closure.
+//! Compares `causal` with its definitions, using all write orders and the transitive causal past.
 
 use checkers::{Reason, Verdict};
 use history::{History, Op, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::sessions::{Access, INITIAL, did, some_order, steps};
-use super::{answered, check, ops, reports};
+use super::sessions::{Access, INITIAL, accesses, any_write_order, steps};
+use super::{check, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
 
-/// What is in the past of what: session order, reads and their writes, and all that follows.
-pub(super) fn past(did: &[Access]) -> Vec<Vec<bool>> {
-    let count = did.len();
+/// The causal order as a matrix: the transitive closure of session order and reads-from.
+pub(super) fn causal_order(accesses: &[Access]) -> Vec<Vec<bool>> {
+    let count = accesses.len();
     let mut before = vec![vec![false; count]; count];
     for b in 0..count {
         for a in 0..count {
-            let session = a < b && did[a].session == did[b].session;
-            let saw = did[a].writes
-                && !did[b].writes
-                && did[a].key == did[b].key
-                && did[a].value == did[b].value;
+            let session = a < b && accesses[a].session == accesses[b].session;
+            let saw = accesses[a].writes
+                && !accesses[b].writes
+                && accesses[a].key == accesses[b].key
+                && accesses[a].value == accesses[b].value;
             before[a][b] = session || saw;
         }
     }
@@ -33,29 +33,32 @@ pub(super) fn past(did: &[Access]) -> Vec<Vec<bool>> {
     before
 }
 
-/// Whether values of all keys are distinct from each other, as [`some_order`] wants them.
-fn number(did: &[Access], at: usize) -> usize {
+/// An id for the write whose value an access has, unique across keys as [`any_write_order`] requires.
+fn source_write_id(accesses: &[Access], at: usize) -> usize {
     let of = |key: &str, value: usize| {
-        did.iter()
+        accesses
+            .iter()
             .position(|one| one.writes && one.key == key && one.value == value)
     };
-    of(&did[at].key, did[at].value).map_or(INITIAL, |place| place + 1)
+    of(&accesses[at].key, accesses[at].value).map_or(INITIAL, |place| place + 1)
 }
 
-/// The definition: `None` of the reads returns anything but the last write of its key in its past,
-/// in an order of all writes that keeps causes first; of one order for all, or one for each.
-fn kept(did: &[Access], one_for_all: bool) -> bool {
-    let before = past(did);
-    if (0..did.len()).any(|at| before[at][at]) {
+/// Whether each read returns the last write of its key in its causal past, under a write order that
+/// respects causality: one order for all reads, or one for each.
+fn satisfies_causality(accesses: &[Access], one_for_all: bool) -> bool {
+    let before = causal_order(accesses);
+    if (0..accesses.len()).any(|at| before[at][at]) {
         return false;
     }
-    let writes: Vec<usize> = (0..did.len()).filter(|&at| did[at].writes).collect();
+    let writes: Vec<usize> = (0..accesses.len())
+        .filter(|&at| accesses[at].writes)
+        .collect();
     let numbers: Vec<usize> = writes.iter().map(|&at| at + 1).collect();
     let explains = |read: usize, at: &dyn Fn(usize) -> usize| {
-        let seen = number(did, read);
+        let seen = source_write_id(accesses, read);
         writes
             .iter()
-            .filter(|&&write| before[write][read] && did[write].key == did[read].key)
+            .filter(|&&write| before[write][read] && accesses[write].key == accesses[read].key)
             .all(|&write| at(write + 1) <= at(seen))
     };
     let causes_first = |at: &dyn Fn(usize) -> usize| {
@@ -65,20 +68,22 @@ fn kept(did: &[Access], one_for_all: bool) -> bool {
                 .all(|&b| !before[a][b] || at(a + 1) < at(b + 1))
         })
     };
-    let reads: Vec<usize> = (0..did.len()).filter(|&at| !did[at].writes).collect();
+    let reads: Vec<usize> = (0..accesses.len())
+        .filter(|&at| !accesses[at].writes)
+        .collect();
     if one_for_all {
-        return some_order(&numbers, &|at| {
+        return any_write_order(&numbers, &|at| {
             causes_first(at) && reads.iter().all(|&read| explains(read, at))
         });
     }
     reads
         .iter()
-        .all(|&read| some_order(&numbers, &|at| causes_first(at) && explains(read, at)))
+        .all(|&read| any_write_order(&numbers, &|at| causes_first(at) && explains(read, at)))
 }
 
-fn compare(steps: &[Step], level: &str) -> Result<(), TestCaseError> {
-    let made = history(header("register", json!({"causal": level})), steps);
-    let all = did(&made);
+fn assert_matches_oracle(steps: &[Step], level: &str) -> Result<(), TestCaseError> {
+    let sample = history(header("register", json!({"causal": level})), steps);
+    let all = accesses(&sample);
     prop_assume!(all.iter().filter(|one| one.writes).count() <= 6);
     let writers = |one: &Access| {
         let of = all
@@ -92,13 +97,13 @@ fn compare(steps: &[Step], level: &str) -> Result<(), TestCaseError> {
             .all(|one| writers(one) == 1)
     );
     let garbage = all.iter().any(|one| writers(one) == 0);
-    let found = check("causal", &made);
-    if garbage || !kept(&all, level == "ccv") {
+    let found = check("causal", &sample);
+    if garbage || !satisfies_causality(&all, level == "ccv") {
         prop_assert_eq!(found.verdict, Verdict::Invalid, "{:?}", all);
         prop_assert!(
             found
                 .counterexample
-                .is_some_and(|told| !told.summary.is_empty())
+                .is_some_and(|counterexample| !counterexample.summary.is_empty())
         );
     } else {
         let empty =
@@ -113,10 +118,11 @@ fn compare(steps: &[Step], level: &str) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// Whether some read shows a value without one that was acknowledged before it was asked for.
-fn reversed(history: &History) -> bool {
-    let writes = ops(history, &["write"]);
-    ops(history, &["read"])
+/// Whether some read contains a value but lacks one that was acknowledged before that value's write
+/// was invoked.
+fn has_causal_reversal(history: &History) -> bool {
+    let writes = ops_with_function(history, &["write"]);
+    ops_with_function(history, &["read"])
         .iter()
         .filter_map(|read| read.output())
         .any(|list| {
@@ -133,7 +139,7 @@ fn reversed(history: &History) -> bool {
                     writes
                         .iter()
                         .filter(|earlier| earlier.is_ok() && !has(earlier))
-                        .any(|earlier| answered(*earlier) < later.invoke.index())
+                        .any(|earlier| completion_index(*earlier) < later.invoke.index())
                 })
         })
 }
@@ -142,17 +148,17 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn one_order_for_all_decides_convergence(steps in steps(14)) {
-        compare(&steps, "ccv")?;
+    fn causal_convergence_matches_the_oracle(steps in steps(14)) {
+        assert_matches_oracle(&steps, "ccv")?;
     }
 
     #[test]
-    fn an_order_for_each_decides_consistency(steps in steps(14)) {
-        compare(&steps, "cc")?;
+    fn causal_consistency_matches_the_oracle(steps in steps(14)) {
+        assert_matches_oracle(&steps, "cc")?;
     }
 
     #[test]
-    fn no_later_value_is_seen_without_an_earlier_one(
+    fn causal_reverse_matches_the_oracle(
         steps in prop::collection::vec((0u64..4, 0u64..4, 1u64..6, 0u32..2, 0u32..8, prop::collection::vec(1u64..8, 0..8)), 1..12),
     ) {
         let mut written = 0;
@@ -170,7 +176,7 @@ proptest! {
             };
             Step { process, gap, length, f, key: None, node: None, input, answer }
         });
-        let made = history(header("set", Value::Null), &steps.collect::<Vec<_>>());
-        prop_assert_eq!(reports("causal-reverse", &made), reversed(&made));
+        let sample = history(header("set", Value::Null), &steps.collect::<Vec<_>>());
+        prop_assert_eq!(is_invalid("causal-reverse", &sample), has_causal_reversal(&sample));
     }
 }

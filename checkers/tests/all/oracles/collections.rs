@@ -5,13 +5,13 @@ use history::{EventRef, History, Kind, Op, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{answered, are_sums, check, ops, reports};
+use super::{assert_keys_are_independent, check, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
 
-/// One operation: function, node, argument and answer.
+/// One operation: function, node, argument and outcome.
 type Call = (&'static str, Option<&'static str>, Value, Answer);
 
-fn answer(luck: u32, output: Value) -> Answer {
+fn choose_outcome(luck: u32, output: Value) -> Answer {
     match luck {
         0 => Answer::Fail(Some("refused")),
         1 => Answer::Info,
@@ -20,7 +20,7 @@ fn answer(luck: u32, output: Value) -> Answer {
     }
 }
 
-/// Steps of three processes, or of as many as there are steps.
+/// Generates fewer than `most` steps for three processes.
 fn steps(calls: impl Strategy<Value = Call>, most: usize) -> impl Strategy<Value = Vec<Step>> {
     let step = (0u64..3, 0u64..3, 1u64..5, calls);
     let step = step.prop_map(|(process, gap, length, (f, node, input, answer))| Step {
@@ -36,7 +36,7 @@ fn steps(calls: impl Strategy<Value = Call>, most: usize) -> impl Strategy<Value
     prop::collection::vec(step, 1..most)
 }
 
-/// Steps of any of these collections.
+/// Generates steps for any one of the collections.
 pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     prop_oneof![
         steps(set_calls(), 12).boxed(),
@@ -47,11 +47,11 @@ pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     ]
 }
 
-fn any_fails() -> impl Strategy<Value = &'static str> {
+fn fails_param_values() -> impl Strategy<Value = &'static str> {
     prop_oneof![3 => Just("certain"), 1 => Just("uncertain")]
 }
 
-fn has_happened(op: Op<'_>, fails: &str) -> bool {
+fn may_have_taken_effect(op: Op<'_>, fails: &str) -> bool {
     op.outcome() != Outcome::Fail || fails == "uncertain"
 }
 
@@ -65,15 +65,30 @@ fn set_calls() -> impl Strategy<Value = Call> {
     ];
     (0u32..8, node, 0i64..4, items, 0u32..12).prop_map(
         |(pick, node, value, items, luck)| match pick {
-            0..=3 => ("add", None, json!(value), answer(luck, json!(value))),
-            4..=6 => ("read", None, Value::Null, answer(luck, json!(items))),
-            _ => ("final-read", node, Value::Null, answer(luck, json!(items))),
+            0..=3 => (
+                "add",
+                None,
+                json!(value),
+                choose_outcome(luck, json!(value)),
+            ),
+            4..=6 => (
+                "read",
+                None,
+                Value::Null,
+                choose_outcome(luck, json!(items)),
+            ),
+            _ => (
+                "final-read",
+                node,
+                Value::Null,
+                choose_outcome(luck, json!(items)),
+            ),
         },
     )
 }
 
-fn items(read: Op<'_>) -> Vec<Value> {
-    let output = read.output().expect("answered").to_json();
+fn elements_read(read: Op<'_>) -> Vec<Value> {
+    let output = read.output().expect("a completed operation").to_json();
     output.as_array().expect("a list").clone()
 }
 
@@ -86,7 +101,7 @@ struct ElementCounts {
     never_read: u64,
 }
 
-fn fates(adds: &[Op<'_>], reads: &[Op<'_>]) -> ElementCounts {
+fn classify_elements(adds: &[Op<'_>], reads: &[Op<'_>]) -> ElementCounts {
     let mut fates = ElementCounts::default();
     for value in (0i64..5).map(Value::from) {
         let own: Vec<_> = adds
@@ -95,22 +110,25 @@ fn fates(adds: &[Op<'_>], reads: &[Op<'_>]) -> ElementCounts {
             .collect();
         let having: Vec<_> = reads
             .iter()
-            .filter(|read| items(**read).contains(&value))
+            .filter(|read| elements_read(**read).contains(&value))
             .collect();
-        let acknowledged = own.iter().filter(|op| op.is_ok()).map(|op| answered(**op));
-        let seen = having.iter().map(|read| answered(**read));
+        let acknowledged = own
+            .iter()
+            .filter(|op| op.is_ok())
+            .map(|op| completion_index(**op));
+        let seen = having.iter().map(|read| completion_index(**read));
         let known = acknowledged.chain(seen).min();
         let (Some(known), false) = (known, own.is_empty()) else {
             continue;
         };
         let lacking: Vec<_> = reads
             .iter()
-            .filter(|read| read.invoke.index() > known && !items(**read).contains(&value))
+            .filter(|read| read.invoke.index() > known && !elements_read(**read).contains(&value))
             .collect();
         let is_gone = |read: &&&Op<'_>| {
             having
                 .iter()
-                .all(|other| answered(**other) < read.invoke.index())
+                .all(|other| completion_index(**other) < read.invoke.index())
         };
         if lacking.iter().any(|read| is_gone(&read)) {
             fates.lost += 1;
@@ -124,9 +142,9 @@ fn fates(adds: &[Op<'_>], reads: &[Op<'_>]) -> ElementCounts {
     fates
 }
 
-/// Whether the last final read of some node lacks what was acknowledged before it began.
-/// A process stands for a node that is not named.
-fn a_node_lacks(adds: &[Op<'_>], reads: &[Op<'_>]) -> bool {
+/// Whether some node's last final read lacks an element acknowledged before the read began. Reads
+/// without a node are grouped by process.
+fn a_final_read_lacks_an_element(adds: &[Op<'_>], reads: &[Op<'_>]) -> bool {
     let named = |read: &&Op<'_>| read.f() == "final-read";
     let is_last = |read: &&Op<'_>| {
         reads.iter().filter(named).all(|other| {
@@ -138,22 +156,24 @@ fn a_node_lacks(adds: &[Op<'_>], reads: &[Op<'_>]) -> bool {
     reads.iter().filter(named).filter(is_last).any(|read| {
         adds.iter().any(|add| {
             add.is_ok()
-                && answered(*add) < read.invoke.index()
-                && !items(*read).contains(&add.input().to_json())
+                && completion_index(*add) < read.invoke.index()
+                && !elements_read(*read).contains(&add.input().to_json())
         })
     })
 }
 
-fn is_strange(adds: &[Op<'_>], reads: &[Op<'_>], fails: &str) -> bool {
+fn has_unexpected_or_duplicate_element(adds: &[Op<'_>], reads: &[Op<'_>], fails: &str) -> bool {
     reads.iter().any(|read| {
-        let items = items(*read);
+        let items = elements_read(*read);
         let is_added = |item: &Value| {
             let own: Vec<_> = adds
                 .iter()
                 .filter(|add| add.input().to_json() == *item)
                 .collect();
-            own.iter().any(|add| has_happened(**add, fails))
-                && own.iter().any(|add| add.invoke.index() < answered(*read))
+            own.iter().any(|add| may_have_taken_effect(**add, fails))
+                && own
+                    .iter()
+                    .any(|add| add.invoke.index() < completion_index(*read))
         };
         let is_twice = |item: &Value| items.iter().filter(|other| *other == item).count() > 1;
         items.iter().any(|item| !is_added(item) || is_twice(item))
@@ -165,8 +185,18 @@ fn is_strange(adds: &[Op<'_>], reads: &[Op<'_>], fails: &str) -> bool {
 fn queue_calls() -> impl Strategy<Value = Call> {
     let drained = prop::collection::vec(0i64..3, 0..3);
     (0u32..7, 0i64..3, drained, 0u32..9).prop_map(|(pick, value, drained, luck)| match pick {
-        0..=2 => ("enqueue", None, json!(value), answer(luck, json!(value))),
-        3 | 4 => ("dequeue", None, Value::Null, answer(luck, json!(value))),
+        0..=2 => (
+            "enqueue",
+            None,
+            json!(value),
+            choose_outcome(luck, json!(value)),
+        ),
+        3 | 4 => (
+            "dequeue",
+            None,
+            Value::Null,
+            choose_outcome(luck, json!(value)),
+        ),
         5 => {
             let nothing = match luck % 3 {
                 0 => Answer::Ok(Value::Null),
@@ -175,11 +205,16 @@ fn queue_calls() -> impl Strategy<Value = Call> {
             };
             ("dequeue", None, Value::Null, nothing)
         }
-        _ => ("drain", None, Value::Null, answer(luck, json!(drained))),
+        _ => (
+            "drain",
+            None,
+            Value::Null,
+            choose_outcome(luck, json!(drained)),
+        ),
     })
 }
 
-/// What this event delivers.
+/// The values that this event delivers.
 fn deliveries(event: EventRef<'_>) -> Vec<Value> {
     match (event.kind(), event.f(), event.value().to_json()) {
         (Kind::Ok, "dequeue", value) if !value.is_null() => vec![value],
@@ -188,48 +223,48 @@ fn deliveries(event: EventRef<'_>) -> Vec<Value> {
     }
 }
 
-fn enqueues<'h>(history: &'h History, fails: &str) -> Vec<Op<'h>> {
-    let all = ops(history, &["enqueue"]);
+fn possible_enqueues<'h>(history: &'h History, fails: &str) -> Vec<Op<'h>> {
+    let all = ops_with_function(history, &["enqueue"]);
     all.into_iter()
-        .filter(|op| has_happened(*op, fails))
+        .filter(|op| may_have_taken_effect(*op, fails))
         .collect()
 }
 
-/// Whether something is delivered too early or too often, as far as the history goes by then.
-fn delivers_too_much(history: &History, delivery: &str, fails: &str) -> bool {
+/// Whether, in some prefix of the history, a value is delivered more often than it was enqueued.
+fn delivers_more_than_enqueued_so_far(history: &History, delivery: &str, fails: &str) -> bool {
     (0..history.len()).any(|end| {
         (0i64..3).map(Value::from).any(|value| {
             let delivered = (0..=end)
                 .flat_map(|index| deliveries(history.event(index)))
                 .filter(|other| *other == value)
                 .count();
-            let asked = enqueues(history, fails)
+            let invoked = possible_enqueues(history, fails)
                 .iter()
                 .filter(|op| op.invoke.index() < end && op.input().to_json() == value)
                 .count();
             let most = match delivery {
-                "at-least-once" if asked > 0 => usize::MAX,
-                _ => asked,
+                "at-least-once" if invoked > 0 => usize::MAX,
+                _ => invoked,
             };
             delivered > most
         })
     })
 }
 
-/// What was enqueued and acknowledged before the queue was found empty, and that nobody got; and
-/// how much of it may have gone to those that crashed.
-fn missing(history: &History) -> (Vec<Value>, usize) {
-    let all = ops(history, &["dequeue", "drain"]);
+/// The undelivered values that were acknowledged before the queue was found empty, and how many of
+/// them indeterminate dequeues or drains may have removed.
+fn undelivered_values(history: &History) -> (Vec<Value>, usize) {
+    let all = ops_with_function(history, &["dequeue", "drain"]);
     let emptied = all.iter().filter(|op| match op.outcome() {
         Outcome::Ok => op.f() == "drain" || op.output().is_some_and(|value| value.is_null()),
         Outcome::Fail => op.f() == "dequeue" && matches!(op.error(), Some("empty" | "exhausted")),
         Outcome::Info => false,
     });
     let emptied = emptied.map(|op| op.invoke.index()).max().unwrap_or(0);
-    let due = ops(history, &["enqueue"]);
+    let due = ops_with_function(history, &["enqueue"]);
     let due = due
         .iter()
-        .filter(|op| op.is_ok() && answered(**op) < emptied);
+        .filter(|op| op.is_ok() && completion_index(**op) < emptied);
     let mut missing: Vec<Value> = due.map(|op| op.input().to_json()).collect();
     for value in history.events().flat_map(deliveries) {
         if let Some(place) = missing.iter().position(|other| *other == value) {
@@ -247,12 +282,12 @@ fn missing(history: &History) -> (Vec<Value>, usize) {
     (missing, taken)
 }
 
-/// Whether more of something came out in all than went in.
-fn is_more(history: &History, delivery: &str, fails: &str) -> bool {
+/// Whether, in the whole history, a value is delivered more often than it was enqueued.
+fn delivers_more_than_enqueued_in_total(history: &History, delivery: &str, fails: &str) -> bool {
     (0i64..3).map(Value::from).any(|value| {
         let out = history.events().flat_map(deliveries);
         let out = out.filter(|other| *other == value).count();
-        let into = enqueues(history, fails);
+        let into = possible_enqueues(history, fails);
         let into = into.iter().filter(|op| op.input().to_json() == value);
         match into.count() {
             0 => out > 0,
@@ -265,27 +300,37 @@ fn is_more(history: &History, delivery: &str, fails: &str) -> bool {
 
 fn counter_calls() -> impl Strategy<Value = Call> {
     (0u32..5, -2i64..4, -3i64..7, 0u32..8).prop_map(|(pick, by, value, luck)| match pick {
-        0 => ("add", None, Value::Null, answer(luck, Value::Null)),
-        1 | 2 => ("add", None, json!(by), answer(luck, json!(by))),
-        3 => ("read", None, Value::Null, answer(luck, json!(value))),
-        _ => ("final-read", None, Value::Null, answer(luck, json!(value))),
+        0 => ("add", None, Value::Null, choose_outcome(luck, Value::Null)),
+        1 | 2 => ("add", None, json!(by), choose_outcome(luck, json!(by))),
+        3 => (
+            "read",
+            None,
+            Value::Null,
+            choose_outcome(luck, json!(value)),
+        ),
+        _ => (
+            "final-read",
+            None,
+            Value::Null,
+            choose_outcome(luck, json!(value)),
+        ),
     })
 }
 
-/// Whether some read is none of the sums of all choices of what may count. Where reads may lag, only
-/// final ones must have what is certain.
-fn miscounts(history: &History, fails: &str, may_lag: bool) -> bool {
-    let adds = ops(history, &["add"]);
+/// Whether some read matches no possible sum of increments. If reads may lag, only final reads must
+/// include the acknowledged increments.
+fn has_impossible_counter_read(history: &History, fails: &str, may_lag: bool) -> bool {
+    let adds = ops_with_function(history, &["add"]);
     let by = |op: Op<'_>| match op.input().to_json() {
         Value::Null => 1,
         value => value.as_i64().expect("an integer"),
     };
-    let reads = ops(history, &["read", "final-read"]);
+    let reads = ops_with_function(history, &["read", "final-read"]);
     reads.into_iter().filter(|op| op.is_ok()).any(|read| {
         let value = read.output().and_then(|value| value.as_i64());
-        let (begin, end) = (read.invoke.index(), answered(read));
+        let (begin, end) = (read.invoke.index(), completion_index(read));
         let lags = may_lag && read.f() == "read";
-        let is_certain = |op: &Op<'_>| op.is_ok() && answered(*op) < begin && !lags;
+        let is_certain = |op: &Op<'_>| op.is_ok() && completion_index(*op) < begin && !lags;
         let certain: i64 = adds
             .iter()
             .filter(|op| is_certain(op))
@@ -293,7 +338,9 @@ fn miscounts(history: &History, fails: &str, may_lag: bool) -> bool {
             .sum();
         let open: Vec<i64> = adds
             .iter()
-            .filter(|op| !is_certain(op) && has_happened(**op, fails) && op.invoke.index() < end)
+            .filter(|op| {
+                !is_certain(op) && may_have_taken_effect(**op, fails) && op.invoke.index() < end
+            })
             .map(|op| by(*op))
             .collect();
         let sums: Vec<i64> = (0u32..1 << open.len())
@@ -318,22 +365,22 @@ fn bank_calls() -> impl Strategy<Value = Call> {
     (0u32..5, balance, 0i64..2, account, 0u32..9).prop_map(|(pick, a, off, has_b, luck)| {
         if pick == 0 {
             let moved = json!({"from": "a", "to": "b", "amount": 1});
-            return ("transfer", None, moved, answer(luck, Value::Null));
+            return ("transfer", None, moved, choose_outcome(luck, Value::Null));
         }
-        // Mostly the same total.
+        // Most reads have the correct total.
         let off = if luck < 8 { 0 } else { off };
         let b = json!(3 - a.as_i64().unwrap_or(0) + off);
         let mut read = json!({"a": a, "b": b});
         if !has_b {
             read = json!({"a": a, "c": b});
         }
-        ("read", None, Value::Null, answer(luck, read))
+        ("read", None, Value::Null, choose_outcome(luck, read))
     })
 }
 
-/// Whether two reads disagree, or one shows what cannot be.
-fn is_fraud(history: &History, negative: bool, named: bool) -> bool {
-    let reads = ops(history, &["read"]);
+/// Whether two reads have different totals, or one has a missing or forbidden negative balance.
+fn has_invalid_balances(history: &History, negative: bool, named: bool) -> bool {
+    let reads = ops_with_function(history, &["read"]);
     let reads: Vec<Value> = reads
         .iter()
         .filter_map(|op| Some(op.output()?.to_json()))
@@ -368,7 +415,7 @@ fn fork_calls() -> impl Strategy<Value = Call> {
         |(pick, key, seen, is_short, luck)| {
             if pick == 0 {
                 let write = json!([["w", key, 1]]);
-                return ("txn", None, write.clone(), answer(luck, write));
+                return ("txn", None, write.clone(), choose_outcome(luck, write));
             }
             let value = |key: usize| match (seen[key], luck) {
                 (true, 19) => json!(7),
@@ -376,18 +423,18 @@ fn fork_calls() -> impl Strategy<Value = Call> {
                 (false, _) => Value::Null,
             };
             let keys = || (0..if is_short { 2 } else { 3 }).map(|at| (key + at) % 3);
-            let asked: Value = keys().map(|key| json!(["r", key, null])).collect();
+            let invoked: Value = keys().map(|key| json!(["r", key, null])).collect();
             let read: Value = keys().map(|key| json!(["r", key, value(key)])).collect();
-            ("txn", None, asked, answer(luck, read))
+            ("txn", None, invoked, choose_outcome(luck, read))
         },
     )
 }
 
-/// Whether two reads of the same keys disagree on the order of two writes, or one is of nothing
-/// that was written.
-fn is_forked(history: &History) -> bool {
+/// Whether two reads of the same keys disagree on the order of two writes, or one returns an
+/// unwritten value.
+fn has_long_fork(history: &History) -> bool {
     let parts = |value: &Value| value.as_array().expect("a list").clone();
-    let txns = ops(history, &["txn"]);
+    let txns = ops_with_function(history, &["txn"]);
     let may = txns.iter().filter(|op| op.outcome() != Outcome::Fail);
     let written: Vec<Value> = may
         .flat_map(|op| parts(&op.input().to_json()))
@@ -422,16 +469,16 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn set_full(steps in steps(set_calls(), 14), fails in any_fails(), strict in any::<bool>()) {
+    fn set_full_matches_the_oracle(steps in steps(set_calls(), 14), fails in fails_param_values(), strict in any::<bool>()) {
         let word = if strict { "violation" } else { "allowed" };
         let params = json!({"fails": fails, "stale_reads": word});
-        let made = history(header("set", params), &steps);
-        let adds = ops(&made, &["add"]);
+        let sample = history(header("set", params), &steps);
+        let adds = ops_with_function(&sample, &["add"]);
         prop_assume!(!adds.is_empty());
-        let reads = ops(&made, &["read", "final-read"]);
+        let reads = ops_with_function(&sample, &["read", "final-read"]);
         let reads: Vec<_> = reads.into_iter().filter(|op| op.is_ok()).collect();
-        let expected = fates(&adds, &reads);
-        let found = check("set-full", &made);
+        let expected = classify_elements(&adds, &reads);
+        let found = check("set-full", &sample);
         let counted = |name: &str| found.counted(name).expect("counted");
         let said = ElementCounts {
             stable: counted("stable"),
@@ -441,52 +488,52 @@ proptest! {
         };
         prop_assert_eq!(&said, &expected);
         let wrong = expected.lost > 0
-            || a_node_lacks(&adds, &reads)
-            || is_strange(&adds, &reads, fails)
+            || a_final_read_lacks_an_element(&adds, &reads)
+            || has_unexpected_or_duplicate_element(&adds, &reads, fails)
             || strict && expected.stale > 0;
         prop_assert_eq!(found.verdict == Verdict::Invalid, wrong);
         prop_assert!(wrong || (found.verdict == Verdict::Valid) == (expected.stable > 0));
     }
 
-    /// What is counted of several sets is the sum of what is counted of each.
+    /// The counts for several sets are the sums of their separate counts.
     #[test]
-    fn sets_are_checked_apart(
+    fn sets_are_checked_independently(
         mut steps in steps(set_calls(), 18),
         keys in prop::collection::vec(any::<bool>(), 18),
-        fails in any_fails(),
+        fails in fails_param_values(),
     ) {
         for (step, is_first) in steps.iter_mut().zip(keys) {
             step.key = Some(if is_first { "x" } else { "y" });
         }
-        let made = history(header("set", json!({"fails": fails})), &steps);
+        let sample = history(header("set", json!({"fails": fails})), &steps);
         let names = ["stable", "stale", "lost", "never_read", "recovered", "duplicated", "unexpected"];
-        are_sums("set-full", &made, &names)?;
+        assert_keys_are_independent("set-full", &sample, &names)?;
     }
 
     #[test]
-    fn queue(
+    fn queue_matches_the_oracle(
         steps in steps(queue_calls(), 12),
-        fails in any_fails(),
+        fails in fails_param_values(),
         delivery in prop::sample::select(vec!["exactly-once", "at-most-once", "at-least-once"]),
     ) {
         let params = json!({"fails": fails, "delivery": delivery});
-        let made = history(header("queue", params), &steps);
-        let wrong = delivers_too_much(&made, delivery, fails);
-        prop_assert_eq!(reports("queue", &made), wrong);
+        let sample = history(header("queue", params), &steps);
+        let wrong = delivers_more_than_enqueued_so_far(&sample, delivery, fails);
+        prop_assert_eq!(is_invalid("queue", &sample), wrong);
     }
 
     #[test]
-    fn total_queue(
+    fn total_queue_matches_the_oracle(
         steps in steps(queue_calls(), 12),
-        fails in any_fails(),
+        fails in fails_param_values(),
         delivery in prop::sample::select(vec!["exactly-once", "at-most-once", "at-least-once"]),
     ) {
         let params = json!({"fails": fails, "delivery": delivery});
-        let made = history(header("queue", params), &steps);
-        let (missing, taken) = missing(&made);
+        let sample = history(header("queue", params), &steps);
+        let (missing, taken) = undelivered_values(&sample);
         let leaks = missing.len() > taken && delivery != "at-most-once";
-        let found = check("total-queue", &made);
-        let wrong = leaks || is_more(&made, delivery, fails);
+        let found = check("total-queue", &sample);
+        let wrong = leaks || delivers_more_than_enqueued_in_total(&sample, delivery, fails);
         prop_assert_eq!(found.verdict == Verdict::Invalid, wrong);
         let lost = missing.len().saturating_sub(taken) as u64;
         prop_assert_eq!(found.counted("lost"), Some(lost));
@@ -496,18 +543,18 @@ proptest! {
     }
 
     #[test]
-    fn counter(
+    fn counter_matches_the_oracle(
         steps in steps(counter_calls(), 10),
-        fails in any_fails(),
+        fails in fails_param_values(),
         may_lag in any::<bool>(),
     ) {
         let lagging = if may_lag { "allowed" } else { "wrong" };
         let params = json!({"fails": fails, "lagging_reads": lagging});
-        let made = history(header("counter", params), &steps);
-        prop_assume!(!ops(&made, &["add"]).is_empty());
-        let found = check("counter", &made);
-        prop_assert_eq!(found.verdict == Verdict::Invalid, miscounts(&made, fails, may_lag));
-        let has_final = !ops(&made, &["final-read"]).is_empty();
+        let sample = history(header("counter", params), &steps);
+        prop_assume!(!ops_with_function(&sample, &["add"]).is_empty());
+        let found = check("counter", &sample);
+        prop_assert_eq!(found.verdict == Verdict::Invalid, has_impossible_counter_read(&sample, fails, may_lag));
+        let has_final = !ops_with_function(&sample, &["final-read"]).is_empty();
         if found.verdict == Verdict::Invalid && !may_lag && !has_final {
             let params = json!({"fails": fails, "model": "counter"});
             let exact = history(header("counter", params), &steps);
@@ -516,18 +563,18 @@ proptest! {
     }
 
     #[test]
-    fn bank(steps in steps(bank_calls(), 9), negative in any::<bool>(), named in any::<bool>()) {
+    fn bank_matches_the_oracle(steps in steps(bank_calls(), 9), negative in any::<bool>(), named in any::<bool>()) {
         let mut params = json!({"negative_balances": negative});
         if named {
             params["accounts"] = json!(["a", "b"]);
         }
-        let made = history(header("bank", params), &steps);
-        prop_assert_eq!(reports("bank", &made), is_fraud(&made, negative, named));
+        let sample = history(header("bank", params), &steps);
+        prop_assert_eq!(is_invalid("bank", &sample), has_invalid_balances(&sample, negative, named));
     }
 
     #[test]
-    fn long_fork(steps in steps(fork_calls(), 10)) {
-        let made = history(header("txn", Value::Null), &steps);
-        prop_assert_eq!(reports("long-fork", &made), is_forked(&made));
+    fn long_fork_matches_the_oracle(steps in steps(fork_calls(), 10)) {
+        let sample = history(header("txn", Value::Null), &steps);
+        prop_assert_eq!(is_invalid("long-fork", &sample), has_long_fork(&sample));
     }
 }

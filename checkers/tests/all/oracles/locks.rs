@@ -1,4 +1,4 @@
-//! The checkers of locks and leases against their definitions, over all pairs.
+//! Compares the lock and lease checkers with their definitions, over all pairs of operations.
 
 use std::cmp::Reverse;
 
@@ -7,18 +7,18 @@ use history::{EventRef, History, Kind, Op, Outcome};
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::{answered, check, int, is_answer, ops, reports};
+use super::{check, completion_index, int_field, is_completion, is_invalid, ops_with_function};
 use crate::made::{Answer, cases, header, history, lock_steps};
 
 const GUARDED: [&str; 4] = ["put", "delete", "act", "fence"];
 
-/// A grant, with where and why it ended for its holder.
+/// A grant, with the event that ended it for its holder and the reason.
 struct Grant<'h> {
     op: Op<'h>,
     event: EventRef<'h>,
     token: Option<i64>,
     end: Option<(EventRef<'h>, &'static str)>,
-    /// Since when its lease was counted, at the earliest; ms.
+    /// The earliest possible start of the lease, in ms.
     begun: u64,
 }
 
@@ -34,39 +34,41 @@ fn same_key(a: EventRef<'_>, b: EventRef<'_>) -> bool {
 }
 
 fn grants(history: &History) -> Vec<Grant<'_>> {
-    let mut answers: Vec<EventRef<'_>> = history
+    let mut completions: Vec<EventRef<'_>> = history
         .events()
-        .filter(|event| is_answer(*event) && is_grant(&event.partner().expect("asked").op()))
+        .filter(|event| {
+            is_completion(*event) && is_grant(&event.partner().expect("an invocation").op())
+        })
         .collect();
-    answers.sort_by_key(|event| event.index());
-    let mut all: Vec<Grant<'_>> = answers
+    completions.sort_by_key(|event| event.index());
+    let mut all: Vec<Grant<'_>> = completions
         .iter()
         .enumerate()
         .map(|(at, &event)| Grant {
-            op: event.partner().expect("asked").op(),
+            op: event.partner().expect("an invocation").op(),
             event,
-            token: int(event.value(), "token"),
+            token: int_field(event.value(), "token"),
             end: history
                 .events()
                 .skip(event.index() + 1)
-                .find_map(|later| Some((later, ends(&answers, at, later)?))),
-            begun: ms(event.partner().expect("asked")),
+                .find_map(|later| Some((later, end_reason(&completions, at, later)?))),
+            begun: time_ms(event.partner().expect("an invocation")),
         })
         .collect();
     for at in 0..all.len() {
-        all[at].begun = begun(history, &all, at);
+        all[at].begun = lease_start(history, &all, at);
     }
     all
 }
 
-/// Since when a lease was counted that was waited for longer than its ttl: it came after all that
-/// it was still on to meet, if it came before them.
-fn begun(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
+/// The earliest start of a lease, in ms. If the acquire waited longer than the ttl, the lease
+/// starts after the earlier holds that it would otherwise overlap.
+fn lease_start(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
     let (grant, error) = (&all[at], clock_error(history));
-    let ttl = int(grant.op.input(), "ttl_ms").unwrap_or(100) as u64;
-    let (asked, told) = (ms(grant.op.invoke), ms(grant.event));
-    if told - asked <= ttl {
-        return asked;
+    let ttl = int_field(grant.op.input(), "ttl_ms").unwrap_or(100) as u64;
+    let (invoked, acknowledged) = (time_ms(grant.op.invoke), time_ms(grant.event));
+    if acknowledged - invoked <= ttl {
+        return invoked;
     }
     let holds: Vec<(u64, u64)> = all[..at]
         .iter()
@@ -75,32 +77,36 @@ fn begun(history: &History, all: &[Grant<'_>], at: usize) -> u64 {
                 && other.event.process_id() != grant.event.process_id()
         })
         .map(|other| {
-            let end = other.end.map_or(u64::MAX, |(event, _)| ms(event));
+            let end = other.end.map_or(u64::MAX, |(event, _)| time_ms(event));
             let until = end.min(other.deadline(history, all, usize::MAX));
-            (ms(other.event), until)
+            (time_ms(other.event), until)
         })
         .filter(|(from, until)| from < until)
         .collect();
-    let mut begun = asked;
+    let mut begun = invoked;
     loop {
         let met = holds.iter().filter(|(from, _)| from + error < begun + ttl);
         let over = met.map(|(_, until)| until.saturating_sub(error)).max();
         match over {
             Some(over) if over > begun => begun = over,
-            _ => return begun.min(told),
+            _ => return begun.min(acknowledged),
         }
     }
 }
 
-/// The grant, by its place, under which an invocation or an unasked event is done.
-fn under(answers: &[EventRef<'_>], event: EventRef<'_>) -> Option<usize> {
-    under_at(answers, event, event.index())
+/// The index of the grant that an invocation or unsolicited event belongs to.
+fn grant_of(completions: &[EventRef<'_>], event: EventRef<'_>) -> Option<usize> {
+    grant_of_at(completions, event, event.index())
 }
 
-/// Whether an event ends the grant at this place, and why.
-fn ends(answers: &[EventRef<'_>], at: usize, event: EventRef<'_>) -> Option<&'static str> {
-    let grant = answers[at];
-    let replaced = answers[at + 1..].iter().any(|later| {
+/// The reason why an event ends the grant at index `at`, if it does.
+fn end_reason(
+    completions: &[EventRef<'_>],
+    at: usize,
+    event: EventRef<'_>,
+) -> Option<&'static str> {
+    let grant = completions[at];
+    let replaced = completions[at + 1..].iter().any(|later| {
         later.index() == event.index()
             && later.process_id() == grant.process_id()
             && same_key(*later, grant)
@@ -108,12 +114,12 @@ fn ends(answers: &[EventRef<'_>], at: usize, event: EventRef<'_>) -> Option<&'st
     if replaced {
         return Some("replaced");
     }
-    let asked = if is_answer(event) {
+    let invoked = if is_completion(event) {
         event.partner()?
     } else {
         event
     };
-    if under_at(answers, asked, event.index()) != Some(at) {
+    if grant_of_at(completions, invoked, event.index()) != Some(at) {
         return None;
     }
     match (event.f(), event.kind(), event.error()) {
@@ -128,17 +134,17 @@ fn ends(answers: &[EventRef<'_>], at: usize, event: EventRef<'_>) -> Option<&'st
     }
 }
 
-/// As [`under`], checked by what had been granted when the answer came.
-fn under_at(answers: &[EventRef<'_>], asked: EventRef<'_>, now: usize) -> Option<usize> {
-    let known = answers.partition_point(|event| event.index() < now);
+/// Like [`grant_of`], but considers the grants completed before the event index `now`.
+fn grant_of_at(completions: &[EventRef<'_>], invoked: EventRef<'_>, now: usize) -> Option<usize> {
+    let known = completions.partition_point(|event| event.index() < now);
     let places = || (0..known).rev();
-    let own = |at: &usize| answers[*at].process_id() == asked.process_id();
-    let Some(token) = int(asked.value(), "token") else {
-        return places().find(|at| own(at) && same_key(answers[*at], asked));
+    let own = |at: &usize| completions[*at].process_id() == invoked.process_id();
+    let Some(token) = int_field(invoked.value(), "token") else {
+        return places().find(|at| own(at) && same_key(completions[*at], invoked));
     };
-    let with_token = |at: &usize| int(answers[*at].value(), "token") == Some(token);
+    let with_token = |at: &usize| int_field(completions[*at].value(), "token") == Some(token);
     places()
-        .find(|at| with_token(at) && same_key(answers[*at], asked))
+        .find(|at| with_token(at) && same_key(completions[*at], invoked))
         .or_else(|| places().find(|at| with_token(at) && own(at)))
 }
 
@@ -147,65 +153,71 @@ impl<'h> Grant<'h> {
         self.end.map_or(usize::MAX, |(event, _)| event.index())
     }
 
-    /// The renewals that were acknowledged to it.
+    /// The acknowledged renewals of this grant.
     fn renewals(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<Op<'h>> {
-        let answers: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
         let this = all
             .iter()
             .position(|grant| grant.event.index() == self.event.index());
-        ops(history, &["renew"])
+        ops_with_function(history, &["renew"])
             .into_iter()
-            .filter(|op| op.is_ok() && answered(*op) < self.end_index())
-            .filter(|op| under_at(&answers, op.invoke, answered(*op)) == this)
+            .filter(|op| op.is_ok() && completion_index(*op) < self.end_index())
+            .filter(|op| grant_of_at(&completions, op.invoke, completion_index(*op)) == this)
             .collect()
     }
 
-    /// The last of them before an event.
-    fn renewal(&self, history: &'h History, all: &[Grant<'h>], before: usize) -> Option<Op<'h>> {
+    /// The last renewal acknowledged before the event index `before`.
+    fn last_renewal(
+        &self,
+        history: &'h History,
+        all: &[Grant<'h>],
+        before: usize,
+    ) -> Option<Op<'h>> {
         let renewals = self.renewals(history, all).into_iter();
-        let earlier = renewals.filter(|op| answered(*op) < before);
-        earlier.max_by_key(|op| answered(*op))
+        let earlier = renewals.filter(|op| completion_index(*op) < before);
+        earlier.max_by_key(|op| completion_index(*op))
     }
 
-    /// Where its owner asked for its release.
-    fn given_up(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
-        let answers: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+    /// The invocations of this grant's releases.
+    fn releases(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
+        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
         let is_own = |event: &EventRef<'h>| {
             event.kind() == Kind::Invoke
                 && event.f() == "release"
-                && under(&answers, *event)
+                && grant_of(&completions, *event)
                     .is_some_and(|at| all[at].event.index() == self.event.index())
         };
         history.events().filter(is_own).collect()
     }
 
-    /// Where its owner gave it up, or was told that it is gone.
-    fn over(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
-        let mut over = self.given_up(history, all);
-        over.extend(refusal(history, all, self));
+    /// The events at which the owner released this grant or learned that it was lost.
+    fn end_events(&self, history: &'h History, all: &[Grant<'h>]) -> Vec<EventRef<'h>> {
+        let mut over = self.releases(history, all);
+        over.extend(refused_renewal(history, all, self));
         over
     }
 
-    /// The answer since which its owner had the lock without a break, by what was acknowledged
-    /// before an event.
-    fn since(&self, history: &'h History, all: &[Grant<'h>], before: usize) -> EventRef<'h> {
+    /// The completion since which the owner has held the lock continuously, judging by the grants
+    /// and renewals acknowledged before the event index `before`.
+    fn held_since(&self, history: &'h History, all: &[Grant<'h>], before: usize) -> EventRef<'h> {
         let own = all.iter().filter(|grant| {
             same_key(grant.event, self.event) && grant.event.process_id() == self.event.process_id()
         });
-        let mut told: Vec<(EventRef<'h>, &Grant<'h>)> = Vec::new();
+        let mut acknowledged: Vec<(EventRef<'h>, &Grant<'h>)> = Vec::new();
         for grant in own {
-            told.push((grant.event, grant));
+            acknowledged.push((grant.event, grant));
             let renewals = grant.renewals(history, all).into_iter();
-            told.extend(renewals.map(|op| (op.completion.expect("answered"), grant)));
+            acknowledged
+                .extend(renewals.map(|op| (op.completion.expect("a completed operation"), grant)));
         }
-        told.retain(|(event, _)| event.index() < before);
-        told.sort_by_key(|(event, _)| event.index());
-        let mut since = told.last().expect("its own grant").0;
-        for (event, grant) in told.into_iter().rev().skip(1) {
+        acknowledged.retain(|(event, _)| event.index() < before);
+        acknowledged.sort_by_key(|(event, _)| event.index());
+        let mut since = acknowledged.last().expect("its own grant").0;
+        for (event, grant) in acknowledged.into_iter().rev().skip(1) {
             let between =
                 |over: &EventRef<'_>| event.index() < over.index() && over.index() < since.index();
-            let lasts = grant.deadline(history, all, event.index() + 1) > ms(since);
-            if !lasts || grant.over(history, all).iter().any(between) {
+            let lasts = grant.deadline(history, all, event.index() + 1) > time_ms(since);
+            if !lasts || grant.end_events(history, all).iter().any(between) {
                 break;
             }
             since = event;
@@ -213,38 +225,47 @@ impl<'h> Grant<'h> {
         since
     }
 
-    /// Whether a renewal that was not acknowledged before an event may have ended its lease before.
-    fn is_cut_short(&self, history: &'h History, all: &[Grant<'h>], event: EventRef<'h>) -> bool {
+    /// Whether a renewal that was still pending at `event` may have shortened the lease to end
+    /// before it.
+    fn may_be_shortened_before(
+        &self,
+        history: &'h History,
+        all: &[Grant<'h>],
+        event: EventRef<'h>,
+    ) -> bool {
         self.renewals(history, all).into_iter().any(|op| {
-            let until = self.deadline(history, all, answered(op) + 1);
-            answered(op) >= event.index()
+            let until = self.deadline(history, all, completion_index(op) + 1);
+            completion_index(op) >= event.index()
                 && may_precede(history, op.invoke, event)
-                && until <= ms(event) + clock_error(history)
+                && until <= time_ms(event) + clock_error(history)
         })
     }
 
-    /// When its lease ends at the earliest, by what was acknowledged before an event; ms.
+    /// The earliest end of the lease in ms, judging by the renewals acknowledged before the event
+    /// index `before`.
     fn deadline(&self, history: &'h History, all: &[Grant<'h>], before: usize) -> u64 {
-        let renewal = self.renewal(history, all, before);
-        let own = int(self.op.input(), "ttl_ms").unwrap_or(100);
+        let renewal = self.last_renewal(history, all, before);
+        let own = int_field(self.op.input(), "ttl_ms").unwrap_or(100);
         let deadline = match renewal {
-            Some(op) => op.start() / 1_000_000 + int(op.input(), "ttl_ms").unwrap_or(own) as u64,
+            Some(op) => {
+                op.start() / 1_000_000 + int_field(op.input(), "ttl_ms").unwrap_or(own) as u64
+            }
             None => self.begun + own as u64,
         };
-        deadline.min(self.shortened(history, all))
+        deadline.min(self.shortened_deadline(history, all))
     }
 
-    /// When a request of its owner, after the last renewal that was acknowledged to it, may have
-    /// ended its lease; ms.
-    fn shortened(&self, history: &'h History, all: &[Grant<'h>]) -> u64 {
-        let answers: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+    /// The earliest time, in ms, at which a request after the last acknowledged renewal may have
+    /// ended the lease.
+    fn shortened_deadline(&self, history: &'h History, all: &[Grant<'h>]) -> u64 {
+        let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
         let this = all
             .iter()
             .position(|grant| grant.event.index() == self.event.index());
-        let last = self.renewal(history, all, usize::MAX);
-        let since = last.map_or(self.event.index(), answered);
-        let own = int(self.op.input(), "ttl_ms").unwrap_or(100);
-        ops(history, &["acquire", "renew"])
+        let last = self.last_renewal(history, all, usize::MAX);
+        let since = last.map_or(self.event.index(), completion_index);
+        let own = int_field(self.op.input(), "ttl_ms").unwrap_or(100);
+        ops_with_function(history, &["acquire", "renew"])
             .into_iter()
             .filter(|op| match op.outcome() {
                 Outcome::Ok => op.f() == "renew" || is_grant(op),
@@ -252,26 +273,26 @@ impl<'h> Grant<'h> {
                 Outcome::Info => true,
             })
             .filter(|op| since < op.invoke.index() && op.invoke.index() < self.end_index())
-            .filter(|op| under(&answers, op.invoke) == this)
+            .filter(|op| grant_of(&completions, op.invoke) == this)
             .map(|op| {
                 let default = if op.f() == "renew" { own } else { 100 };
-                ms(op.invoke) + int(op.input(), "ttl_ms").unwrap_or(default) as u64
+                time_ms(op.invoke) + int_field(op.input(), "ttl_ms").unwrap_or(default) as u64
             })
             .min()
             .unwrap_or(u64::MAX)
     }
 }
 
-fn ms(event: EventRef<'_>) -> u64 {
+fn time_ms(event: EventRef<'_>) -> u64 {
     event.time() / 1_000_000
 }
 
-fn made(steps: &[crate::made::Step]) -> History {
-    made_by_clocks(steps, 0)
+fn lock_history(steps: &[crate::made::Step]) -> History {
+    lock_history_with_clock_error(steps, 0)
 }
 
-/// The same, stamped by clocks that may be so many milliseconds apart.
-fn made_by_clocks(steps: &[crate::made::Step], error: u64) -> History {
+/// Builds a lock history that declares a clock error of `error` milliseconds.
+fn lock_history_with_clock_error(steps: &[crate::made::Step], error: u64) -> History {
     let params = json!({
         "drift_ms": 0, "ttl_ms": 100, "slack_ms": 2, "loss_bound_ms": 2, "clock_error_ms": error,
         "fencing": true,
@@ -282,30 +303,31 @@ fn made_by_clocks(steps: &[crate::made::Step], error: u64) -> History {
 fn clock_error(history: &History) -> u64 {
     history.header.params["clock_error_ms"]
         .as_u64()
-        .expect("it is given")
+        .expect("the parameter is set")
 }
 
-/// The certain hold of a grant, in ms: from, to.
-fn certain<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> (u64, u64) {
+/// The interval in which a grant was definitely held, in ms.
+fn definite_hold<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> (u64, u64) {
     let deadline = grant.deadline(history, all, usize::MAX);
     let end = grant
         .end
-        .map_or(u64::MAX, |(event, _)| ms(event))
+        .map_or(u64::MAX, |(event, _)| time_ms(event))
         .min(deadline);
     let next = grant
         .end
         .filter(|(_, why)| *why == "replaced")
         .map(|(event, _)| event);
     match next.and_then(|event| all.iter().find(|next| next.event.index() == event.index())) {
-        // It goes on in the next one, if it lasted so long.
-        Some(next) if end == ms(next.event) => {
-            (ms(grant.event), certain(history, all, next).1.max(end))
-        }
-        _ => (ms(grant.event), end),
+        // The hold continues in the next grant, if it lasted until then.
+        Some(next) if end == time_ms(next.event) => (
+            time_ms(grant.event),
+            definite_hold(history, all, next).1.max(end),
+        ),
+        _ => (time_ms(grant.event), end),
     }
 }
 
-fn two_hold(history: &History) -> bool {
+fn has_two_holders(history: &History) -> bool {
     let error = clock_error(history);
     let all = grants(history);
     let other = |a: &Grant<'_>, b: &Grant<'_>| {
@@ -313,16 +335,24 @@ fn two_hold(history: &History) -> bool {
     };
     let clash = all.iter().any(|a| {
         all.iter().any(|b| {
-            let (of_a, of_b) = (certain(history, &all, a), certain(history, &all, b));
+            let (of_a, of_b) = (
+                definite_hold(history, &all, a),
+                definite_hold(history, &all, b),
+            );
             other(a, b) && (of_a.0.max(of_b.0)).saturating_add(error) < of_a.1.min(of_b.1)
         })
     });
-    let acts = ops(history, &["act"]).into_iter().filter(|op| op.is_ok());
+    let acts = ops_with_function(history, &["act"])
+        .into_iter()
+        .filter(|op| op.is_ok());
     clash
         || acts.into_iter().any(|act| {
-            let (from, to) = (ms(act.invoke), ms(act.completion.expect("answered")));
+            let (from, to) = (
+                time_ms(act.invoke),
+                time_ms(act.completion.expect("a completed operation")),
+            );
             all.iter().any(|grant| {
-                let (since, until) = certain(history, &all, grant);
+                let (since, until) = definite_hold(history, &all, grant);
                 same_key(grant.event, act.invoke)
                     && grant.event.process_id() != act.process_id()
                     && since + error <= from
@@ -332,28 +362,33 @@ fn two_hold(history: &History) -> bool {
         })
 }
 
-/// Whether one event may have been before another of another process.
+/// Whether an event may have preceded an event of another process.
 fn may_precede(history: &History, one: EventRef<'_>, other: EventRef<'_>) -> bool {
     let error = clock_error(history);
-    one.index() < other.index() || error > 0 && ms(one) <= ms(other) + error
+    one.index() < other.index() || error > 0 && time_ms(one) <= time_ms(other) + error
 }
 
-/// Whether one of two leases was given too early, whichever was given first: the second was told of
-/// during the first.
-fn is_taken<'h>(history: &'h History, all: &[Grant<'h>], a: &Grant<'h>, b: &Grant<'h>) -> bool {
-    let since = a.since(history, all, b.event.index());
-    let mut over = b.over(history, all).into_iter();
+/// Whether one of two overlapping leases was granted too early, in either order. The grant `b`
+/// completed during the lease `a`.
+fn is_granted_too_early<'h>(
+    history: &'h History,
+    all: &[Grant<'h>],
+    a: &Grant<'h>,
+    b: &Grant<'h>,
+) -> bool {
+    let since = a.held_since(history, all, b.event.index());
+    let mut over = b.end_events(history, all).into_iter();
     let both_on = since.f() != "renew"
-        && b.deadline(history, all, b.event.index()) > ms(since) + clock_error(history)
+        && b.deadline(history, all, b.event.index()) > time_ms(since) + clock_error(history)
         && !over.any(|end| may_precede(history, end, since))
-        && !b.is_cut_short(history, all, since);
+        && !b.may_be_shortened_before(history, all, since);
     !may_precede(history, b.op.invoke, since) || both_on
 }
 
-fn given_early(history: &History) -> u64 {
+fn count_early_grants(history: &History) -> u64 {
     let all = grants(history);
     let entitled = |a: &Grant<'_>, b: &Grant<'_>| {
-        let mut over = a.over(history, &all).into_iter();
+        let mut over = a.end_events(history, &all).into_iter();
         let is_over = over.any(|end| may_precede(history, end, b.event));
         let replaced = all.iter().any(|c| {
             same_key(c.event, a.event)
@@ -361,7 +396,7 @@ fn given_early(history: &History) -> u64 {
                 && a.event.index() < c.event.index()
                 && c.event.index() < b.event.index()
         });
-        !is_over && !replaced && !a.is_cut_short(history, &all, b.event)
+        !is_over && !replaced && !a.may_be_shortened_before(history, &all, b.event)
     };
     all.iter()
         .filter(|b| {
@@ -371,19 +406,24 @@ fn given_early(history: &History) -> u64 {
                     && a.event.index() < b.event.index()
                     && entitled(a, b)
                     && a.deadline(history, &all, b.event.index())
-                        > ms(b.event) + clock_error(history)
-                    && is_taken(history, &all, a, b)
+                        > time_ms(b.event) + clock_error(history)
+                    && is_granted_too_early(history, &all, a, b)
             })
         })
         .count() as u64
 }
 
-/// Where a renewal of a hold was refused as not held while nothing else had ended it but `lost`.
-fn refusal<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> Option<EventRef<'h>> {
-    let answers: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
+/// The completion of a renewal that was refused as not held, while only a `lost` event may have
+/// ended the hold.
+fn refused_renewal<'h>(
+    history: &'h History,
+    all: &[Grant<'h>],
+    grant: &Grant<'h>,
+) -> Option<EventRef<'h>> {
+    let completions: Vec<EventRef<'h>> = all.iter().map(|grant| grant.event).collect();
     let mut found = None;
-    for op in ops(history, &["renew"]) {
-        let under = under_at(&answers, op.invoke, answered(op));
+    for op in ops_with_function(history, &["renew"]) {
+        let under = grant_of_at(&completions, op.invoke, completion_index(op));
         let this = under.is_some_and(|at| all[at].event.index() == grant.event.index());
         if !this || op.outcome() != Outcome::Fail || op.error() != Some("not-held") {
             continue;
@@ -391,16 +431,16 @@ fn refusal<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> Op
         let counts = match grant.end {
             None => true,
             Some((event, why)) => {
-                event.index() == answered(op)
-                    || event.index() > answered(op)
+                event.index() == completion_index(op)
+                    || event.index() > completion_index(op)
                     || (why == "lost" && event.index() > op.invoke.index())
             }
         };
-        let releases = grant.given_up(history, all);
+        let releases = grant.releases(history, all);
         if counts
             && releases
                 .iter()
-                .all(|release| release.index() > answered(op))
+                .all(|release| release.index() > completion_index(op))
         {
             found = op.completion;
         }
@@ -408,19 +448,19 @@ fn refusal<'h>(history: &'h History, all: &[Grant<'h>], grant: &Grant<'h>) -> Op
     found
 }
 
-fn refused_early(history: &History) -> u64 {
+fn count_early_refusals(history: &History) -> u64 {
     let all = grants(history);
     all.iter()
         .filter(|grant| {
-            refusal(history, &all, grant)
-                .is_some_and(|event| grant.deadline(history, &all, usize::MAX) > ms(event))
+            refused_renewal(history, &all, grant)
+                .is_some_and(|event| grant.deadline(history, &all, usize::MAX) > time_ms(event))
         })
         .count() as u64
 }
 
-/// Attempts that were refused though whatever may have held the lock was over.
-fn refused_late(history: &History) -> u64 {
-    let asks = ops(history, &["acquire", "renew"]);
+/// Counts the acquires that were refused after every possible lease had expired.
+fn count_late_refusals(history: &History) -> u64 {
+    let asks = ops_with_function(history, &["acquire", "renew"]);
     let says_held = |op: &Op<'_>| match op.outcome() {
         Outcome::Ok => !is_grant(op),
         Outcome::Fail => matches!(op.error(), None | Some("held")),
@@ -436,46 +476,53 @@ fn refused_late(history: &History) -> u64 {
             let before: Vec<&Op<'_>> = asks
                 .iter()
                 .filter(|op| {
-                    let refused = attempt.completion.expect("answered");
+                    let refused = attempt.completion.expect("a completed operation");
                     let error = clock_error(history);
                     same_key(op.invoke, attempt.invoke)
                         && (op.invoke.index() < refused.index()
-                            || ms(op.invoke) < ms(refused) + error)
+                            || time_ms(op.invoke) < time_ms(refused) + error)
                         && gives(op)
                 })
                 .collect();
             let over = before.iter().map(|op| match op.completion {
                 None => u64::MAX,
-                Some(event) => ms(event) + int(op.input(), "ttl_ms").unwrap_or(100) as u64 + 2,
+                Some(event) => {
+                    time_ms(event) + int_field(op.input(), "ttl_ms").unwrap_or(100) as u64 + 2
+                }
             });
             before.iter().any(|op| is_grant(op))
                 && over.max().is_some_and(|over| {
-                    ms(attempt.invoke) > over.saturating_add(clock_error(history))
+                    time_ms(attempt.invoke) > over.saturating_add(clock_error(history))
                 })
         })
         .count() as u64
 }
 
-/// Holders that went on for more than 2 ms after their lock was lost.
-fn noticed_late(history: &History) -> u64 {
+/// Counts the holders that kept acting for more than 2 ms after they lost their lock.
+fn count_late_loss_notices(history: &History) -> u64 {
     let all = grants(history);
-    let answers: Vec<EventRef<'_>> = all.iter().map(|grant| grant.event).collect();
+    let completions: Vec<EventRef<'_>> = all.iter().map(|grant| grant.event).collect();
     let late = |at: &usize| {
         let grant = &all[*at];
         let failure = history
             .events()
             .filter(|event| event.kind() == Kind::Fail)
-            .filter_map(|event| Some((event.partner()?.index(), ends(&answers, *at, event)?)))
+            .filter_map(|event| {
+                Some((
+                    event.partner()?.index(),
+                    end_reason(&completions, *at, event)?,
+                ))
+            })
             .find(|&(invoked, _)| invoked < grant.end_index());
         let noticed = match (failure, grant.end) {
             (Some((invoked, "refused" | "stale")), _) => Some(invoked),
             (None, Some((event, "lost"))) => Some(event.index()),
             _ => None,
         };
-        let acted = ops(history, &GUARDED)
+        let acted = ops_with_function(history, &GUARDED)
             .into_iter()
             .filter(|op| op.outcome() != Outcome::Fail || op.error() == Some("stale-token"))
-            .filter(|op| under(&answers, op.invoke) == Some(*at))
+            .filter(|op| grant_of(&completions, op.invoke) == Some(*at))
             .map(|op| op.invoke.index())
             .max();
         let Some(evidence) = noticed.max(acted) else {
@@ -488,44 +535,53 @@ fn noticed_late(history: &History) -> u64 {
                     && other.event.process_id() != grant.event.process_id()
                     && !may_precede(history, other.op.invoke, grant.event)
             })
-            .map(|other| ms(other.event) + clock_error(history))
+            .map(|other| time_ms(other.event) + clock_error(history))
             .min();
-        let attempts = ops(history, &["renew"]).into_iter().filter(|op| {
-            op.completion.is_some()
-                && op.outcome() != Outcome::Fail
-                && under_at(&answers, op.invoke, answered(*op)) == Some(*at)
-        });
+        let attempts = ops_with_function(history, &["renew"])
+            .into_iter()
+            .filter(|op| {
+                op.completion.is_some()
+                    && op.outcome() != Outcome::Fail
+                    && grant_of_at(&completions, op.invoke, completion_index(*op)) == Some(*at)
+            });
         let last = attempts
-            .map(|op| ms(op.completion.expect("answered")))
+            .map(|op| time_ms(op.completion.expect("a completed operation")))
             .max();
-        let ttl = match grant.renewal(history, &all, usize::MAX) {
-            Some(op) => int(op.input(), "ttl_ms"),
+        let ttl = match grant.last_renewal(history, &all, usize::MAX) {
+            Some(op) => int_field(op.input(), "ttl_ms"),
             None => None,
         };
-        let ttl = ttl.or(int(grant.op.input(), "ttl_ms")).unwrap_or(100) as u64;
-        let expired = last.unwrap_or(0).max(ms(grant.event)) + ttl;
+        let ttl = ttl.or(int_field(grant.op.input(), "ttl_ms")).unwrap_or(100) as u64;
+        let expired = last.unwrap_or(0).max(time_ms(grant.event)) + ttl;
         let lost = successor.unwrap_or(u64::MAX).min(expired);
-        ms(history.event(evidence)) > lost.saturating_add(2)
+        time_ms(history.event(evidence)) > lost.saturating_add(2)
     };
     (0..all.len()).filter(late).count() as u64
 }
 
-/// Accepted guarded operations that were stale, and whether tokens were granted out of order, given
-/// whether an answer came before something was asked for.
-fn stale(history: &History, is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bool) -> (u64, bool) {
-    let before = |answered: &Op<'_>, asked: &Op<'_>| {
+/// The number of accepted stale writes, and whether tokens were granted out of order. `is_before`
+/// decides whether a completion precedes an invocation.
+fn stale_writes_and_token_disorder(
+    history: &History,
+    is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bool,
+) -> (u64, bool) {
+    let before = |answered: &Op<'_>, invoked: &Op<'_>| {
         let answer = answered.completion;
-        answer.is_some_and(|answer| is_before(answer, asked.invoke))
+        answer.is_some_and(|answer| is_before(answer, invoked.invoke))
     };
-    let guarded: Vec<Op<'_>> = ops(history, &GUARDED);
-    let mut gets = ops(history, &["get"]);
+    let guarded: Vec<Op<'_>> = ops_with_function(history, &GUARDED);
+    let mut gets = ops_with_function(history, &["get"]);
     gets.retain(|op| op.is_ok());
     let content = |op: &Op<'_>| {
         let value = op
             .output()
             .filter(|_| op.f() == "get")
             .unwrap_or(op.input());
-        (op.key_id(), int(value, "v"), int(value, "token"))
+        (
+            op.key_id(),
+            int_field(value, "v"),
+            int_field(value, "token"),
+        )
     };
     let token = |op: &Op<'_>| content(op).2;
     let source = |get: &Op<'_>| {
@@ -548,7 +604,7 @@ fn stale(history: &History, is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bo
         };
         guarded.iter().chain(&gets).filter(is_newer).collect()
     };
-    let seq = |op: &Op<'_>| op.output().and_then(|answer| int(answer, "seq"));
+    let seq = |op: &Op<'_>| op.output().and_then(|answer| int_field(answer, "seq"));
     let order_holds = |key: Option<u32>| {
         let with_seq = || {
             guarded
@@ -574,7 +630,8 @@ fn stale(history: &History, is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bo
             let visible = newer(op)
                 .into_iter()
                 .filter(|other| other.f() != "fence" && before(other, get));
-            let newest = visible.max_by_key(|other| (token(other), Reverse(answered(**other))));
+            let newest =
+                visible.max_by_key(|other| (token(other), Reverse(completion_index(**other))));
             newest.is_some_and(|newest| {
                 let write = source(newest).filter(|_| newest.f() == "get");
                 !applied_before(op, write.unwrap_or(newest))
@@ -599,8 +656,8 @@ fn stale(history: &History, is_before: &dyn Fn(EventRef<'_>, EventRef<'_>) -> bo
     (count as u64, disorder)
 }
 
-/// Milliseconds in which two believed that they hold one lock.
-fn two_believed(history: &History) -> u64 {
+/// The milliseconds in which two processes believed that they held the same lock.
+fn overlapping_holder_ms(history: &History) -> u64 {
     let all = grants(history);
     let end = history.end() / 1_000_000;
     let keys: Vec<Option<u32>> = (0..history.key_count() as u32).map(Some).collect();
@@ -610,8 +667,10 @@ fn two_believed(history: &History) -> u64 {
             let mut who: Vec<u32> = all
                 .iter()
                 .filter(|grant| {
-                    let until = grant.end.map_or(u64::MAX, |(event, _)| ms(event));
-                    grant.event.key_id() == key && ms(grant.event) <= instant && instant < until
+                    let until = grant.end.map_or(u64::MAX, |(event, _)| time_ms(event));
+                    grant.event.key_id() == key
+                        && time_ms(grant.event) <= instant
+                        && instant < until
                 })
                 .map(|grant| grant.event.process_id())
                 .collect();
@@ -627,40 +686,40 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn mutual_exclusion(steps in lock_steps(), error in 0u64..4) {
-        let made = made_by_clocks(&steps, error);
-        prop_assert_eq!(reports("mutual-exclusion", &made), two_hold(&made));
+    fn mutual_exclusion_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
+        let sample = lock_history_with_clock_error(&steps, error);
+        prop_assert_eq!(is_invalid("mutual-exclusion", &sample), has_two_holders(&sample));
     }
 
     #[test]
-    fn lease_early(steps in lock_steps(), error in 0u64..4) {
-        let made = made_by_clocks(&steps, error);
-        let found = check("lease-early", &made);
-        prop_assert_eq!(found.counted("given_early").unwrap_or(0), given_early(&made));
-        prop_assert_eq!(found.counted("refused_early").unwrap_or(0), refused_early(&made));
+    fn lease_early_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
+        let sample = lock_history_with_clock_error(&steps, error);
+        let found = check("lease-early", &sample);
+        prop_assert_eq!(found.counted("given_early").unwrap_or(0), count_early_grants(&sample));
+        prop_assert_eq!(found.counted("refused_early").unwrap_or(0), count_early_refusals(&sample));
         prop_assert_eq!(
             found.verdict == Verdict::Invalid,
-            given_early(&made) + refused_early(&made) > 0
+            count_early_grants(&sample) + count_early_refusals(&sample) > 0
         );
     }
 
     #[test]
-    fn lease_stuck(steps in lock_steps(), error in 0u64..4) {
-        let made = made_by_clocks(&steps, error);
-        let found = check("lease-stuck", &made);
-        prop_assert_eq!(found.counted("refused_too_late").unwrap_or(0), refused_late(&made));
+    fn lease_stuck_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
+        let sample = lock_history_with_clock_error(&steps, error);
+        let found = check("lease-stuck", &sample);
+        prop_assert_eq!(found.counted("refused_too_late").unwrap_or(0), count_late_refusals(&sample));
     }
 
     #[test]
-    fn loss_notice(steps in lock_steps(), error in 0u64..4) {
-        let made = made_by_clocks(&steps, error);
-        let found = check("loss-notice", &made);
-        prop_assert_eq!(found.counted("noticed_late").unwrap_or(0), noticed_late(&made));
+    fn loss_notice_matches_the_oracle(steps in lock_steps(), error in 0u64..4) {
+        let sample = lock_history_with_clock_error(&steps, error);
+        let found = check("loss-notice", &sample);
+        prop_assert_eq!(found.counted("noticed_late").unwrap_or(0), count_late_loss_notices(&sample));
     }
 
     #[test]
-    fn stale_writes(mut steps in lock_steps()) {
-        // Gaps this wide prove nothing. Those that do are tested in `resources.rs`.
+    fn stale_writes_matches_the_oracle(mut steps in lock_steps()) {
+        // Sequence gaps this wide prove nothing. Informative ones are tested in `resources.rs`.
         for step in &mut steps {
             if let Answer::Ok(answer) = &mut step.answer
                 && let Some(seq) = answer["seq"].as_u64()
@@ -668,19 +727,19 @@ proptest! {
                 answer["seq"] = json!(seq * 100);
             }
         }
-        let made = made(&steps);
-        let found = check("stale-writes", &made);
-        let (count, disorder) = stale(&made, &|answer, asked| answer.index() < asked.index());
+        let sample = lock_history(&steps);
+        let found = check("stale-writes", &sample);
+        let (count, disorder) = stale_writes_and_token_disorder(&sample, &|answer, invoked| answer.index() < invoked.index());
         prop_assert_eq!(found.counted("stale_accepted").unwrap_or(0), count);
         prop_assert_eq!(found.counted("tokens_out_of_order").unwrap_or(0) > 0, disorder);
         prop_assert_eq!(found.verdict == Verdict::Invalid, count > 0 || disorder);
     }
 
-    /// Where times say less, what is certain reports, and nothing else.
+    /// With imprecise clocks, only definite violations are reported.
     #[test]
-    fn stale_writes_by_clocks(mut steps in lock_steps(), error in 0u64..4) {
+    fn stale_writes_matches_the_oracle_with_clock_error(mut steps in lock_steps(), error in 0u64..4) {
         for step in &mut steps {
-            // An order that the resource tells does not depend on clocks.
+            // Remove sequence numbers, because their order does not depend on clocks.
             if let Answer::Ok(answer) = &mut step.answer
                 && let Some(answer) = answer.as_object_mut()
             {
@@ -688,16 +747,16 @@ proptest! {
             }
         }
         let params = json!({"ties": "concurrent", "clock_error_ms": error, "fencing": true});
-        let made = history(header("lock", params), &steps);
-        let (count, disorder) = stale(&made, &|answer, asked| {
-            let is_own = answer.process_id() == asked.process_id();
-            is_own && answer.index() < asked.index() || ms(answer) + error < ms(asked)
+        let sample = history(header("lock", params), &steps);
+        let (count, disorder) = stale_writes_and_token_disorder(&sample, &|answer, invoked| {
+            let is_own = answer.process_id() == invoked.process_id();
+            is_own && answer.index() < invoked.index() || time_ms(answer) + error < time_ms(invoked)
         });
-        let as_recorded = stale(&made, &|answer, asked| answer.index() < asked.index());
-        match check("stale-writes", &made).verdict {
+        let as_recorded = stale_writes_and_token_disorder(&sample, &|answer, invoked| answer.index() < invoked.index());
+        match check("stale-writes", &sample).verdict {
             Verdict::Invalid => prop_assert!(count > 0 || disorder),
-            // Times leave the order as recorded open, in which nothing need be wrong: what a get
-            // returned may then have been asked for only afterwards, and proves nothing of that.
+            // The timestamps also allow the recorded order, which may be valid: the put that a get
+            // returned may then have been invoked after the get, which proves nothing about it.
             Verdict::Valid => prop_assert!(count == 0 && !disorder || as_recorded == (0, false)),
             Verdict::Unknown(Reason::NotApplicable(_) | Reason::Coverage(_)) => {}
             other => prop_assert!(false, "{other:?}"),
@@ -705,9 +764,9 @@ proptest! {
     }
 
     #[test]
-    fn belief_is_counted(steps in lock_steps()) {
-        let made = made(&steps);
-        let found = check("split-brain", &made);
-        prop_assert_eq!(found.counted("overlapping_holders").unwrap_or(0), two_believed(&made));
+    fn overlapping_holder_time_matches_the_oracle(steps in lock_steps()) {
+        let sample = lock_history(&steps);
+        let found = check("split-brain", &sample);
+        prop_assert_eq!(found.counted("overlapping_holders").unwrap_or(0), overlapping_holder_ms(&sample));
     }
 }

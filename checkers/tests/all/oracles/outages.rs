@@ -1,5 +1,5 @@
-//! The option `survives_outages` of `lease-early` against a lease timer that is simulated second by
-//! second, and stops while there is no quorum.
+//! Compares the `survives_outages` option of `lease-early` with a simulated lease timer that stops
+//! while there is no quorum.
 
 use checkers::Verdict;
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! `stale-writes` against a simulated resource that knows which writes it accepted.
+//! Compares `stale-writes` with a simulated resource that knows which writes it accepted.
 
 use checkers::Verdict;
 use proptest::prelude::*;

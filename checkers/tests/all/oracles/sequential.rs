@@ -1,4 +1,4 @@
-//! `sequential` against all interleavings of the sessions.
+//! Compares `sequential` with a search over all interleavings of the sessions.
 
 use std::collections::BTreeMap;
 
@@ -8,22 +8,23 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::check;
-use super::sessions::{INITIAL, did, steps};
+use super::sessions::{INITIAL, accesses, steps};
 use crate::made::{Step, cases, header, history};
 
-/// What an operation does: it needs a value, leaves a value, and certainly happened.
+/// An operation: the value that it requires, the value that it writes, and whether it definitely
+/// took effect.
 #[derive(Debug, Clone)]
-struct Act {
+struct SessionOp {
     key: String,
     needs: Option<Value>,
     leaves: Option<Value>,
     sure: bool,
 }
 
-/// The acts of each session, in its order; a process is a new one after it had no answer.
-fn sessions(history: &History) -> Vec<Vec<Act>> {
+/// The operations of each session, in order. An indeterminate operation ends its session.
+fn sessions(history: &History) -> Vec<Vec<SessionOp>> {
     let mut of_process: BTreeMap<String, usize> = BTreeMap::new();
-    let mut sessions: Vec<Vec<Act>> = Vec::new();
+    let mut sessions: Vec<Vec<SessionOp>> = Vec::new();
     for op in history.ops() {
         let process = op.invoke.process().to_string();
         let at = *of_process.entry(process.clone()).or_insert_with(|| {
@@ -38,7 +39,7 @@ fn sessions(history: &History) -> Vec<Vec<Act>> {
             ("read", Outcome::Ok) => (op.output().map(|value| value.to_json()), None),
             ("write", Outcome::Ok | Outcome::Info) => (None, Some(input)),
             ("cas", Outcome::Ok) => (Some(input[0].clone()), Some(input[1].clone())),
-            // Of what it saw nothing is known.
+            // The value that an indeterminate cas observed is unknown.
             ("cas", Outcome::Info) => (None, Some(input[1].clone())),
             _ => continue,
         };
@@ -46,7 +47,7 @@ fn sessions(history: &History) -> Vec<Vec<Act>> {
             .invoke
             .key()
             .map_or_else(String::new, |key| key.to_json().to_string());
-        sessions[at].push(Act {
+        sessions[at].push(SessionOp {
             key,
             needs,
             leaves,
@@ -56,36 +57,36 @@ fn sessions(history: &History) -> Vec<Vec<Act>> {
     sessions
 }
 
-/// Tries all interleavings from here.
-fn some_interleaving(
-    sessions: &[Vec<Act>],
+/// Whether some interleaving of the remaining operations is legal from `state`.
+fn has_legal_interleaving(
+    sessions: &[Vec<SessionOp>],
     done: &mut Vec<usize>,
     state: &BTreeMap<String, Value>,
 ) -> bool {
     if sessions
         .iter()
         .zip(done.iter())
-        .all(|(acts, &done)| acts.len() == done)
+        .all(|(ops, &done)| ops.len() == done)
     {
         return true;
     }
     for at in 0..sessions.len() {
-        let Some(act) = sessions[at].get(done[at]) else {
+        let Some(op) = sessions[at].get(done[at]) else {
             continue;
         };
-        let value = state.get(&act.key).unwrap_or(&Value::Null);
-        let happens = act.needs.as_ref().is_none_or(|needs| needs == value);
+        let value = state.get(&op.key).unwrap_or(&Value::Null);
+        let happens = op.needs.as_ref().is_none_or(|needs| needs == value);
         done[at] += 1;
         let mut found = false;
         if happens {
             let mut next = state.clone();
-            if let Some(leaves) = &act.leaves {
-                next.insert(act.key.clone(), leaves.clone());
+            if let Some(leaves) = &op.leaves {
+                next.insert(op.key.clone(), leaves.clone());
             }
-            found = some_interleaving(sessions, done, &next);
+            found = has_legal_interleaving(sessions, done, &next);
         }
-        // What had no answer may not have happened.
-        found = found || !act.sure && some_interleaving(sessions, done, state);
+        // An indeterminate operation may have had no effect.
+        found = found || !op.sure && has_legal_interleaving(sessions, done, state);
         done[at] -= 1;
         if found {
             return true;
@@ -94,23 +95,24 @@ fn some_interleaving(
     false
 }
 
-fn sequential(history: &History, by_key: bool) -> bool {
+fn is_sequentially_consistent(history: &History, by_key: bool) -> bool {
     let all = sessions(history);
-    let compare = |sessions: &[Vec<Act>]| {
-        some_interleaving(sessions, &mut vec![0; sessions.len()], &BTreeMap::new())
+    let compare = |sessions: &[Vec<SessionOp>]| {
+        has_legal_interleaving(sessions, &mut vec![0; sessions.len()], &BTreeMap::new())
     };
     if !by_key {
         return compare(&all);
     }
     ["\"x\"", "\"y\""].iter().all(|key| {
-        let of_key = |acts: &Vec<Act>| acts.iter().filter(|act| act.key == *key).cloned().collect();
+        let of_key =
+            |ops: &Vec<SessionOp>| ops.iter().filter(|op| op.key == *key).cloned().collect();
         compare(&all.iter().map(of_key).collect::<Vec<_>>())
     })
 }
 
-fn compare(steps: &[Step], scope: &str) -> Result<(), TestCaseError> {
-    let made = history(header("register", json!({"scope": scope})), steps);
-    let all = did(&made);
+fn assert_matches_oracle(steps: &[Step], scope: &str) -> Result<(), TestCaseError> {
+    let sample = history(header("register", json!({"scope": scope})), steps);
+    let all = accesses(&sample);
     let writers = |value: usize, key: &str| {
         let of = all
             .iter()
@@ -122,8 +124,8 @@ fn compare(steps: &[Step], scope: &str) -> Result<(), TestCaseError> {
             .filter(|one| one.writes)
             .all(|one| writers(one.value, &one.key) == 1)
     );
-    let found = check("sequential", &made);
-    if sequential(&made, scope == "key") {
+    let found = check("sequential", &sample);
+    if is_sequentially_consistent(&sample, scope == "key") {
         let empty =
             matches!(found.verdict, Verdict::Unknown(Reason::NotApplicable(_))) && all.is_empty();
         prop_assert!(
@@ -134,8 +136,10 @@ fn compare(steps: &[Step], scope: &str) -> Result<(), TestCaseError> {
         );
     } else {
         prop_assert_eq!(found.verdict, Verdict::Invalid, "{:?}", all);
-        let told = found.counterexample.expect("it is invalid");
-        prop_assert!((1..=10).contains(&told.rows.len()) && !told.summary.is_empty());
+        let counterexample = found.counterexample.expect("a counterexample");
+        prop_assert!(
+            (1..=10).contains(&counterexample.rows.len()) && !counterexample.summary.is_empty()
+        );
     }
     Ok(())
 }
@@ -144,29 +148,29 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn an_interleaving_of_all_keys_decides(steps in steps(12)) {
-        compare(&steps, "all")?;
+    fn sequential_across_keys_matches_the_oracle(steps in steps(12)) {
+        assert_matches_oracle(&steps, "all")?;
     }
 
     #[test]
-    fn an_interleaving_of_each_key_decides(steps in steps(12)) {
-        compare(&steps, "key")?;
+    fn sequential_per_key_matches_the_oracle(steps in steps(12)) {
+        assert_matches_oracle(&steps, "key")?;
     }
 
-    /// Out of steps is never valid, and never a wrong report.
+    /// A step limit gives either the unlimited verdict or `unknown`.
     #[test]
-    fn a_small_budget_is_honoured(steps in steps(14), limit in 4_096u64..4_400) {
-        let made = history(header("register", Value::Null), &steps);
+    fn a_small_budget_never_gives_a_wrong_verdict(steps in steps(14), limit in 4_096u64..4_400) {
+        let sample = history(header("register", Value::Null), &steps);
         let checker = find("sequential").expect("the checker");
-        let limited = checker.check(&made, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
-        let full = check("sequential", &made).verdict;
+        let limited = checker.check(&sample, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
+        let full = check("sequential", &sample).verdict;
         prop_assert!(limited == full || matches!(limited, Verdict::Unknown(_)));
     }
 
-    /// What is linearizable is sequential, what is sequential is causal, and what is causal keeps
-    /// the session guarantees.
+    /// Linearizability implies sequential consistency, which implies causal consistency, which
+    /// implies the session guarantees.
     #[test]
-    fn the_stronger_implies_the_weaker(steps in steps(20)) {
+    fn stronger_consistency_models_imply_weaker_ones(steps in steps(20)) {
         let reported = |name: &str, params: Value| {
             check(name, &history(header("register", params), &steps)).verdict == Verdict::Invalid
         };
@@ -185,21 +189,20 @@ proptest! {
         }
     }
 
-    /// The operations that a counterexample names are enough to report by themselves.
     #[test]
-    fn a_counterexample_reports(steps in steps(14)) {
-        let made = history(header("register", Value::Null), &steps);
-        let found = check("sequential", &made);
-        let Some(told) = found.counterexample else { return Ok(()) };
-        if told.summary.contains("nobody wrote") {
+    fn a_counterexample_is_a_violation_in_isolation(steps in steps(14)) {
+        let sample = history(header("register", Value::Null), &steps);
+        let found = check("sequential", &sample);
+        let Some(counterexample) = found.counterexample else { return Ok(()) };
+        if counterexample.summary.contains("nobody wrote") {
             return Ok(());
         }
-        let keep: Vec<usize> = told.rows.iter().flat_map(|row| {
-            let event = made.event(row.event);
+        let keep: Vec<usize> = counterexample.rows.iter().flat_map(|row| {
+            let event = sample.event(row.event);
             [Some(row.event), event.partner().map(history::EventRef::index)]
         }).flatten().collect();
-        let events = (0..made.len()).filter(|at| keep.contains(at)).map(|at| made.event(at).to_event());
+        let events = (0..sample.len()).filter(|at| keep.contains(at)).map(|at| sample.event(at).to_event());
         let part = crate::made::build(header("register", Value::Null), events.collect());
-        prop_assert_eq!(check("sequential", &part).verdict, Verdict::Invalid, "{:?}", told);
+        prop_assert_eq!(check("sequential", &part).verdict, Verdict::Invalid, "{:?}", counterexample);
     }
 }

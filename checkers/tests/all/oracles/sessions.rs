@@ -1,4 +1,4 @@
-//! The four session guarantees against all orders of the writes of each key.
+//! Compares the four session guarantees with a search over all write orders of each key.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use history::{History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{answered, check};
+use super::{check, completion_index};
 use crate::made::{Answer, Step, cases, header, history};
 
 /// The value `null`; others are small integers.
 pub(super) const INITIAL: usize = 0;
 
-/// A read or a write of one session, in its order.
+/// A read or write within a session.
 #[derive(Debug, Clone)]
 pub(super) struct Access {
     pub(super) session: usize,
     pub(super) key: String,
     pub(super) value: usize,
     pub(super) writes: bool,
-    /// It certainly happened.
+    /// Whether the operation definitely took effect.
     pub(super) sure: bool,
     pub(super) call: usize,
     pub(super) ret: usize,
 }
 
-/// What each session did; a process is a new session after an operation without an answer.
-pub(super) fn did(history: &History) -> Vec<Access> {
+/// The reads and writes of all sessions. An indeterminate operation ends its session.
+pub(super) fn accesses(history: &History) -> Vec<Access> {
     let mut session_of: BTreeMap<String, usize> = BTreeMap::new();
     let mut sessions = 0;
     let mut all = Vec::new();
@@ -52,12 +52,15 @@ pub(super) fn did(history: &History) -> Vec<Access> {
                 writes,
                 sure: op.is_ok(),
                 call: op.invoke.index(),
-                ret: answered(op),
+                ret: completion_index(op),
             });
         };
         let input = op.input().to_json();
         match (op.f(), op.outcome()) {
-            ("read", Outcome::Ok) => push(&op.output().expect("an answer").to_json(), false),
+            ("read", Outcome::Ok) => push(
+                &op.output().expect("a completed operation").to_json(),
+                false,
+            ),
             ("write", Outcome::Ok | Outcome::Info) => push(&input, true),
             ("cas", Outcome::Ok) => {
                 push(&input[0], false);
@@ -73,21 +76,25 @@ pub(super) fn did(history: &History) -> Vec<Access> {
 /// The position of each value in an order.
 pub(super) type PositionOf<'a> = &'a dyn Fn(usize) -> usize;
 
-/// Whether some order of the writes, the initial value first, does what is asked.
-pub(super) fn some_order(writes: &[usize], good: &dyn Fn(PositionOf<'_>) -> bool) -> bool {
-    fn go(chosen: &mut Vec<usize>, left: &[usize], good: &dyn Fn(&[usize]) -> bool) -> bool {
+/// Whether some order of the writes, with the initial value first, satisfies `good`.
+pub(super) fn any_write_order(writes: &[usize], good: &dyn Fn(PositionOf<'_>) -> bool) -> bool {
+    fn any_permutation(
+        chosen: &mut Vec<usize>,
+        left: &[usize],
+        good: &dyn Fn(&[usize]) -> bool,
+    ) -> bool {
         if left.is_empty() {
             return good(chosen);
         }
         (0..left.len()).any(|at| {
             let mut rest = left.to_vec();
             chosen.push(rest.remove(at));
-            let found = go(chosen, &rest, good);
+            let found = any_permutation(chosen, &rest, good);
             chosen.pop();
             found
         })
     }
-    go(&mut vec![INITIAL], writes, &|order| {
+    any_permutation(&mut vec![INITIAL], writes, &|order| {
         good(&|value| {
             order
                 .iter()
@@ -104,14 +111,15 @@ const NAMES: [&str; 4] = [
     "writes-follow-reads",
 ];
 
-/// What the definition says of one key: `None` where it does not say.
-fn kept(name: &str, order: &str, did: &[&Access]) -> Option<bool> {
-    let writes: Vec<usize> = did
+/// Whether one key satisfies the named guarantee; `None` if the definition does not apply.
+fn satisfies_guarantee(name: &str, order: &str, accesses: &[&Access]) -> Option<bool> {
+    let writes: Vec<usize> = accesses
         .iter()
         .filter(|one| one.writes)
         .map(|one| one.value)
         .collect();
-    let pairs = || (0..did.len()).flat_map(move |b| (0..b).map(move |a| (did[a], did[b])));
+    let pairs =
+        || (0..accesses.len()).flat_map(move |b| (0..b).map(move |a| (accesses[a], accesses[b])));
     let same = |a: &Access, b: &Access| a.session == b.session;
     let reads_monotonic = |at: PositionOf<'_>| {
         pairs().all(|(a, b)| a.writes || b.writes || !same(a, b) || at(a.value) <= at(b.value))
@@ -141,11 +149,11 @@ fn kept(name: &str, order: &str, did: &[&Access]) -> Option<bool> {
     };
     if name.contains("writes")
         && name != "read-your-writes"
-        && !some_order(&writes, &reads_monotonic)
+        && !any_write_order(&writes, &reads_monotonic)
     {
         return None;
     }
-    Some(some_order(&writes, &|at| match name {
+    Some(any_write_order(&writes, &|at| match name {
         "read-your-writes" => known(at) && own_read(at),
         "monotonic-reads" => known(at) && reads_monotonic(at),
         "monotonic-writes" => written_in_order(at) && reads_monotonic(at),
@@ -153,7 +161,7 @@ fn kept(name: &str, order: &str, did: &[&Access]) -> Option<bool> {
     }))
 }
 
-/// Steps that write each value once and read what is written somewhere, or nothing.
+/// Generates steps that write each value once, and mostly read null or a written value.
 pub fn steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
     let step = (
         0u64..3,
@@ -165,12 +173,12 @@ pub fn steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
         0usize..3,
     );
     prop::collection::vec(step, 1..ops).prop_map(|raw| {
-        // Reads mostly return what is written somewhere in the history, before or after.
+        // Most reads return a value that is written earlier or later in the history.
         let writes = |of: usize| {
             let of_key = raw
                 .iter()
                 .filter(|step| usize::from(step.6 == 0) == of && step.3 > 4);
-            i64::try_from(of_key.count().min(5)).expect("few")
+            i64::try_from(of_key.count().min(5)).expect("a small count")
         };
         let total = [writes(0), writes(1)];
         let mut written = [0i64; 2];
@@ -215,9 +223,9 @@ pub fn steps(ops: usize) -> impl Strategy<Value = Vec<Step>> {
     })
 }
 
-fn compare(steps: &[Step], order: &str) -> Result<(), TestCaseError> {
-    let made = history(header("register", json!({"write_order": order})), steps);
-    let all = did(&made);
+fn assert_matches_oracle(steps: &[Step], order: &str) -> Result<(), TestCaseError> {
+    let sample = history(header("register", json!({"write_order": order})), steps);
+    let all = accesses(&sample);
     let mut keys: Vec<&str> = all.iter().map(|one| one.key.as_str()).collect();
     keys.sort_unstable();
     keys.dedup();
@@ -228,7 +236,7 @@ fn compare(steps: &[Step], order: &str) -> Result<(), TestCaseError> {
         of.count() + usize::from(read.value == INITIAL)
     };
     let reads = || all.iter().filter(|one| !one.writes);
-    // Which write was seen must be known; that it is not is tested elsewhere.
+    // Each read must identify its write; ambiguous reads are tested elsewhere.
     prop_assume!(
         all.iter()
             .filter(|one| one.writes)
@@ -236,13 +244,13 @@ fn compare(steps: &[Step], order: &str) -> Result<(), TestCaseError> {
     );
     let garbage = reads().any(|read| writers(read) == 0);
     for name in NAMES {
-        let found = check(name, &made);
+        let found = check(name, &sample);
         let says = keys.iter().map(|key| {
             let of: Vec<&Access> = all.iter().filter(|one| one.key == *key).collect();
             if garbage {
                 Some(false)
             } else {
-                kept(name, order, &of)
+                satisfies_guarantee(name, order, &of)
             }
         });
         let says: Vec<Option<bool>> = says.collect();
@@ -273,17 +281,17 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn an_order_of_the_writes_decides(steps in steps(14)) {
-        compare(&steps, "session")?;
+    fn guarantees_match_the_oracle_with_session_write_order(steps in steps(14)) {
+        assert_matches_oracle(&steps, "session")?;
     }
 
     #[test]
-    fn so_it_does_if_nothing_is_known_of_it(steps in steps(14)) {
-        compare(&steps, "any")?;
+    fn guarantees_match_the_oracle_with_any_write_order(steps in steps(14)) {
+        assert_matches_oracle(&steps, "any")?;
     }
 
     #[test]
-    fn and_if_time_is_known(steps in steps(14)) {
-        compare(&steps, "realtime")?;
+    fn guarantees_match_the_oracle_with_realtime_write_order(steps in steps(14)) {
+        assert_matches_oracle(&steps, "realtime")?;
     }
 }

@@ -1,4 +1,4 @@
-//! `watch`: each of the nine guarantees against a naive statement of it, pair by pair.
+//! Compares each of the nine guarantees of `watch` with a naive pairwise definition.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ enum StreamItem {
     Watch(Value),
 }
 
-fn got(history: &History, process: u32) -> Vec<StreamItem> {
+fn stream_items(history: &History, process: u32) -> Vec<StreamItem> {
     let mut all = Vec::new();
     for event in history
         .events()
@@ -45,8 +45,8 @@ fn got(history: &History, process: u32) -> Vec<StreamItem> {
             },
             "progress" => all.push(StreamItem::Progress(revision(&value))),
             _ if event.kind() == history::Kind::Ok => {
-                let asked = event.partner().expect("it was asked for").value().to_json();
-                all.push(StreamItem::Watch(asked));
+                let invoked = event.partner().expect("an invocation").value().to_json();
+                all.push(StreamItem::Watch(invoked));
             }
             _ => {}
         }
@@ -54,58 +54,60 @@ fn got(history: &History, process: u32) -> Vec<StreamItem> {
     all
 }
 
-/// The places since the last watch before this one.
-fn since(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
+/// The indices between the last watch request and `at`.
+fn segment_before(all: &[StreamItem], at: usize) -> std::ops::Range<usize> {
     let watch = all[..at]
         .iter()
-        .rposition(|got| matches!(got, StreamItem::Watch(_)));
+        .rposition(|item| matches!(item, StreamItem::Watch(_)));
     watch.map_or(0, |watch| watch + 1)..at
 }
 
-/// The first revision of the watch that this place belongs to.
-fn start(all: &[StreamItem], at: usize) -> Option<i64> {
-    let watch = since(all, at).start.checked_sub(1)?;
+/// The start revision of the watch that the item at `at` belongs to.
+fn watch_start(all: &[StreamItem], at: usize) -> Option<i64> {
+    let watch = segment_before(all, at).start.checked_sub(1)?;
     match &all[watch] {
-        StreamItem::Watch(asked) => asked["from"].as_i64(),
+        StreamItem::Watch(invoked) => invoked["from"].as_i64(),
         _ => unreachable!("a segment begins after a watch"),
     }
 }
 
-/// The highest revision before this place, without notifications that precede the watch's start.
-fn reached(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
-    let begin = start(all, at).map(|from| from - 1);
-    let of = all[since(all, at)].iter().filter_map(|got| match got {
-        StreamItem::Event { revision, .. } => Some(*revision),
-        StreamItem::Progress(revision) => Some(*revision).filter(|&to| Some(to) >= begin),
-        StreamItem::Watch(_) => unreachable!("a segment has no watch"),
-    });
+/// The highest revision before `at`, ignoring notifications that precede the watch's start.
+fn highest_revision(all: &[StreamItem], at: usize, with_begin: bool) -> Option<i64> {
+    let begin = watch_start(all, at).map(|from| from - 1);
+    let of = all[segment_before(all, at)]
+        .iter()
+        .filter_map(|item| match item {
+            StreamItem::Event { revision, .. } => Some(*revision),
+            StreamItem::Progress(revision) => Some(*revision).filter(|&to| Some(to) >= begin),
+            StreamItem::Watch(_) => unreachable!("a segment has no watch"),
+        });
     of.chain(begin.filter(|_| with_begin)).max()
 }
 
-fn wanted(asked: &Value, change: &Value) -> bool {
+fn matches_watch(invoked: &Value, change: &Value) -> bool {
     let deletes = change["type"] == "delete";
-    let prefix = asked["prefix"].as_str().unwrap_or("");
+    let prefix = invoked["prefix"].as_str().unwrap_or("");
     change["key"]
         .as_str()
         .is_none_or(|key| key.starts_with(prefix))
-        && asked["filter"] != json!(if deletes { "nodelete" } else { "noput" })
+        && invoked["filter"] != json!(if deletes { "nodelete" } else { "noput" })
 }
 
-/// What the stream said last of this key before, as far as it can be relied on.
-fn before(all: &[StreamItem], at: usize, committed: &BTreeSet<i64>) -> Option<Value> {
+/// The previous event for the same key in the stream, if no change can have been missed since.
+fn previous_change(all: &[StreamItem], at: usize, committed: &BTreeSet<i64>) -> Option<Value> {
     let StreamItem::Event { change: now, .. } = &all[at] else {
         return None;
     };
     let mut known: Option<Value> = None;
     let mut come: Option<i64> = None;
-    for (place, got) in all[..=at].iter().enumerate() {
-        match got {
+    for (place, item) in all[..=at].iter().enumerate() {
+        match item {
             StreamItem::Progress(_) => {}
-            StreamItem::Watch(asked) => {
-                if asked.get("filter").is_some() {
+            StreamItem::Watch(invoked) => {
+                if invoked.get("filter").is_some() {
                     return None;
                 }
-                let from = asked["from"].as_i64().expect("a revision");
+                let from = invoked["from"].as_i64().expect("a revision");
                 if come != Some(from - 1) {
                     known = None;
                 }
@@ -136,16 +138,21 @@ fn before(all: &[StreamItem], at: usize, committed: &BTreeSet<i64>) -> Option<Va
     known
 }
 
-/// Whether something that came here breaks this guarantee.
-fn breaks(count: &str, all: &[StreamItem], at: usize, committed: &BTreeSet<i64>) -> bool {
+/// Whether the item at `at` violates the guarantee whose count is named `count`.
+fn violates_guarantee(
+    count: &str,
+    all: &[StreamItem],
+    at: usize,
+    committed: &BTreeSet<i64>,
+) -> bool {
     let missing = |after: i64, before: i64| {
         committed
             .iter()
             .any(|&known| after < known && known < before)
     };
-    let segment = since(all, at);
+    let segment = segment_before(all, at);
     let earlier = || {
-        all[segment.clone()].iter().filter_map(|got| match got {
+        all[segment.clone()].iter().filter_map(|item| match item {
             StreamItem::Event {
                 revision,
                 change,
@@ -161,7 +168,7 @@ fn breaks(count: &str, all: &[StreamItem], at: usize, committed: &BTreeSet<i64>)
             list,
         } => (*revision, change, *list),
         StreamItem::Progress(revision) => {
-            let come = reached(all, at, true);
+            let come = highest_revision(all, at, true);
             return count == "progress_wrong"
                 && come.is_some_and(|come| missing(come, revision + 1) || *revision < come);
         }
@@ -171,23 +178,24 @@ fn breaks(count: &str, all: &[StreamItem], at: usize, committed: &BTreeSet<i64>)
         "out_of_order" => earlier().any(|(other, ..)| revision < other),
         "repeated" => earlier()
             .any(|(other, content, _)| revision == other && change["key"] == content["key"]),
-        "gaps" => reached(all, at, false).is_some_and(|come| missing(come, revision)),
+        "gaps" => highest_revision(all, at, false).is_some_and(|come| missing(come, revision)),
         "split" => {
             let last = earlier().rfind(|(_, _, other)| other.is_some());
             list.is_some()
                 && last.is_some_and(|(other, _, before)| before != list && other == revision)
         }
-        "not_resumed" => start(all, at).is_some_and(|from| {
-            reached(all, at, false).is_none() && (revision < from || missing(from - 1, revision))
+        "not_resumed" => watch_start(all, at).is_some_and(|from| {
+            highest_revision(all, at, false).is_none()
+                && (revision < from || missing(from - 1, revision))
         }),
         "progress_wrong" => all[segment]
             .iter()
-            .any(|got| matches!(got, StreamItem::Progress(to) if revision <= *to)),
+            .any(|item| matches!(item, StreamItem::Progress(to) if revision <= *to)),
         "not_asked_for" => {
             let watch = segment.start.checked_sub(1).map(|watch| &all[watch]);
-            matches!(watch, Some(StreamItem::Watch(asked)) if !wanted(asked, change))
+            matches!(watch, Some(StreamItem::Watch(invoked)) if !matches_watch(invoked, change))
         }
-        "prev_wrong" => before(all, at, committed).is_some_and(|before| {
+        "prev_wrong" => previous_change(all, at, committed).is_some_and(|before| {
             let was = if before["type"] == "delete" {
                 &Value::Null
             } else {
@@ -195,7 +203,7 @@ fn breaks(count: &str, all: &[StreamItem], at: usize, committed: &BTreeSet<i64>)
             };
             !change["prev"].is_null() && change["prev"] != *was
         }),
-        _ => before(all, at, committed).is_some_and(|before| {
+        _ => previous_change(all, at, committed).is_some_and(|before| {
             change["type"] != "delete" && change["create"] == json!(before["type"] != "delete")
         }),
     }
@@ -213,8 +221,8 @@ const COUNTS: [&str; 9] = [
     "create_wrong",
 ];
 
-/// Steps of watchers, who are told of changes of three keys.
-pub fn stream() -> impl Strategy<Value = Vec<Step>> {
+/// Generates steps of watchers that receive changes to three keys.
+pub fn watch_steps() -> impl Strategy<Value = Vec<Step>> {
     let change = (0i64..8, 0usize..3, any::<bool>(), 0i64..3, 0i64..5, 0u32..4).prop_map(
         |(revision, key, deletes, value, prev, create)| {
             let key = ["a", "a/b", "c"][key];
@@ -245,14 +253,14 @@ pub fn stream() -> impl Strategy<Value = Vec<Step>> {
             5..=7 => ("event", json!({"events": changes}), Answer::Unasked),
             8 => ("progress", json!({"revision": revision}), Answer::Unasked),
             _ => {
-                let mut asked = json!({"from": revision});
+                let mut invoked = json!({"from": revision});
                 match filter {
-                    0 => asked["prefix"] = json!("a"),
-                    1 => asked["filter"] = json!("noput"),
-                    2 => asked["filter"] = json!("nodelete"),
+                    0 => invoked["prefix"] = json!("a"),
+                    1 => invoked["filter"] = json!("noput"),
+                    2 => invoked["filter"] = json!("nodelete"),
                     _ => {}
                 }
-                ("watch", asked, Answer::Ok(Value::Null))
+                ("watch", invoked, Answer::Ok(Value::Null))
             }
         };
         Step {
@@ -273,26 +281,26 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn each_guarantee_is_checked_by_itself(
-        steps in stream(),
+    fn each_watch_guarantee_matches_the_oracle(
+        steps in watch_steps(),
         committed in prop::collection::btree_set(0i64..8, 0..6),
     ) {
         let params = json!({"committed_revisions": committed});
-        let made = history(header("watch", params), &steps);
-        let found = check("watch", &made);
+        let sample = history(header("watch", params), &steps);
+        let found = check("watch", &sample);
         let streams: Vec<Vec<StreamItem>> =
-            (0..made.process_count() as u32).map(|process| got(&made, process)).collect();
-        let seen = streams.iter().flatten().any(|got| matches!(got, StreamItem::Event { .. }));
+            (0..sample.process_count() as u32).map(|process| stream_items(&sample, process)).collect();
+        let seen = streams.iter().flatten().any(|item| matches!(item, StreamItem::Event { .. }));
         let mut broken = false;
         for count in COUNTS {
             let any = streams.iter().any(|all| {
-                // Which commits a filter leaves is told by no number.
-                let filters = all.iter().any(|got| {
-                    matches!(got, StreamItem::Watch(asked) if asked.as_object().is_some_and(|asked| asked.len() > 1))
+                // Revision numbers do not show which commits pass a filter.
+                let filters = all.iter().any(|item| {
+                    matches!(item, StreamItem::Watch(invoked) if invoked.as_object().is_some_and(|invoked| invoked.len() > 1))
                 });
                 let none = BTreeSet::new();
                 let committed = if filters { &none } else { &committed };
-                (0..all.len()).any(|at| breaks(count, all, at, committed))
+                (0..all.len()).any(|at| violates_guarantee(count, all, at, committed))
             });
             broken |= any;
             if seen {

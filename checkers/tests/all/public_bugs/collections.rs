@@ -4,7 +4,7 @@ use checkers::Verdict;
 
 use super::{check, linearizable};
 
-/// jepsen#303: an addition that failed explains nothing, even while it was open.
+/// jepsen#303: a failed add cannot explain a read, even a concurrent one.
 #[test]
 fn a_failed_addition_is_not_counted() {
     let text = r#"
@@ -17,8 +17,8 @@ fn a_failed_addition_is_not_counted() {
     assert_eq!(check("counter", &uncertain).verdict, Verdict::Valid);
 }
 
-/// jepsen#303: where additions differ, the bounds of a read are necessary and not exact:
-/// 1 lies between them and no choice of additions gives it.
+/// jepsen#303: with unequal increments, bounds on a read are not sufficient: 1 is within them, but
+/// no subset of the increments sums to it.
 #[test]
 fn bounds_of_a_counter_are_not_exact() {
     let text = r#"
@@ -31,9 +31,9 @@ fn bounds_of_a_counter_are_not_exact() {
     assert_eq!(linearizable(&exact), Verdict::Invalid);
 }
 
-/// yugabyte/jepsen#135: what was delivered twice is a failure, unless the queue promises less.
+/// yugabyte/jepsen#135: a duplicate delivery is a violation, unless delivery is at-least-once.
 #[test]
-fn a_duplicate_is_no_success() {
+fn a_duplicate_delivery_is_valid_only_with_at_least_once() {
     let text = r#"
         0-1 A enqueue - 1 -> 1
         2-3 B dequeue - null -> 1
@@ -47,9 +47,9 @@ fn a_duplicate_is_no_success() {
     }
 }
 
-/// jepsen#282: a crashed drain leaves open what became of its elements, and of nothing else.
+/// jepsen#282: an indeterminate drain may explain missing elements, but not unexpected ones.
 #[test]
-fn a_crashed_drain_leaves_its_elements_open() {
+fn an_indeterminate_drain_makes_missing_elements_unknown() {
     let text = r#"
         0-1 A enqueue - 1 -> 1
         2-3 A enqueue - 2 -> 2
@@ -67,9 +67,9 @@ fn a_crashed_drain_leaves_its_elements_open() {
     assert_eq!(strange.verdict, Verdict::Invalid);
 }
 
-/// scalar-jepsen#222: a run in which nearly nothing worked does not look good.
+/// scalar-jepsen#222: a run in which almost every operation failed does not pass.
 #[test]
-fn nearly_nothing_is_not_enough() {
+fn a_low_success_rate_is_unknown() {
     let mut text = "param min_ok_percent 10\n0-1 A write x 0 -> 0\n".to_owned();
     for time in 1..40 {
         text.push_str(&format!(

@@ -12,20 +12,20 @@ use verdict::{Reason, Verdict};
 
 use super::models::{objects, simulated};
 use super::registers::register_ops;
-use super::{answered, check, reports};
+use super::{check, completion_index, is_invalid};
 use crate::made::{build, cases, events, header, register_steps};
 
-/// What may be after an operation.
+/// Maps a state to the possible states after an operation.
 type After<'o> = Box<dyn Fn(&Value) -> Vec<Value> + 'o>;
 
-/// An operation: where it was asked for and answered, and what it leads to.
-struct Act<'o> {
+/// An operation's invocation, completion and transition function.
+struct OracleOp<'o> {
     asked: usize,
     answered: usize,
     after: After<'o>,
 }
 
-/// Whether the answer came before the question for certain.
+/// Whether a completion definitely precedes an invocation.
 fn is_before(history: &History, answer: usize, asked: usize) -> bool {
     let event = |at: usize| -> EventRef<'_> { history.event(at) };
     if event(answer).process_id() == event(asked).process_id() {
@@ -41,16 +41,16 @@ fn is_before(history: &History, answer: usize, asked: usize) -> bool {
 }
 
 struct Orders<'o> {
-    acts: &'o [Act<'o>],
-    /// For each operation, those that come before it.
+    ops: &'o [OracleOp<'o>],
+    /// For each operation, the operations that must precede it.
     before: Vec<Vec<usize>>,
     tried: HashSet<(Vec<bool>, String)>,
 }
 
 impl Orders<'_> {
-    fn exist(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
-        let left: Vec<usize> = (0..self.acts.len()).filter(|&at| !done[at]).collect();
-        if left.iter().all(|&at| self.acts[at].answered == usize::MAX) {
+    fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
+        let left: Vec<usize> = (0..self.ops.len()).filter(|&at| !done[at]).collect();
+        if left.iter().all(|&at| self.ops[at].answered == usize::MAX) {
             return true;
         }
         if !self.tried.insert((done.clone(), state.to_string())) {
@@ -60,75 +60,81 @@ impl Orders<'_> {
             if !self.before[at].iter().all(|&before| done[before]) {
                 return false;
             }
-            let next = (self.acts[at].after)(state);
+            let next = (self.ops[at].after)(state);
             done[at] = true;
-            let found = next.iter().any(|state| self.exist(done, state));
+            let found = next
+                .iter()
+                .any(|state| self.can_linearize_rest(done, state));
             done[at] = false;
             found
         })
     }
 }
 
-fn has_order(history: &History, acts: &[Act<'_>], initial: &Value) -> bool {
-    let before = |act: &Act<'_>| {
-        let others = acts.iter().enumerate();
+fn has_linearization(history: &History, ops: &[OracleOp<'_>], initial: &Value) -> bool {
+    let before = |act: &OracleOp<'_>| {
+        let others = ops.iter().enumerate();
         let before = others.filter(|(_, other)| {
             other.answered != usize::MAX && is_before(history, other.answered, act.asked)
         });
         before.map(|(at, _)| at).collect()
     };
     let mut orders = Orders {
-        acts,
-        before: acts.iter().map(before).collect(),
+        ops,
+        before: ops.iter().map(before).collect(),
         tried: HashSet::new(),
     };
-    orders.exist(&mut vec![false; acts.len()], initial)
+    orders.can_linearize_rest(&mut vec![false; ops.len()], initial)
 }
 
-/// What is said is so. Unknown is only what reports in the order of the history, and by which order
-/// of which process that is decided.
-fn agrees(history: &History, acts: &[Act<'_>], initial: &Value) -> Result<(), TestCaseError> {
-    let expected = has_order(history, acts, initial);
+/// Asserts that the verdict matches the oracle. `unknown` is allowed only if the recorded order is
+/// a violation and some process has several operations, or if no operation completed.
+fn assert_matches_oracle(
+    history: &History,
+    ops: &[OracleOp<'_>],
+    initial: &Value,
+) -> Result<(), TestCaseError> {
+    let expected = has_linearization(history, ops, initial);
     let found = check(history);
     match &found.verdict {
         Verdict::Valid => prop_assert!(expected, "accepted"),
         Verdict::Invalid => prop_assert!(!expected, "reported: {:?}", found.counterexample),
         Verdict::Unknown(Reason::Coverage(_))
-            if acts.iter().any(|act| act.answered < usize::MAX) =>
+            if ops.iter().any(|act| act.answered < usize::MAX) =>
         {
             let mut as_recorded = history.header.clone();
             as_recorded.params.remove("ties");
             as_recorded.params.remove("clock_error_ms");
             let all = history.events().map(|event| event.to_event());
-            prop_assert!(reports(&build(as_recorded, all.collect())));
+            prop_assert!(is_invalid(&build(as_recorded, all.collect())));
             let mut asked: Vec<u32> = history.ops().map(|op| op.process_id()).collect();
             asked.sort_unstable();
             prop_assert!(asked.windows(2).any(|pair| pair[0] == pair[1]));
         }
         Verdict::Unknown(reason) => {
-            let unanswered = |act: &Act<'_>| act.answered == usize::MAX;
-            prop_assert!(acts.iter().all(unanswered), "{reason}");
+            let unanswered = |act: &OracleOp<'_>| act.answered == usize::MAX;
+            prop_assert!(ops.iter().all(unanswered), "{reason}");
         }
     }
     let rows = found
         .counterexample
-        .map(|told| told.rows)
+        .map(|counterexample| counterexample.rows)
         .unwrap_or_default();
     prop_assert!(rows.is_sorted_by_key(|row| row.event));
     Ok(())
 }
 
-fn params() -> impl Strategy<Value = Value> {
+fn clock_params() -> impl Strategy<Value = Value> {
     let ties = prop_oneof![Just("ordered"), Just("concurrent")];
     (ties, 0u64..4).prop_map(|(ties, error)| json!({"ties": ties, "clock_error_ms": error}))
 }
 
-/// The events of registers, or of one operation for each process.
-fn register(steps: &[crate::made::Step], is_alone: bool) -> Vec<Event> {
-    let made = build(header("", Value::Null), events(steps));
-    let mut events: Vec<Event> = made.events().map(|event| event.to_event()).collect();
+/// The events of register steps, optionally with a separate process for each operation.
+fn register_events(steps: &[crate::made::Step], is_alone: bool) -> Vec<Event> {
+    let sample = build(header("", Value::Null), events(steps));
+    let mut events: Vec<Event> = sample.events().map(|event| event.to_event()).collect();
     if is_alone {
-        for (number, op) in (100..).zip(made.ops()) {
+        for (number, op) in (100..).zip(sample.ops()) {
             for event in [Some(op.invoke), op.completion].into_iter().flatten() {
                 events[event.index()].process = history::Process::Number(number);
             }
@@ -141,40 +147,40 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn registers(steps in register_steps(10), params in params(), is_alone in any::<bool>()) {
-        let made = build(header("register", params), register(&steps, is_alone));
-        let acts: Vec<Act<'_>> = register_ops(&made)
+    fn registers_match_the_oracle_with_clock_error(steps in register_steps(10), params in clock_params(), is_alone in any::<bool>()) {
+        let sample = build(header("register", params), register_events(&steps, is_alone));
+        let ops: Vec<OracleOp<'_>> = register_ops(&sample)
             .into_iter()
-            .map(|op| Act {
+            .map(|op| OracleOp {
                 asked: op.call,
                 answered: op.ret,
                 after: Box::new(move |value| (op.effect)(value).into_iter().collect()),
             })
             .collect();
-        agrees(&made, &acts, &Value::Null)?;
+        assert_matches_oracle(&sample, &ops, &Value::Null)?;
     }
 
     #[test]
-    fn objects(
-        (object, play) in prop_oneof![
-            simulated::plays("lock").prop_map(|play| ("owner-aware-mutex", play)),
-            simulated::plays("lock").prop_map(|play| ("mutex", play)),
-            simulated::plays("queue-distinct").prop_map(|play| ("fifo-queue", play)),
-            simulated::plays("set").prop_map(|play| ("set", play)),
-            simulated::plays("log-distinct").prop_map(|play| ("append-log", play)),
+    fn other_models_match_the_oracle_with_clock_error(
+        (object, scenario) in prop_oneof![
+            simulated::scenarios("lock").prop_map(|scenario| ("owner-aware-mutex", scenario)),
+            simulated::scenarios("lock").prop_map(|scenario| ("mutex", scenario)),
+            simulated::scenarios("queue-distinct").prop_map(|scenario| ("fifo-queue", scenario)),
+            simulated::scenarios("set").prop_map(|scenario| ("set", scenario)),
+            simulated::scenarios("log-distinct").prop_map(|scenario| ("append-log", scenario)),
         ],
-        params in params(),
+        params in clock_params(),
         at_once in 1u64..4,
     ) {
         let mut params = params;
         params["model"] = json!(object);
-        let mut all = simulated::events(object, &params, &play);
+        let mut all = simulated::events(object, &params, &scenario);
         for event in &mut all {
             event.time = event.time / at_once * 1_000_000;
         }
-        let made = build(header("", params.clone()), all);
-        let happened = made.ops().filter(|op| op.outcome() != Outcome::Fail);
-        let acts: Vec<Act<'_>> = happened
+        let sample = build(header("", params.clone()), all);
+        let happened = sample.ops().filter(|op| op.outcome() != Outcome::Fail);
+        let ops: Vec<OracleOp<'_>> = happened
             .map(|op| {
                 let call = objects::Call {
                     f: op.f().to_owned(),
@@ -183,13 +189,13 @@ proptest! {
                     owner: op.invoke.process().to_string(),
                 };
                 let params = &params;
-                Act {
+                OracleOp {
                     asked: op.invoke.index(),
-                    answered: if op.is_ok() { answered(op) } else { usize::MAX },
-                    after: Box::new(move |state| objects::after(object, params, state, &call)),
+                    answered: if op.is_ok() { completion_index(op) } else { usize::MAX },
+                    after: Box::new(move |state| objects::next_states(object, params, state, &call)),
                 }
             })
             .collect();
-        agrees(&made, &acts, &objects::initial(object))?;
+        assert_matches_oracle(&sample, &ops, &objects::initial_state(object))?;
     }
 }

@@ -7,28 +7,28 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
-use super::registers::linearizable;
-use super::{check, reports};
+use super::registers::oracle_is_linearizable;
+use super::{check, is_invalid};
 use crate::made::{Step, build, cases, events, header, register_steps};
 
-/// Whether each operation takes effect when it is asked for, or if at all when it is answered, and
-/// whether its answer is wrong.
-type Luck = Vec<(bool, bool)>;
+/// For each operation, whether it takes effect at its invocation rather than its completion, and
+/// whether its response is corrupted.
+type Choices = Vec<(bool, bool)>;
 
-fn luck() -> impl Strategy<Value = Luck> {
+fn timings_and_corruptions() -> impl Strategy<Value = Choices> {
     let wrong = prop::bool::weighted(0.04);
     prop::collection::vec((any::<bool>(), wrong), 20)
 }
 
-/// What was asked of a register.
+/// A pending operation on the simulated register.
 struct Open {
     at: usize,
     input: Value,
-    /// What it found there, or that it found another value than it wanted, once it has happened.
+    /// Once the operation has taken effect, the value that it found, or `None` for a cas mismatch.
     happened: Option<Option<Value>>,
 }
 
-fn happen(f: &str, state: &mut Value, open: &mut Open) {
+fn apply_once(f: &str, state: &mut Value, open: &mut Open) {
     open.happened.get_or_insert_with(|| match f {
         "read" => Some(state.clone()),
         "write" => Some(std::mem::replace(state, open.input.clone())),
@@ -37,8 +37,8 @@ fn happen(f: &str, state: &mut Value, open: &mut Open) {
     });
 }
 
-/// The events of clients of one register: each write and cas leaves a value of its own.
-fn played(params: &Value, mut steps: Vec<Step>, luck: &Luck) -> Vec<Event> {
+/// Simulates clients of one register, with a distinct value for each write and cas.
+fn simulate_register(params: &Value, mut steps: Vec<Step>, choices: &Choices) -> Vec<Event> {
     let initial = params.get("initial").cloned().unwrap_or(Value::Null);
     let mut written = vec![initial.clone()];
     for step in &mut steps {
@@ -67,8 +67,8 @@ fn played(params: &Value, mut steps: Vec<Step>, luck: &Luck) -> Vec<Event> {
                 happened: None,
             };
             asked += 1;
-            if luck[one.at].0 {
-                happen(&event.f, &mut state, &mut one);
+            if choices[one.at].0 {
+                apply_once(&event.f, &mut state, &mut one);
             }
             open[process] = Some(one);
             continue;
@@ -76,10 +76,10 @@ fn played(params: &Value, mut steps: Vec<Step>, luck: &Luck) -> Vec<Event> {
         let Some(mut one) = open[process].take() else {
             continue;
         };
-        let is_wrong = luck[one.at].1;
+        let is_wrong = choices[one.at].1;
         match event.kind {
-            Kind::Ok => happen(&event.f, &mut state, &mut one),
-            // What failed on the way back is told as not answered.
+            Kind::Ok => apply_once(&event.f, &mut state, &mut one),
+            // A failure after the operation took effect is recorded as indeterminate.
             Kind::Fail if one.happened.is_some() => event.kind = Kind::Info,
             _ => {}
         }
@@ -93,12 +93,12 @@ fn played(params: &Value, mut steps: Vec<Step>, luck: &Luck) -> Vec<Event> {
     all
 }
 
-fn made(params: &Value, steps: Vec<Step>, luck: &Luck) -> History {
-    let events = played(params, steps, luck);
+fn build_history(params: &Value, steps: Vec<Step>, choices: &Choices) -> History {
+    let events = simulate_register(params, steps, choices);
     build(header("register", params.clone()), events)
 }
 
-fn params() -> impl Strategy<Value = Value> {
+fn register_params() -> impl Strategy<Value = Value> {
     prop_oneof![
         Just(json!({})),
         Just(json!({"initial": 1})),
@@ -107,11 +107,14 @@ fn params() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// The checker says what all orders say, without search.
-fn agrees(history: &History) -> Result<(), TestCaseError> {
+/// Asserts that the fast path decides the history and agrees with the oracle.
+fn assert_matches_oracle(history: &History) -> Result<(), TestCaseError> {
     let found = check(history);
     if !matches!(found.verdict, Verdict::Unknown(_)) {
-        prop_assert_eq!(found.verdict == Verdict::Invalid, !linearizable(history));
+        prop_assert_eq!(
+            found.verdict == Verdict::Invalid,
+            !oracle_is_linearizable(history)
+        );
         prop_assert_eq!(found.counted("keys_by_shortcut"), Some(1));
     }
     Ok(())
@@ -122,52 +125,52 @@ proptest! {
 
     #[test]
     fn registers_with_distinct_writes(
-        params in params(),
+        params in register_params(),
         mut steps in register_steps(14),
-        luck in luck(),
+        choices in timings_and_corruptions(),
     ) {
         steps.retain(|step| step.f != "cas");
-        agrees(&made(&params, steps, &luck))?;
+        assert_matches_oracle(&build_history(&params, steps, &choices))?;
     }
 
     #[test]
     fn registers_with_distinct_writes_and_cas(
-        params in params(),
+        params in register_params(),
         mut steps in register_steps(14),
-        luck in luck(),
+        choices in timings_and_corruptions(),
         more in any::<u16>(),
     ) {
-        // More of them are cas, so that they follow each other.
+        // Turn some writes into cas operations, so that chains form.
         for (at, step) in steps.iter_mut().enumerate().filter(|(_, step)| step.f == "write") {
             if more >> at & 1 == 1 {
                 step.f = "cas";
                 step.input = json!([step.input, null]);
             }
         }
-        agrees(&made(&params, steps, &luck))?;
+        assert_matches_oracle(&build_history(&params, steps, &choices))?;
     }
 
-    /// A failed cas saw another value: that may take a search.
+    /// Failed cas operations count as observations, which may require a search.
     #[test]
     fn registers_with_distinct_writes_and_failed_cas(
         steps in register_steps(14),
-        luck in luck(),
+        choices in timings_and_corruptions(),
     ) {
         let params = json!({"cas_fail": "observation"});
-        let history = made(&params, steps, &luck);
-        prop_assert_eq!(reports(&history), !linearizable(&history));
+        let history = build_history(&params, steps, &choices);
+        prop_assert_eq!(is_invalid(&history), !oracle_is_linearizable(&history));
     }
 
-    /// What is counted of one register does not depend on how it is decided.
+    /// A register's counts do not depend on the algorithm that decides it.
     #[test]
-    fn counts_are_those_of_any_register(
-        params in params(),
+    fn counts_do_not_depend_on_the_algorithm(
+        params in register_params(),
         mut steps in register_steps(20),
-        luck in luck(),
+        choices in timings_and_corruptions(),
     ) {
         steps.retain(|step| step.f != "cas");
-        let one = made(&params, steps, &luck);
-        // A second key with one write, so that events are not enough.
+        let one = build_history(&params, steps, &choices);
+        // Add a second key with one write, so that the counts must be computed per key.
         let mut events: Vec<Event> = one.events().map(|event| event.to_event()).collect();
         for kind in [Kind::Invoke, Kind::Ok] {
             let write = Event::new(u64::MAX, history::Process::Number(9), kind, "write", json!(99));
@@ -191,9 +194,9 @@ proptest! {
     }
 }
 
-/// What is far apart is told in a few lines all the same.
+/// A stale read long after its write still has a three-row counterexample.
 #[test]
-fn an_old_value_is_told_by_what_overwrote_it() {
+fn a_very_stale_read_has_a_short_counterexample() {
     let round = |at: u64| {
         let value = at + 1;
         format!(
@@ -205,8 +208,9 @@ fn an_old_value_is_told_by_what_overwrote_it() {
         )
     };
     let rounds: String = (0..2_000).map(round).collect();
-    let made = crate::script::history("register", &format!("{rounds}9000-9001 C read x null -> 1"));
-    let told = check(&made).counterexample;
-    let told = told.expect("a counterexample");
-    assert_eq!(told.rows.len(), 3, "{told:?}");
+    let sample =
+        crate::script::history("register", &format!("{rounds}9000-9001 C read x null -> 1"));
+    let counterexample = check(&sample).counterexample;
+    let counterexample = counterexample.expect("a counterexample");
+    assert_eq!(counterexample.rows.len(), 3, "{counterexample:?}");
 }

@@ -13,10 +13,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
-use super::{answered, check, reports};
+use super::{check, completion_index, is_invalid};
 use crate::made::{build, cases, header};
 use objects::Call;
-use simulated::{Play, plays};
+use simulated::{Scenario, scenarios};
 
 struct Timed {
     call: Call,
@@ -24,7 +24,7 @@ struct Timed {
     to: usize,
 }
 
-fn calls(history: &History) -> Vec<Timed> {
+fn timed_calls(history: &History) -> Vec<Timed> {
     let happened = history.ops().filter(|op| op.outcome() != Outcome::Fail);
     let timed = happened.map(|op| Timed {
         call: Call {
@@ -35,7 +35,7 @@ fn calls(history: &History) -> Vec<Timed> {
         },
         from: op.invoke.index(),
         to: if op.outcome() == Outcome::Ok {
-            answered(op)
+            completion_index(op)
         } else {
             usize::MAX
         },
@@ -43,20 +43,20 @@ fn calls(history: &History) -> Vec<Timed> {
     timed.collect()
 }
 
-/// Which operations happened, and what is there then.
+/// A search node: the linearized operations and the resulting state.
 type Reached = (Vec<bool>, String);
 
 struct Orders<'o> {
     object: &'o str,
     params: &'o Value,
     ops: &'o [Timed],
-    /// From where all was tried.
+    /// The nodes already explored.
     tried: HashSet<Reached>,
 }
 
 impl Orders<'_> {
-    /// Tries every order that real time allows, and everything that may follow.
-    fn exist(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
+    /// Tries every order that real time allows, with every possible successor state.
+    fn can_linearize_rest(&mut self, done: &mut Vec<bool>, state: &Value) -> bool {
         let left = || (0..self.ops.len()).filter(|&at| !done[at]);
         if left().all(|at| self.ops[at].to == usize::MAX) {
             return true;
@@ -68,36 +68,45 @@ impl Orders<'_> {
         let next: Vec<usize> = left().filter(|&at| self.ops[at].from < first).collect();
         next.into_iter().any(|at| {
             done[at] = true;
-            let found = objects::after(self.object, self.params, state, &self.ops[at].call)
+            let found = objects::next_states(self.object, self.params, state, &self.ops[at].call)
                 .iter()
-                .any(|state| self.exist(done, state));
+                .any(|state| self.can_linearize_rest(done, state));
             done[at] = false;
             found
         })
     }
 }
 
-fn linearizable(object: &str, params: &Value, history: &History) -> bool {
-    let ops = calls(history);
+fn oracle_is_linearizable(object: &str, params: &Value, history: &History) -> bool {
+    let ops = timed_calls(history);
     let mut orders = Orders {
         object,
         params,
         ops: &ops,
         tried: HashSet::new(),
     };
-    orders.exist(&mut vec![false; ops.len()], &objects::initial(object))
+    orders.can_linearize_rest(&mut vec![false; ops.len()], &objects::initial_state(object))
 }
 
-fn made(object: &str, params: &Value, events: Vec<Event>) -> History {
+fn build_history(object: &str, params: &Value, events: Vec<Event>) -> History {
     let mut all = params.clone();
     all["model"] = json!(object);
     build(header("", all), events)
 }
 
-/// The checker and all orders say the same, and what is told reports by itself.
-fn agrees(object: &str, params: Value, play: &Play) -> Result<(), TestCaseError> {
-    let history = made(object, &params, simulated::events(object, &params, play));
-    let expected = linearizable(object, &params, &history);
+/// Asserts that the checker agrees with the oracle, and that its counterexample is a violation in
+/// isolation.
+fn assert_matches_oracle(
+    object: &str,
+    params: Value,
+    scenario: &Scenario,
+) -> Result<(), TestCaseError> {
+    let history = build_history(
+        object,
+        &params,
+        simulated::events(object, &params, scenario),
+    );
+    let expected = oracle_is_linearizable(object, &params, &history);
     let found = check(&history);
     match &found.verdict {
         Verdict::Valid => prop_assert!(expected, "accepted"),
@@ -108,30 +117,33 @@ fn agrees(object: &str, params: Value, play: &Play) -> Result<(), TestCaseError>
             prop_assert!(is_open, "{reason}");
         }
     }
-    let Some(told) = found.counterexample else {
+    let Some(counterexample) = found.counterexample else {
         return Ok(());
     };
-    prop_assert!(told.rows.len() <= 10);
-    let part = crate::counterexample_history(&history, &told);
-    prop_assert!(!linearizable(object, &params, &part), "{told:?}");
-    // Alone, operations of etcd may name revisions that they cannot have come to.
+    prop_assert!(counterexample.rows.len() <= 10);
+    let part = crate::counterexample_history(&history, &counterexample);
+    prop_assert!(
+        !oracle_is_linearizable(object, &params, &part),
+        "{counterexample:?}"
+    );
+    // In isolation, etcd operations may report unreachable revisions.
     let is_older = match check(&part).verdict {
         Verdict::Unknown(reason) => reason.to_string().contains("was not new"),
         _ => false,
     };
-    prop_assert!(is_older || reports(&part), "{told:?}");
+    prop_assert!(is_older || is_invalid(&part), "{counterexample:?}");
     Ok(())
 }
 
 macro_rules! oracle {
     ($($test:ident: $object:literal, $params:tt, $vocabulary:literal;)*) => {
         proptest! {
-            // There are many models: together they are tried on more than ten times `cases`.
+            // Halve the cases per test; all models together still run over ten times `cases`.
             #![proptest_config(ProptestConfig { cases: cases().cases.div_ceil(2), ..cases() })]
             $(
                 #[test]
-                fn $test(play in plays($vocabulary)) {
-                    agrees($object, json!($params), &play)?;
+                fn $test(scenario in scenarios($vocabulary)) {
+                    assert_matches_oracle($object, json!($params), &scenario)?;
                 }
             )*
         }

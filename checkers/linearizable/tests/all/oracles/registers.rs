@@ -8,10 +8,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::{Budget, Checker, Verdict};
 
-use super::{answered, check, reports};
+use super::{check, completion_index, is_invalid};
 use crate::made::{Answer, build, cases, events, header, history, register_steps};
 
-/// What an operation does to the value; `None` if it cannot happen there.
+/// Maps the register's value to the next one; `None` if the operation is impossible.
 pub(super) type Effect = Box<dyn Fn(&Value) -> Option<Value>>;
 
 pub(super) struct Register {
@@ -51,7 +51,7 @@ pub(super) fn register_ops(history: &History) -> Vec<Register> {
         let ret = if outcome == Outcome::Info {
             usize::MAX
         } else {
-            answered(op)
+            completion_index(op)
         };
         found.push(Register {
             call: op.invoke.index(),
@@ -62,8 +62,8 @@ pub(super) fn register_ops(history: &History) -> Vec<Register> {
     found
 }
 
-/// Tries every order that real time allows; `dead` remembers what led nowhere.
-fn has_order(
+/// Tries every order that real time allows; `dead` memoizes failed search nodes.
+fn has_linearization(
     ops: &[Register],
     done: &mut Vec<bool>,
     value: &Value,
@@ -82,7 +82,7 @@ fn has_order(
     let found = next.into_iter().any(|at| {
         (ops[at].effect)(value).is_some_and(|value| {
             done[at] = true;
-            let found = has_order(ops, done, &value, dead);
+            let found = has_linearization(ops, done, &value, dead);
             done[at] = false;
             found
         })
@@ -93,11 +93,11 @@ fn has_order(
     found
 }
 
-pub fn linearizable(history: &History) -> bool {
+pub fn oracle_is_linearizable(history: &History) -> bool {
     let ops = register_ops(history);
     let done = &mut vec![false; ops.len()];
     let initial = history.header.params.get("initial");
-    has_order(
+    has_linearization(
         &ops,
         done,
         initial.unwrap_or(&Value::Null),
@@ -110,57 +110,55 @@ proptest! {
 
     #[test]
     fn registers_with_few_values(steps in register_steps(9)) {
-        let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports(&made), !linearizable(&made));
+        let sample = history(header("register", Value::Null), &steps);
+        prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
-    /// The same with more of them at once.
     #[test]
     fn registers_with_many_operations(steps in register_steps(20)) {
-        let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports(&made), !linearizable(&made));
+        let sample = history(header("register", Value::Null), &steps);
+        prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
     #[test]
-    fn a_failed_cas_that_observes(steps in register_steps(14)) {
-        let made = history(header("register", json!({"cas_fail": "observation"})), &steps);
-        prop_assert_eq!(reports(&made), !linearizable(&made));
+    fn registers_whose_failed_cas_observes_a_mismatch(steps in register_steps(14)) {
+        let sample = history(header("register", json!({"cas_fail": "observation"})), &steps);
+        prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
-    /// The same with most writes and cas unanswered.
+    /// Most writes and cas operations are indeterminate.
     #[test]
-    fn registers_with_few_answers(mut steps in register_steps(14)) {
+    fn registers_with_mostly_indeterminate_writes(mut steps in register_steps(14)) {
         for step in steps.iter_mut().filter(|step| step.f != "read" && step.length != 1) {
             step.answer = Answer::Info;
         }
-        let made = history(header("register", Value::Null), &steps);
-        prop_assert_eq!(reports(&made), !linearizable(&made));
+        let sample = history(header("register", Value::Null), &steps);
+        prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
-    /// What failed may have happened, if that is declared: it is as if nobody had answered.
+    /// With `fails = uncertain`, a failed operation is treated as indeterminate.
     #[test]
-    fn an_uncertain_failure_is_no_answer(steps in register_steps(10)) {
-        let made = history(header("register", json!({"fails": "uncertain"})), &steps);
-        prop_assert_eq!(reports(&made), !linearizable(&made));
+    fn an_uncertain_failure_is_indeterminate(steps in register_steps(10)) {
+        let sample = history(header("register", json!({"fails": "uncertain"})), &steps);
+        prop_assert_eq!(is_invalid(&sample), !oracle_is_linearizable(&sample));
     }
 
-    /// The events that a counterexample names are enough to report by themselves.
     #[test]
-    fn a_counterexample_reports(steps in register_steps(16)) {
-        let made = history(header("register", Value::Null), &steps);
-        let found = check(&made);
-        let Some(told) = found.counterexample else { return Ok(()) };
-        let part = crate::counterexample_history(&made, &told);
-        prop_assert!(reports(&part), "{told:?}");
-        prop_assert!(!linearizable(&part));
+    fn a_counterexample_is_a_violation_in_isolation(steps in register_steps(16)) {
+        let sample = history(header("register", Value::Null), &steps);
+        let found = check(&sample);
+        let Some(counterexample) = found.counterexample else { return Ok(()) };
+        let part = crate::counterexample_history(&sample, &counterexample);
+        prop_assert!(is_invalid(&part), "{counterexample:?}");
+        prop_assert!(!oracle_is_linearizable(&part));
     }
 
-    /// Out of steps is never valid, and never a wrong report.
+    /// A step limit gives either the unlimited verdict or `unknown`.
     #[test]
-    fn a_small_budget_is_honoured(steps in register_steps(14), limit in 0u64..40) {
-        let made = history(header("register", Value::Null), &steps);
-        let limited = Linearizable.check(&made, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
-        let full = check(&made).verdict;
+    fn a_small_budget_never_gives_a_wrong_verdict(steps in register_steps(14), limit in 0u64..40) {
+        let sample = history(header("register", Value::Null), &steps);
+        let limited = Linearizable.check(&sample, &Budget::new(limit, Budget::DEFAULT_BYTES)).verdict;
+        let full = check(&sample).verdict;
         prop_assert!(limited == full || matches!(limited, Verdict::Unknown(_)));
     }
 }
@@ -168,10 +166,10 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: cases().cases / 10, ..cases() })]
 
-    /// What comes after a long time of quiet is checked as if it were all, and told in a few lines
-    /// that report by themselves.
+    /// A long sequential prefix does not change the verdict, and the counterexample is still short
+    /// and a violation in isolation.
     #[test]
-    fn the_end_of_a_long_history(steps in register_steps(16)) {
+    fn a_long_valid_prefix_does_not_change_the_verdict(steps in register_steps(16)) {
         let late = events(&steps);
         let quiet = (0..600u64).flat_map(|at| {
             let value = [json!(1), json!(2), Value::Null][at as usize / 2 % 3].clone();
@@ -180,48 +178,48 @@ proptest! {
                 Event::new(0, Process::Number(9), kind, f, value).with_key("x")
             })
         });
-        let made = build(header("register", Value::Null), quiet.chain(late.clone()).collect());
+        let sample = build(header("register", Value::Null), quiet.chain(late.clone()).collect());
         let only_late = build(header("register", Value::Null), late);
-        let found = check(&made);
-        prop_assert_eq!(found.verdict == Verdict::Invalid, !linearizable(&only_late));
-        let Some(told) = found.counterexample else { return Ok(()) };
-        prop_assert!(told.rows.len() <= 10);
-        prop_assert!(!linearizable(&crate::counterexample_history(&made, &told)), "{told:?}");
+        let found = check(&sample);
+        prop_assert_eq!(found.verdict == Verdict::Invalid, !oracle_is_linearizable(&only_late));
+        let Some(counterexample) = found.counterexample else { return Ok(()) };
+        prop_assert!(counterexample.rows.len() <= 10);
+        prop_assert!(!oracle_is_linearizable(&crate::counterexample_history(&sample, &counterexample)), "{counterexample:?}");
     }
 }
 
-/// Hundreds of operations at once, which need more than one word of slots.
+/// More than 64 concurrent operations need a slot mask of several words.
 #[test]
-fn many_operations_at_once() {
+fn hundreds_of_concurrent_operations_are_checked() {
     for width in [63, 64, 65, 130, 600] {
         let write = |at: u64| format!("0-1000 {at} write x 7 -> 7\n");
         let reads = |value: u64| format!("1001-1002 0 read x null -> {value}\n");
         let writes: String = (0..width).map(write).collect();
         for (value, reported) in [(7, false), (8, true)] {
-            let made = crate::script::history("register", &(writes.clone() + &reads(value)));
-            assert_eq!(reports(&made), reported, "{width} {value}");
+            let sample = crate::script::history("register", &(writes.clone() + &reads(value)));
+            assert_eq!(is_invalid(&sample), reported, "{width} {value}");
         }
     }
 }
 
-/// Of two equal writes at once, the one that need not return yet may still come late.
+/// Of two concurrent equal writes, the one that completes later may take effect later.
 #[test]
-fn the_one_that_must_return_first_goes_first() {
+fn equal_writes_are_linearized_in_completion_order() {
     let text = r#"
         0-10 A write x 1 -> 1
         1-100 B write x 1 -> 1
         11-20 C write x 2 -> 2
         21-30 C read x null -> 2
         31-40 C read x null -> 1"#;
-    let made = crate::script::history("register", text);
-    assert!(!reports(&made));
+    let sample = crate::script::history("register", text);
+    assert!(!is_invalid(&sample));
     let early = crate::script::history("register", &text.replace("1-100 B", "1-10 B"));
-    assert!(reports(&early));
+    assert!(is_invalid(&early));
 }
 
-/// Two ways lead to one value, and each uses up another unanswered cas: both must be remembered.
+/// Two paths reach one value, each using a different indeterminate cas. The search must keep both.
 #[test]
-fn what_was_used_on_the_way_is_remembered() {
+fn the_search_tracks_which_indeterminate_cas_was_used() {
     let text = r#"
         0-1 A cas x [0,5] -> info timeout
         0-1 B cas x [1,5] -> info timeout
@@ -240,7 +238,7 @@ fn what_was_used_on_the_way_is_remembered() {
             text += &format!("\n{at}-{} C write x {value} -> {value}", at + 1);
             text += &format!("\n{}-{} C read x null -> 5", at + 10, at + 11);
         }
-        let made = crate::script::history("register", &text);
-        assert_eq!(reports(&made), reported, "{value} {reads}");
+        let sample = crate::script::history("register", &text);
+        assert_eq!(is_invalid(&sample), reported, "{value} {reads}");
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-/// An operation; without an output it may have answered anything.
+/// An operation. Without an output, it matches any response.
 pub struct Call {
     pub f: String,
     pub input: Value,
@@ -10,7 +10,7 @@ pub struct Call {
     pub owner: String,
 }
 
-pub fn initial(object: &str) -> Value {
+pub fn initial_state(object: &str) -> Value {
     match object {
         "mutex" | "owner-aware-mutex" => Value::Null,
         "semaphore" => json!(0),
@@ -25,8 +25,8 @@ pub fn initial(object: &str) -> Value {
     }
 }
 
-/// Everything that may be after an operation; nothing if it cannot happen.
-pub fn after(object: &str, params: &Value, state: &Value, call: &Call) -> Vec<Value> {
+/// All possible states after an operation; empty if the operation is impossible.
+pub fn next_states(object: &str, params: &Value, state: &Value, call: &Call) -> Vec<Value> {
     let list = || state.as_array().cloned().unwrap_or_default();
     let given = |answer: Value| call.output.as_ref().is_none_or(|output| *output == answer);
     let only = |possible: bool, next: Value| if possible { vec![next] } else { Vec::new() };
@@ -90,7 +90,7 @@ pub fn after(object: &str, params: &Value, state: &Value, call: &Call) -> Vec<Va
             }
             next
         }
-        ("set", f) => set(list(), f, call),
+        ("set", f) => next_set_states(list(), f, call),
         ("counter", "add") => {
             let by = call.input.as_i64().unwrap_or(1);
             vec![json!(state.as_i64().unwrap_or(0) + by)]
@@ -108,18 +108,18 @@ pub fn after(object: &str, params: &Value, state: &Value, call: &Call) -> Vec<Va
             vec![json!(all)]
         }
         ("append-log", _) => only(given(state.clone()), state.clone()),
-        ("versioned-register", f) => versioned(state, f, call),
-        ("kv", f) => kv(state, f, call),
+        ("versioned-register", f) => next_versioned_states(state, f, call),
+        ("kv", f) => next_kv_states(state, f, call),
         ("etcd", _) => {
-            let (next, answer) = etcd(state, &call.f, &call.input);
+            let (next, answer) = apply_etcd(state, &call.f, &call.input);
             only(given(answer), next)
         }
-        _ => transaction(state, call).into_iter().collect(),
+        _ => apply_transaction(state, call).into_iter().collect(),
     }
 }
 
-/// What there is after an operation of etcd, and its answer.
-pub fn etcd(state: &Value, f: &str, input: &Value) -> (Value, Value) {
+/// Applies an etcd operation, and returns the new state and the response.
+pub fn apply_etcd(state: &Value, f: &str, input: &Value) -> (Value, Value) {
     let mut next = state.clone();
     let revision = state["revision"].as_i64().unwrap_or(0) + 1;
     let mut answer = json!({});
@@ -163,9 +163,9 @@ pub fn etcd(state: &Value, f: &str, input: &Value) -> (Value, Value) {
                     .as_object()
                     .and_then(|part| part.iter().next())
                     .expect("a part");
-                // All parts make one revision.
+                // All parts of a transaction share one revision.
                 next["revision"] = json!(revision - 1);
-                let (after, mut result) = etcd(&next, f, input);
+                let (after, mut result) = apply_etcd(&next, f, input);
                 result.as_object_mut().expect("a result").remove("revision");
                 let changed =
                     after["revision"] == json!(revision) || next["changed"] == json!(true);
@@ -182,7 +182,7 @@ pub fn etcd(state: &Value, f: &str, input: &Value) -> (Value, Value) {
     (next, answer)
 }
 
-fn set(mut all: Vec<Value>, f: &str, call: &Call) -> Vec<Value> {
+fn next_set_states(mut all: Vec<Value>, f: &str, call: &Call) -> Vec<Value> {
     let there = all.contains(&call.input);
     match f {
         "add" if !there => all.push(call.input.clone()),
@@ -201,7 +201,7 @@ fn set(mut all: Vec<Value>, f: &str, call: &Call) -> Vec<Value> {
     vec![json!(all)]
 }
 
-fn versioned(state: &Value, f: &str, call: &Call) -> Vec<Value> {
+fn next_versioned_states(state: &Value, f: &str, call: &Call) -> Vec<Value> {
     if f == "read" {
         let fits = match &call.output {
             Some(Value::Null) => state["revision"] == json!(0),
@@ -229,7 +229,7 @@ fn versioned(state: &Value, f: &str, call: &Call) -> Vec<Value> {
         .collect()
 }
 
-fn kv(state: &Value, f: &str, call: &Call) -> Vec<Value> {
+fn next_kv_states(state: &Value, f: &str, call: &Call) -> Vec<Value> {
     let is = |seen: &Value| {
         state == seen
             || (seen.as_str() == Some("") && (state.is_null() || state.as_str() == Some("")))
@@ -249,7 +249,7 @@ fn kv(state: &Value, f: &str, call: &Call) -> Vec<Value> {
     }
 }
 
-fn transaction(state: &Value, call: &Call) -> Option<Value> {
+fn apply_transaction(state: &Value, call: &Call) -> Option<Value> {
     let mut state = state.clone();
     let parts = call.output.as_ref().unwrap_or(&call.input).as_array()?;
     for part in parts {

@@ -7,36 +7,36 @@ use serde_json::{Value, json};
 
 use super::objects::{self, Call};
 
-/// What a client does next: it asks, or is answered.
+/// One client step: an invocation, or the completion of its pending operation.
 #[derive(Debug, Clone)]
 pub struct Turn {
     process: u64,
     pick: u32,
     a: u64,
     b: u64,
-    /// How it ends.
-    luck: u32,
+    /// Selects the outcome.
+    choices: u32,
     early: bool,
 }
 
-/// Turns of clients that speak this vocabulary.
+/// A sequence of client steps, and the name of the operation mix that they draw from.
 #[derive(Debug, Clone)]
-pub struct Play {
+pub struct Scenario {
     vocabulary: &'static str,
     turns: Vec<Turn>,
 }
 
-pub fn plays(vocabulary: &'static str) -> impl Strategy<Value = Play> {
+pub fn scenarios(vocabulary: &'static str) -> impl Strategy<Value = Scenario> {
     let turn = (0u64..4, 0u32..12, 0u64..3, 0u64..3, 0u32..18, any::<bool>());
-    let turn = turn.prop_map(|(process, pick, a, b, luck, early)| Turn {
+    let turn = turn.prop_map(|(process, pick, a, b, choices, early)| Turn {
         process,
         pick,
         a,
         b,
-        luck,
+        choices,
         early,
     });
-    prop::collection::vec(turn, 1..18).prop_map(move |turns| Play { vocabulary, turns })
+    prop::collection::vec(turn, 1..18).prop_map(move |turns| Scenario { vocabulary, turns })
 }
 
 struct Open {
@@ -45,14 +45,14 @@ struct Open {
     happened: bool,
 }
 
-/// The events of a play.
-pub fn events(object: &str, params: &Value, play: &Play) -> Vec<Event> {
-    let mut state = objects::initial(object);
+/// Simulates a scenario and returns its events.
+pub fn events(object: &str, params: &Value, scenario: &Scenario) -> Vec<Event> {
+    let mut state = objects::initial_state(object);
     let mut open: [Option<Open>; 4] = [const { None }; 4];
     let mut lives = [0u64; 4];
     let mut events: Vec<Event> = Vec::new();
     let mut asked = 0;
-    for turn in &play.turns {
+    for turn in &scenario.turns {
         let time = events.len() as u64;
         let event = |process: u64, kind, f: &str, value: &Value| {
             let process = Process::Number(process);
@@ -62,7 +62,7 @@ pub fn events(object: &str, params: &Value, play: &Play) -> Vec<Event> {
         let Some(mut one) = open[slot].take() else {
             let process = turn.process + 10 * lives[slot];
             asked += 1;
-            let (f, input) = ask(play.vocabulary, turn, asked);
+            let (f, input) = choose_invocation(scenario.vocabulary, turn, asked);
             events.push(event(process, Kind::Invoke, f, &input));
             let mut one = Open {
                 process,
@@ -75,26 +75,26 @@ pub fn events(object: &str, params: &Value, play: &Play) -> Vec<Event> {
                 happened: false,
             };
             if turn.early {
-                happen(object, params, &mut state, &mut one, turn);
+                apply_operation(object, params, &mut state, &mut one, turn);
             }
             open[slot] = Some(one);
             continue;
         };
-        if !one.happened && turn.luck != 0 {
-            happen(object, params, &mut state, &mut one, turn);
+        if !one.happened && turn.choices != 0 {
+            apply_operation(object, params, &mut state, &mut one, turn);
         }
         let (f, input) = (one.call.f.as_str(), &one.call.input);
-        match (turn.luck, &one.call.output) {
+        match (turn.choices, &one.call.output) {
             (0..=2, _) => {
                 events.push(event(one.process, Kind::Info, f, &Value::Null));
-                // Sometimes the same process goes on, sometimes another.
+                // The client continues either as the same process or as a new one.
                 lives[slot] += u64::from(turn.pick % 2);
             }
             (3 | 4, _) => events.push(event(
                 one.process,
                 Kind::Ok,
                 f,
-                &wrong(play.vocabulary, f, input, turn),
+                &random_response(scenario.vocabulary, f, input, turn),
             )),
             (_, Some(output)) => events.push(event(one.process, Kind::Ok, f, output)),
             (_, None) => events.push(event(one.process, Kind::Fail, f, input)),
@@ -103,12 +103,12 @@ pub fn events(object: &str, params: &Value, play: &Play) -> Vec<Event> {
     events
 }
 
-/// Lets an operation take effect, if it can, with one of its possible answers.
-fn happen(object: &str, params: &Value, state: &mut Value, one: &mut Open, turn: &Turn) {
-    let answers = answers(object, params, state, &one.call, turn);
+/// Applies an operation with one of its possible responses, if the state allows it.
+fn apply_operation(object: &str, params: &Value, state: &mut Value, one: &mut Open, turn: &Turn) {
+    let answers = candidate_responses(object, params, state, &one.call, turn);
     for answer in answers {
         one.call.output = Some(answer);
-        if let Some(next) = objects::after(object, params, state, &one.call).first() {
+        if let Some(next) = objects::next_states(object, params, state, &one.call).first() {
             *state = next.clone();
             one.happened = true;
             return;
@@ -117,7 +117,13 @@ fn happen(object: &str, params: &Value, state: &mut Value, one: &mut Open, turn:
     one.call.output = None;
 }
 
-fn answers(object: &str, params: &Value, state: &Value, call: &Call, turn: &Turn) -> Vec<Value> {
+fn candidate_responses(
+    object: &str,
+    params: &Value,
+    state: &Value,
+    call: &Call,
+    turn: &Turn,
+) -> Vec<Value> {
     match (object, call.f.as_str()) {
         ("fenced-mutex", "acquire") => {
             let last = state["token"].as_i64().unwrap_or(0);
@@ -139,7 +145,7 @@ fn answers(object: &str, params: &Value, state: &Value, call: &Call, turn: &Turn
         ("set" | "append-log", "read") | ("versioned-register", "read") | ("kv", "get") => {
             vec![state.clone()]
         }
-        ("etcd", f) => vec![objects::etcd(state, f, &call.input).1],
+        ("etcd", f) => vec![objects::apply_etcd(state, f, &call.input).1],
         ("versioned-register", _) => {
             let last = state["revision"].as_u64().unwrap_or(0);
             vec![json!({"revision": last + 1 + turn.b})]
@@ -161,8 +167,8 @@ fn answers(object: &str, params: &Value, state: &Value, call: &Call, turn: &Turn
     }
 }
 
-/// What is asked for.
-fn ask(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str, Value) {
+/// Chooses the function and argument of an invocation.
+fn choose_invocation(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str, Value) {
     let Turn { pick, a, b, .. } = *turn;
     let distinct = vocabulary.ends_with("-distinct");
     let value = if distinct { asked } else { a };
@@ -236,8 +242,8 @@ fn ask(vocabulary: &str, turn: &Turn, asked: u64) -> (&'static str, Value) {
     }
 }
 
-/// An answer that need not be right.
-fn wrong(vocabulary: &str, f: &str, input: &Value, turn: &Turn) -> Value {
+/// A random response, which may be incorrect.
+fn random_response(vocabulary: &str, f: &str, input: &Value, turn: &Turn) -> Value {
     let Turn { a, b, early, .. } = *turn;
     match (vocabulary, f) {
         ("etcd", "get") => {

@@ -84,7 +84,7 @@ const ERRORS: &[&str] = &[
     "timeout",
 ];
 
-fn value() -> impl Strategy<Value = Value> {
+fn any_value() -> impl Strategy<Value = Value> {
     let number = prop_oneof![
         Just(json!(0)),
         Just(json!(1)),
@@ -148,7 +148,7 @@ fn value() -> impl Strategy<Value = Value> {
     })
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn any_event() -> impl Strategy<Value = Event> {
     let process = prop_oneof![
         8 => (0u64..4).prop_map(Process::Number),
         1 => Just(Process::nemesis()),
@@ -162,7 +162,7 @@ fn event() -> impl Strategy<Value = Event> {
     let node = prop::option::of(prop::sample::select(vec!["n1", "n2"]));
     let error = prop::option::of(prop::sample::select(ERRORS));
     let f = prop::sample::select(FUNCTIONS);
-    (time, process, kind, f, key, value(), node, error).prop_map(
+    (time, process, kind, f, key, any_value(), node, error).prop_map(
         |(time, process, kind, f, key, value, node, error)| Event {
             time,
             process,
@@ -176,9 +176,9 @@ fn event() -> impl Strategy<Value = Event> {
     )
 }
 
-fn header() -> impl Strategy<Value = Header> {
+fn any_header() -> impl Strategy<Value = Header> {
     let workload = prop::sample::select(vec!["lock", "leader", "register", "set", ""]);
-    let params = prop::collection::vec((prop::sample::select(PARAMS), value()), 0..6);
+    let params = prop::collection::vec((prop::sample::select(PARAMS), any_value()), 0..6);
     (workload, params).prop_map(|(workload, params)| {
         let mut header = Header::new(workload, &[]);
         header.params = params
@@ -189,8 +189,8 @@ fn header() -> impl Strategy<Value = Header> {
     })
 }
 
-/// The events as gaps in time; what contradicts the rest is made to fit or left out, most
-/// operations are completed by what was invoked.
+/// Builds a history, treating the events' times as gaps. Completions take the function and key of
+/// the pending invocation, and inconsistent events are dropped.
 fn build(header: Header, events: Vec<Event>) -> History {
     let mut builder = HistoryBuilder::new(header);
     let mut time = 0u64;
@@ -219,9 +219,9 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn every_checker_says_something_of_anything(
-        header in header(),
-        events in prop::collection::vec(event(), 0..40),
+    fn every_checker_returns_a_verdict_on_malformed_histories(
+        header in any_header(),
+        events in prop::collection::vec(any_event(), 0..40),
     ) {
         let history = build(header, events);
         for checker in CHECKERS {
@@ -230,10 +230,10 @@ proptest! {
             let again = checker.check(&history, &Budget::new(100_000, Budget::DEFAULT_BYTES));
             prop_assert_eq!(&found, &again, "{} is not deterministic", name);
             prop_assert_eq!(found.counterexample.is_some(), found.verdict == Verdict::Invalid, "{}", name);
-            if let Some(told) = &found.counterexample {
-                prop_assert!((1..=10).contains(&told.rows.len()), "{}: {:?}", name, told);
-                prop_assert!(told.rows.is_sorted_by_key(|row| row.event));
-                prop_assert!(told.rows.iter().all(|row| row.event < history.len()));
+            if let Some(counterexample) = &found.counterexample {
+                prop_assert!((1..=10).contains(&counterexample.rows.len()), "{}: {:?}", name, counterexample);
+                prop_assert!(counterexample.rows.is_sorted_by_key(|row| row.event));
+                prop_assert!(counterexample.rows.iter().all(|row| row.event < history.len()));
             }
             for count in &found.counts {
                 let is_declared = checker.counts().iter().any(|metric| metric.is_of(count));

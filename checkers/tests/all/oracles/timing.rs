@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::check;
 use crate::made::{Answer, Step, build, cases, events, header};
 
-fn writes() -> impl Strategy<Value = Vec<Step>> {
+fn read_write_steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (0u64..3, 0u64..6, 1u64..9, 0u32..3, 0u32..2);
     let step = step.prop_map(|(process, gap, length, luck, pick)| Step {
         process,
@@ -27,9 +27,9 @@ fn writes() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..12)
 }
 
-/// Faults one after another: when each begins, how long it lasts, whether it left a majority, and
-/// whether it was verified.
-fn faults() -> impl Strategy<Value = Vec<(u64, u64, bool, bool)>> {
+/// Generates faults: the start, the duration, whether a majority remains, and whether the fault was
+/// verified.
+fn random_faults() -> impl Strategy<Value = Vec<(u64, u64, bool, bool)>> {
     let fault = (0u64..30, 0u64..12, any::<bool>(), any::<bool>());
     prop::collection::vec(fault, 0..3)
 }
@@ -51,7 +51,11 @@ fn fault_events(faults: &[(u64, u64, bool, bool)]) -> Vec<Event> {
     found
 }
 
-fn with_faults(steps: &[Step], faults: &[(u64, u64, bool, bool)], params: Value) -> History {
+fn history_with_faults(
+    steps: &[Step],
+    faults: &[(u64, u64, bool, bool)],
+    params: Value,
+) -> History {
     let mut all = events(steps);
     all.extend(fault_events(faults));
     all.sort_by_key(|event| event.time);
@@ -85,7 +89,7 @@ fn longest_gap(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
         })
     };
     let start = |op: &Op<'_>| ms(op.start());
-    let end = |op: &Op<'_>| ms(op.completion.expect("an answer").time());
+    let end = |op: &Op<'_>| ms(op.completion.expect("a completed operation").time());
     let changes = |instant: u64| {
         faults
             .iter()
@@ -122,20 +126,20 @@ fn longest_gap(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
     longest
 }
 
-fn looks() -> impl Strategy<Value = Vec<(u64, u32, Option<u32>, u64)>> {
-    let look = (
+fn status_polls() -> impl Strategy<Value = Vec<(u64, u32, Option<u32>, u64)>> {
+    let poll = (
         0u64..40_000,
         0u32..3,
         prop::option::weighted(0.8, 0u32..3),
         0u64..12,
     );
-    prop::collection::vec(look, 1..12)
+    prop::collection::vec(poll, 1..12)
 }
 
-/// The longest run of milliseconds in which no leader had the votes of a majority of the nodes that
-/// are ever looked at, as far as such a run is checked: see [`longest_gap`].
+/// The longest interval, in ms, in which no leader was named by a majority of the polled nodes.
+/// Only the time between the first and last write counts, without losses of the majority.
 fn longest_leaderless(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
-    let looks: Vec<_> = history
+    let polls: Vec<_> = history
         .events()
         .filter(|event| event.is_observer())
         .collect();
@@ -144,23 +148,23 @@ fn longest_leaderless(history: &History, faults: &[(u64, u64, bool, bool)]) -> u
     let (Some(first), Some(last)) = (writes().map(ms).min(), writes().map(ms).max()) else {
         return 0;
     };
-    let mut nodes: Vec<&str> = looks.iter().filter_map(|look| look.node()).collect();
+    let mut nodes: Vec<&str> = polls.iter().filter_map(|poll| poll.node()).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let view = |node: &str, instant: u64| {
         let seen =
-            |look: &&history::EventRef<'_>| look.node() == Some(node) && ms(**look) <= instant;
-        let last = looks.iter().rev().find(seen)?;
+            |poll: &&history::EventRef<'_>| poll.node() == Some(node) && ms(**poll) <= instant;
+        let last = polls.iter().rev().find(seen)?;
         last.value().get("leader")?.as_str()
     };
-    // Whoever was not asked yet may know any leader.
+    // A node that has not been polled yet may follow any leader.
     let led = |instant: u64| {
-        let asked = |node: &&&str| {
+        let invoked = |node: &&&str| {
             let seen =
-                |look: &history::EventRef<'_>| look.node() == Some(**node) && ms(*look) <= instant;
-            looks.iter().any(seen)
+                |poll: &history::EventRef<'_>| poll.node() == Some(**node) && ms(*poll) <= instant;
+            polls.iter().any(seen)
         };
-        let unknown = nodes.len() - nodes.iter().filter(asked).count();
+        let unknown = nodes.len() - nodes.iter().filter(invoked).count();
         let votes: Vec<&str> = nodes
             .iter()
             .filter_map(|node| view(node, instant))
@@ -187,9 +191,9 @@ fn longest_leaderless(history: &History, faults: &[(u64, u64, bool, bool)]) -> u
     longest
 }
 
-fn look_history(looks: &[(u64, u32, Option<u32>, u64)], params: Value) -> History {
+fn status_history(polls: &[(u64, u32, Option<u32>, u64)], params: Value) -> History {
     let mut time = 0;
-    let all = looks.iter().map(|&(gap, node, leader, term)| {
+    let all = polls.iter().map(|&(gap, node, leader, term)| {
         time += gap * 1_000_000;
         let leader = leader.map(|leader| format!("n{leader}"));
         let value = json!({"leader": leader, "term": term});
@@ -202,37 +206,40 @@ fn look_history(looks: &[(u64, u32, Option<u32>, u64)], params: Value) -> Histor
 /// A status response: time, node, reported leader and term.
 type Observation = (u64, String, Option<String>, u64);
 
-/// What a node said, the last first.
-fn said_by<'a>(looks: &'a [Observation], node: &'a str) -> impl Iterator<Item = &'a Observation> {
-    looks.iter().rev().filter(move |look| look.1 == node)
+/// A node's status responses, latest first.
+fn responses_of<'a>(
+    polls: &'a [Observation],
+    node: &'a str,
+) -> impl Iterator<Item = &'a Observation> {
+    polls.iter().rev().filter(move |poll| poll.1 == node)
 }
 
-/// When each leadership began, and whose it was, by the letter: somebody whom one node names in a
-/// term newer than any that had a leader, or else whom a majority of the nodes names, in answers
-/// younger than the last leadership. It began when the first of them said so.
-fn leaderships(looks: &[Observation]) -> Vec<(u64, String)> {
-    let mut nodes: Vec<&String> = looks.iter().map(|(_, node, ..)| node).collect();
+/// The start and leader of each leadership. A leadership is established when one node names a
+/// leader in a term newer than any that had one, or when a majority names it in responses since the
+/// last leadership. It starts with the first of those responses.
+fn leaderships(polls: &[Observation]) -> Vec<(u64, String)> {
+    let mut nodes: Vec<&String> = polls.iter().map(|(_, node, ..)| node).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let mut found: Vec<(u64, String)> = Vec::new();
     let mut settled = 0;
-    for (at, (time, _, leader, term)) in looks.iter().enumerate() {
+    for (at, (time, _, leader, term)) in polls.iter().enumerate() {
         let Some(leader) = leader else { continue };
-        let of = |node| said_by(&looks[..=at], node);
+        let of = |node| responses_of(&polls[..=at], node);
         let last = || nodes.iter().filter_map(|node| of(node).next());
-        let backing = last().filter(|look| look.2.as_ref() == Some(leader) && look.0 >= settled);
+        let backing = last().filter(|poll| poll.2.as_ref() == Some(leader) && poll.0 >= settled);
         let backing = backing.count();
-        let others = last().filter(|look| look.2.is_some()).count() - backing;
+        let others = last().filter(|poll| poll.2.is_some()).count() - backing;
         let is_backed = backing * 2 > nodes.len() || backing * 2 == nodes.len() && others == 0;
         let is_other = found.last().is_none_or(|(_, last)| last != leader);
-        let is_newer = looks[..at]
+        let is_newer = polls[..at]
             .iter()
-            .all(|look| look.2.is_none() || look.3 < *term);
+            .all(|poll| poll.2.is_none() || poll.3 < *term);
         if is_newer || is_other && is_backed {
             let said = (Some(leader), *term);
             let since = nodes.iter().filter_map(|node| {
-                let same = of(node).take_while(|look| (look.2.as_ref(), look.3) == said);
-                same.last().map(|look| look.0)
+                let same = of(node).take_while(|poll| (poll.2.as_ref(), poll.3) == said);
+                same.last().map(|poll| poll.0)
             });
             let from = since
                 .filter(|&since| since >= settled)
@@ -245,9 +252,9 @@ fn leaderships(looks: &[Observation]) -> Vec<(u64, String)> {
     found
 }
 
-/// The most new terms, and the most changes of the leader, that begin in any minute.
-fn churn(history: &History) -> (u64, u64) {
-    let looks: Vec<Observation> = history
+/// The maximum number of new terms, and of leader changes, in any one minute.
+fn max_churn_per_minute(history: &History) -> (u64, u64) {
+    let polls: Vec<Observation> = history
         .events()
         .map(|event| {
             let text = |value: history::ValueRef<'_>| value.as_str().map(str::to_owned);
@@ -259,13 +266,13 @@ fn churn(history: &History) -> (u64, u64) {
         .collect();
     let mut rises: Vec<(u64, u64)> = Vec::new();
     let mut top: Option<u64> = None;
-    for &(time, .., term) in &looks {
+    for &(time, .., term) in &polls {
         if top.is_none_or(|top| term > top) {
             rises.push((time, top.map_or(1, |top| term - top)));
             top = Some(term);
         }
     }
-    let led = leaderships(&looks);
+    let led = leaderships(&polls);
     let changes: Vec<(u64, u64)> = led
         .windows(2)
         .filter(|pair| pair[0].1 != pair[1].1)
@@ -289,91 +296,91 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn availability(steps in writes(), faults in faults(), bound in 1u64..20) {
-        let made = with_faults(&steps, &faults, json!({"bound_ms": bound}));
-        let found = check("availability", &made);
-        let gap = longest_gap(&made, &faults);
+    fn availability_matches_the_oracle(steps in read_write_steps(), faults in random_faults(), bound in 1u64..20) {
+        let sample = history_with_faults(&steps, &faults, json!({"bound_ms": bound}));
+        let found = check("availability", &sample);
+        let gap = longest_gap(&sample, &faults);
         prop_assert_eq!(found.counted("longest_gap").unwrap_or(0), gap);
         prop_assert_eq!(found.verdict == Verdict::Invalid, gap > bound);
     }
 
     #[test]
-    fn leaderless(steps in writes(), faults in faults(), looks in looks(), bound in 1u64..20) {
-        let made = with_faults(&steps, &faults, json!({"leaderless_bound_ms": bound}));
-        let mut all: Vec<Event> = made.events().map(|event| event.to_event()).collect();
-        let close: Vec<_> = looks.iter().map(|&(gap, node, leader, term)| (gap % 5 + 1, node, leader, term)).collect();
-        all.extend(look_history(&close, Value::Null).events().map(|event| event.to_event()));
+    fn leaderless_time_matches_the_oracle(steps in read_write_steps(), faults in random_faults(), polls in status_polls(), bound in 1u64..20) {
+        let sample = history_with_faults(&steps, &faults, json!({"leaderless_bound_ms": bound}));
+        let mut all: Vec<Event> = sample.events().map(|event| event.to_event()).collect();
+        let close: Vec<_> = polls.iter().map(|&(gap, node, leader, term)| (gap % 5 + 1, node, leader, term)).collect();
+        all.extend(status_history(&close, Value::Null).events().map(|event| event.to_event()));
         all.sort_by_key(|event| event.time);
-        let made = build(made.header.clone(), all);
-        let found = check("availability", &made);
-        let gap = longest_leaderless(&made, &faults);
+        let sample = build(sample.header.clone(), all);
+        let found = check("availability", &sample);
+        let gap = longest_leaderless(&sample, &faults);
         prop_assert_eq!(found.counted("longest_leaderless").unwrap_or(0), gap);
         prop_assert_eq!(found.verdict == Verdict::Invalid, gap > bound);
     }
 
     #[test]
-    fn election_churn(looks in looks(), max in 0u64..10) {
-        let made = look_history(&looks, json!({"max_terms": max, "max_leader_changes": max}));
-        let found = check("election-churn", &made);
-        let (terms, changes) = churn(&made);
+    fn election_churn_matches_the_oracle(polls in status_polls(), max in 0u64..10) {
+        let sample = status_history(&polls, json!({"max_terms": max, "max_leader_changes": max}));
+        let found = check("election-churn", &sample);
+        let (terms, changes) = max_churn_per_minute(&sample);
         prop_assert_eq!(found.counted("terms_per_minute_max"), Some(terms));
         prop_assert_eq!(found.counted("leader_changes_per_minute_max"), Some(changes));
         prop_assert_eq!(found.verdict == Verdict::Invalid, terms > max || changes > max);
     }
 
     #[test]
-    fn split_brain(looks in looks()) {
-        let made = look_history(&looks, Value::Null);
+    fn two_leaders_in_a_term_match_the_oracle(polls in status_polls()) {
+        let sample = status_history(&polls, Value::Null);
         // A claim, or the first term reported for a node that has not been polled yet.
-        let proven = (0..looks.len()).filter_map(|at| {
-            let (_, node, leader, term) = looks[at];
-            let is_polled = looks[..=at].iter().any(|look| Some(look.1) == leader);
-            let first = looks.iter().find(|look| look.2 == leader)?;
+        let proven = (0..polls.len()).filter_map(|at| {
+            let (_, node, leader, term) = polls[at];
+            let is_polled = polls[..=at].iter().any(|poll| Some(poll.1) == leader);
+            let first = polls.iter().find(|poll| poll.2 == leader)?;
             (leader == Some(node) || !is_polled && first.3 == term).then_some((leader?, term))
         });
         let two = proven.clone().any(|a| proven.clone().any(|b| a.0 != b.0 && a.1 == b.1));
-        prop_assert_eq!(super::reports("split-brain", &made), two);
+        prop_assert_eq!(super::is_invalid("split-brain", &sample), two);
     }
 
     #[test]
-    fn forgotten_term(
+    fn forgotten_terms_match_the_oracle(
         before in prop::collection::vec((0u32..3, 0u32..3), 0..5),
         after in prop::collection::vec((0u32..3, 0u32..3), 0..7),
         killed in 0u32..3,
     ) {
-        // Each look is a node and a term. The term's number is also that of its leader.
-        let look = |at: usize, &(node, term): &(u32, u32)| {
+        // Each observation is a node and a term. The leader of term `k` is node `k`.
+        let poll = |at: usize, &(node, term): &(u32, u32)| {
             let leader = format!(r#"{{"leader":"n{term}","term":{term}}}"#);
             format!("{at} observer leader - {leader} @n{node}\n")
         };
         let mut text = "nodes n0 n1 n2\n".to_owned();
-        text.extend((0..).zip(&before).map(|(at, seen)| look(at, seen)));
+        text.extend((0..).zip(&before).map(|(at, seen)| poll(at, seen)));
         for (at, phase) in [(10, "begin"), (11, "end")] {
             let value = json!({"id": 1, "phase": phase, "target": format!("n{killed}")});
             text += &format!("{at} nemesis kill - {value}\n");
         }
-        text.extend((20..).zip(&after).map(|(at, seen)| look(at, seen)));
+        text.extend((20..).zip(&after).map(|(at, seen)| poll(at, seen)));
         let forgotten = (0..3).any(|term| {
             let follows = |node| after.contains(&(node, term));
             let was_newer = (term + 1..3).any(|newer| before.contains(&(newer, newer)));
-            let is_new = killed == term && before.iter().all(|look| look.1 != term);
+            let is_new = killed == term && before.iter().all(|poll| poll.1 != term);
             let has_majority = (0..3).filter(|&node| follows(node)).count() >= 2;
             follows(term) && was_newer && (is_new || has_majority && follows(killed))
         });
-        let made = testing::script::history("register", &text);
-        prop_assert_eq!(super::reports("split-brain", &made), forgotten);
+        let sample = testing::script::history("register", &text);
+        prop_assert_eq!(super::is_invalid("split-brain", &sample), forgotten);
     }
 
     #[test]
-    fn coverage(steps in writes(), faults in faults(), min in 0u64..6) {
-        let made = with_faults(&steps, &faults, json!({"min_ok_during_faults": min}));
+    fn coverage_matches_the_oracle(steps in read_write_steps(), faults in random_faults(), min in 0u64..6) {
+        let sample = history_with_faults(&steps, &faults, json!({"min_ok_during_faults": min}));
         let landed = |at: u64| faults.iter().any(|&(from, length, _, verified)| {
             verified && from <= at && at <= from + length
         });
-        let ok: Vec<u64> = made.ops().filter(|op| op.is_ok())
+        let ok: Vec<u64> = sample.ops().filter(|op| op.is_ok())
             .filter_map(|op| Some(op.completion?.time() / 1_000_000)).collect();
         let during = ok.iter().filter(|&&at| landed(at)).count() as u64;
-        let found = check("coverage", &made);
+        let found = check("coverage", &sample);
         prop_assert_eq!(found.counted("ok_during_faults"), Some(during));
         prop_assert_eq!(found.counted("ok"), Some(ok.len() as u64));
         prop_assert_eq!(found.verdict == Verdict::Valid, during >= min && !ok.is_empty());

@@ -4,10 +4,10 @@ use history::{History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{answered, are_sums, ops, reports};
+use super::{assert_keys_are_independent, completion_index, is_invalid, ops_with_function};
 use crate::made::{Answer, Step, cases, header, history};
 
-fn answer(luck: u32, output: Value) -> Answer {
+fn choose_outcome(luck: u32, output: Value) -> Answer {
     match luck {
         0 => Answer::Fail(Some("refused")),
         1 => Answer::Info,
@@ -15,8 +15,8 @@ fn answer(luck: u32, output: Value) -> Answer {
     }
 }
 
-/// Steps of ids, jobs, sets and registers that are read in the end.
-pub fn small_steps() -> impl Strategy<Value = Vec<Step>> {
+/// Generates steps for ids and jobs, and for sets and registers with final reads.
+pub fn final_state_steps() -> impl Strategy<Value = Vec<Step>> {
     let node = prop_oneof![Just(Some("n1")), Just(Some("n2")), Just(None)];
     let read = prop::collection::vec(0i64..6, 0..6);
     let step = (
@@ -46,15 +46,15 @@ pub fn small_steps() -> impl Strategy<Value = Vec<Step>> {
             key,
             node,
             input,
-            answer: answer(luck, output),
+            answer: choose_outcome(luck, output),
         }
     });
     prop::collection::vec(step, 1..14)
 }
 
-/// Writes that some final read lacks, and values that nobody wrote: sets and registers.
-fn loses(history: &History) -> bool {
-    let reads: Vec<_> = ops(history, &["final-read"])
+/// Whether a final read of a set or register lacks a write, or returns an unwritten value.
+fn has_lost_or_unwritten_value(history: &History) -> bool {
+    let reads: Vec<_> = ops_with_function(history, &["final-read"])
         .into_iter()
         .filter(|op| op.is_ok())
         .collect();
@@ -66,23 +66,23 @@ fn loses(history: &History) -> bool {
         })
     };
     reads.iter().filter(is_last).any(|&read| {
-        let value = read.output().expect("answered").to_json();
+        let value = read.output().expect("a completed operation").to_json();
         if read.key_id().is_none() {
-            set_loses(history, read.invoke.index(), &value)
+            set_read_is_wrong(history, read.invoke.index(), &value)
         } else {
-            register_loses(history, read.invoke.index(), answered(read), &value)
+            register_read_is_wrong(history, read.invoke.index(), completion_index(read), &value)
         }
     })
 }
 
-fn set_loses(history: &History, asked: usize, value: &Value) -> bool {
-    let adds = ops(history, &["add"]);
+fn set_read_is_wrong(history: &History, invoked: usize, value: &Value) -> bool {
+    let adds = ops_with_function(history, &["add"]);
     if adds.is_empty() {
         return false;
     }
     let items = value.as_array().expect("a list");
     let lacks = adds.iter().any(|add| {
-        add.is_ok() && answered(*add) < asked && !items.contains(&add.input().to_json())
+        add.is_ok() && completion_index(*add) < invoked && !items.contains(&add.input().to_json())
     });
     let invents = items
         .iter()
@@ -90,8 +90,8 @@ fn set_loses(history: &History, asked: usize, value: &Value) -> bool {
     lacks || invents
 }
 
-fn register_loses(history: &History, asked: usize, done: usize, value: &Value) -> bool {
-    let writes = ops(history, &["write"]);
+fn register_read_is_wrong(history: &History, invoked: usize, done: usize, value: &Value) -> bool {
+    let writes = ops_with_function(history, &["write"]);
     if writes.is_empty() {
         return false;
     }
@@ -105,17 +105,17 @@ fn register_loses(history: &History, asked: usize, done: usize, value: &Value) -
     let overwritten = |since: usize| {
         writes
             .iter()
-            .any(|op| op.is_ok() && op.invoke.index() > since && answered(**op) < asked)
+            .any(|op| op.is_ok() && op.invoke.index() > since && completion_index(**op) < invoked)
     };
-    // A write that was never answered may be the last one at any time.
+    // An indeterminate write may take effect last.
     let survives = writers
         .iter()
-        .any(|op| !op.is_ok() || !overwritten(answered(***op)));
+        .any(|op| !op.is_ok() || !overwritten(completion_index(***op)));
     !survives
 }
 
-fn diverges(history: &History) -> bool {
-    let reads: Vec<_> = ops(history, &["final-read"])
+fn final_reads_diverge(history: &History) -> bool {
+    let reads: Vec<_> = ops_with_function(history, &["final-read"])
         .into_iter()
         .filter(|op| op.is_ok() && op.node().is_some())
         .collect();
@@ -127,7 +127,7 @@ fn diverges(history: &History) -> bool {
         })
     };
     let content = |op: &history::Op<'_>| {
-        let mut value = op.output().expect("answered").to_json();
+        let mut value = op.output().expect("a completed operation").to_json();
         if let Some(items) = value.as_array_mut() {
             items.sort_by_key(Value::to_string);
         }
@@ -145,28 +145,28 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn lost_writes(steps in small_steps()) {
-        let made = history(header("set", Value::Null), &steps);
-        prop_assert_eq!(reports("lost-writes", &made), loses(&made));
+    fn lost_writes_matches_the_oracle(steps in final_state_steps()) {
+        let sample = history(header("set", Value::Null), &steps);
+        prop_assert_eq!(is_invalid("lost-writes", &sample), has_lost_or_unwritten_value(&sample));
     }
 
-    /// What is counted of several registers is the sum of what is counted of each.
+    /// The counts for several registers are the sums of their separate counts.
     #[test]
-    fn registers_are_checked_apart(
-        mut steps in small_steps(),
+    fn registers_are_checked_independently(
+        mut steps in final_state_steps(),
         keys in prop::collection::vec(any::<bool>(), 14),
     ) {
         steps.retain(|step| step.key == Some("x"));
         for (step, is_first) in steps.iter_mut().zip(keys) {
             step.key = Some(if is_first { "x" } else { "y" });
         }
-        let made = history(header("register", Value::Null), &steps);
-        are_sums("lost-writes", &made, &["lost", "unexpected"])?;
+        let sample = history(header("register", Value::Null), &steps);
+        assert_keys_are_independent("lost-writes", &sample, &["lost", "unexpected"])?;
     }
 
     #[test]
-    fn convergence(steps in small_steps()) {
-        let made = history(header("set", Value::Null), &steps);
-        prop_assert_eq!(reports("convergence", &made), diverges(&made));
+    fn convergence_matches_the_oracle(steps in final_state_steps()) {
+        let sample = history(header("set", Value::Null), &steps);
+        prop_assert_eq!(is_invalid("convergence", &sample), final_reads_diverge(&sample));
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::check;
 use crate::made::{build, cases, header};
 
-fn stamped(events: Vec<Event>) -> Vec<Event> {
+fn with_sequential_times(events: Vec<Event>) -> Vec<Event> {
     let mut events = events;
     for (time, event) in (0..).zip(&mut events) {
         event.time = time;
@@ -16,40 +16,40 @@ fn stamped(events: Vec<Event>) -> Vec<Event> {
     events
 }
 
-fn observer(f: &str, node: &str, value: Value) -> Event {
+fn observer_event(f: &str, node: &str, value: Value) -> Event {
     Event::new(0, Process::observer(), Kind::Info, f, value).with_node(node)
 }
 
-fn node() -> impl Strategy<Value = &'static str> {
+fn any_node() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("n1"), Just("n2")]
 }
 
-fn life() -> impl Strategy<Value = Vec<Event>> {
+fn lifecycle_events() -> impl Strategy<Value = Vec<Event>> {
     let service = prop_oneof![Just("db"), Just("client")];
-    let event = (0u32..6, node(), service, 0u32..4).prop_map(|(pick, node, service, how)| {
+    let event = (0u32..6, any_node(), service, 0u32..4).prop_map(|(pick, node, service, how)| {
         let how = if how == 0 {
             "exit status 1"
         } else {
             "signal 9"
         };
         match pick {
-            0 => observer("start", node, json!({"service": service})),
-            1..=3 => observer("exit", node, json!({"service": service, "how": how})),
-            4 => nemesis(json!(node)),
-            _ => nemesis(json!(["n1", "n2"])),
+            0 => observer_event("start", node, json!({"service": service})),
+            1..=3 => observer_event("exit", node, json!({"service": service, "how": how})),
+            4 => kill_event(json!(node)),
+            _ => kill_event(json!(["n1", "n2"])),
         }
     });
-    prop::collection::vec(event, 0..10).prop_map(stamped)
+    prop::collection::vec(event, 0..10).prop_map(with_sequential_times)
 }
 
-fn nemesis(target: Value) -> Event {
+fn kill_event(target: Value) -> Event {
     let value = json!({"target": target, "phase": "begin"});
     Event::new(0, Process::nemesis(), Kind::Info, "kill", value)
 }
 
 /// How many exits have no kill of their node before them, or share the last one with an earlier
 /// exit of the same service.
-fn crashes(history: &History) -> u64 {
+fn count_crashes(history: &History) -> u64 {
     let events: Vec<Event> = history.events().map(|event| event.to_event()).collect();
     let last_kill = |until: usize, node: &Value| {
         events[..until].iter().rposition(|event| {
@@ -80,13 +80,13 @@ fn crashes(history: &History) -> u64 {
     crashes
 }
 
-/// A log: its node, its length, and which of the patterns `a` and `b` were looked for and found.
+/// A log: its node, its length, and which of the patterns `a` and `b` were searched for and found.
 type Log = (&'static str, u64, [bool; 2], [bool; 2]);
 
-fn logs() -> impl Strategy<Value = Vec<Log>> {
+fn any_logs() -> impl Strategy<Value = Vec<Log>> {
     let often = || prop_oneof![5 => Just(true), 1 => Just(false)];
     let log = (
-        node(),
+        any_node(),
         prop_oneof![1 => Just(0u64), 6 => Just(9u64)],
         [often(), often()],
         [any::<bool>(), any::<bool>()],
@@ -108,12 +108,11 @@ fn log_event((at, log): (usize, &Log)) -> Event {
     let value = json!({
         "file": format!("{at}.log"), "lines": lines, "looked_for": chosen(looked), "found": found,
     });
-    observer("log", node, value)
+    observer_event("log", node, value)
 }
 
-/// What the promise says of these logs, where `a` must not be there and `b` must: broken, kept, or
-/// open.
-fn logs_say(logs: &[Log]) -> Option<bool> {
+/// Whether the logs pass if `a` is forbidden and `b` is required; `None` if that is undecided.
+fn expected_log_verdict(logs: &[Log]) -> Option<bool> {
     let of = |node: &str| -> Vec<&Log> { logs.iter().filter(|log| log.0 == node).collect() };
     let mut is_open = false;
     let mut is_broken = logs.iter().any(|log| log.3[0]);
@@ -135,24 +134,24 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn crash(events in life()) {
-        let made = build(header("lock", Value::Null), events);
-        let found = check("crash", &made);
-        let crashes = crashes(&made);
+    fn crash_matches_the_oracle(events in lifecycle_events()) {
+        let sample = build(header("lock", Value::Null), events);
+        let found = check("crash", &sample);
+        let crashes = count_crashes(&sample);
         prop_assert_eq!(found.counted("crashes"), Some(crashes));
         prop_assert_eq!(found.verdict == Verdict::Invalid, crashes > 0);
-        let is_watched = made.events().any(|event| event.f() == "start");
+        let is_watched = sample.events().any(|event| event.f() == "start");
         prop_assert!(crashes > 0 || (found.verdict == Verdict::Valid) == is_watched);
     }
 
     #[test]
-    fn log_pattern(logs in logs()) {
+    fn log_pattern_matches_the_oracle(logs in any_logs()) {
         let params = json!({"log_must_not": ["a"], "log_must": ["b"]});
         let mut head = header("lock", params);
         head.nodes = vec!["n1".to_owned(), "n2".to_owned()];
-        let made = build(head, stamped(logs.iter().enumerate().map(log_event).collect()));
-        let found = check("log-pattern", &made).verdict;
-        match logs_say(&logs) {
+        let sample = build(head, with_sequential_times(logs.iter().enumerate().map(log_event).collect()));
+        let found = check("log-pattern", &sample).verdict;
+        match expected_log_verdict(&logs) {
             Some(true) => prop_assert_eq!(found, Verdict::Valid),
             Some(false) => prop_assert_eq!(found, Verdict::Invalid),
             None => prop_assert!(matches!(found, Verdict::Unknown(Reason::Coverage(_)))),
@@ -160,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn stats(outcomes in prop::collection::vec((0usize..2, 0u32..3), 0..12), least in 0u64..3) {
+    fn stats_matches_the_oracle(outcomes in prop::collection::vec((0usize..2, 0u32..3), 0..12), least in 0u64..3) {
         let kinds = [Kind::Ok, Kind::Fail, Kind::Info];
         let mut events = Vec::new();
         for (f, outcome) in &outcomes {
@@ -170,8 +169,8 @@ proptest! {
             }
         }
         let params = json!({"min_ok_per_function": least});
-        let made = build(header("register", params), stamped(events));
-        let found = check("stats", &made);
+        let sample = build(header("register", params), with_sequential_times(events));
+        let found = check("stats", &sample);
         let is_short = |f: usize| {
             let own = || outcomes.iter().filter(move |(of, _)| *of == f);
             own().count() > 0 && (own().filter(|(_, outcome)| *outcome == 0).count() as u64) < least

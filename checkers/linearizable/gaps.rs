@@ -13,22 +13,24 @@ use rustc_hash::FxHashMap;
 use crate::model::{NEVER, Timed};
 use crate::versioned::{Expected, Revision, State, VersionedOp};
 
-/// Where answered operations do not explain what was seen.
+/// An observed change that no completed operation explains.
 #[derive(Debug, Clone)]
 pub(crate) struct Gap {
-    /// What was seen before.
+    /// The last observed state before the gap.
     pub(crate) before: State,
     pub(crate) before_seen: Option<usize>,
-    /// What must be possible after it: a read of what nobody is known to have written, or a cas.
+    /// The operation that must be possible after the gap: a cas, or a read of a revision without a
+    /// known write.
     pub(crate) until: VersionedOp,
-    /// The place of that.
+    /// The index of that operation.
     pub(crate) seen: usize,
-    /// The first return of what comes after the gap.
+    /// The earliest completion of an operation after the gap.
     pub(crate) deadline: u32,
 }
 
 impl Gap {
-    /// Whether there may be a revision between those that were seen, and one that a cas expects.
+    /// Whether the observed revisions leave room for another write, and for the revision that a cas
+    /// expects.
     fn has_room(&self) -> bool {
         let (Revision::Is(before) | Revision::AtLeast(before)) = self.before.1;
         match self.until {
@@ -44,37 +46,36 @@ impl Gap {
 /// Whether all gaps were filled.
 pub(crate) enum FillOutcome {
     All,
-    /// No choice fills all.
+    /// No assignment fills all gaps.
     Not,
     /// There are too many choices.
     Undecided,
 }
 
-/// So many chains are tried besides one for each gap.
+/// How many chains may be tried, in addition to one for each gap.
 const TRIES_MAX: usize = 20_000;
 
-/// Operations of a gap, by the numbers of their classes.
+/// The classes of the operations that fill one gap, in order.
 type Chain = Vec<u32>;
 
-/// Operations without an answer of equal effect.
+/// Indeterminate operations with equal effect.
 struct Class {
     op: VersionedOp,
-    /// In order.
+    /// The invocations, sorted.
     calls: Vec<u32>,
 }
 
-/// The operations without an answer.
-pub(crate) struct Unanswered {
+/// The indeterminate operations, grouped by effect.
+pub(crate) struct IndeterminateOps {
     classes: Vec<Class>,
-    /// The numbers of all classes.
+    /// The indices of all classes.
     all: Vec<u32>,
-    /// The classes that write a value; those that do so only where it helps the fewest gaps first.
+    /// By value, the classes that write it, least general first.
     writers: FxHashMap<u32, Vec<u32>>,
 }
 
-impl Unanswered {
-    /// Those of a history.
-    pub(crate) fn of(ops: &[Timed<VersionedOp>]) -> Unanswered {
+impl IndeterminateOps {
+    pub(crate) fn of(ops: &[Timed<VersionedOp>]) -> IndeterminateOps {
         let mut at: FxHashMap<VersionedOp, usize> = FxHashMap::default();
         let mut classes: Vec<Class> = Vec::new();
         for timed in ops.iter().filter(|timed| timed.ret == NEVER) {
@@ -90,18 +91,20 @@ impl Unanswered {
         classes.sort_by_key(|class| generality(&class.op));
         let mut writers: FxHashMap<u32, Vec<u32>> = FxHashMap::default();
         for (number, class) in (0u32..).zip(&classes) {
-            writers.entry(written(&class.op)).or_default().push(number);
+            writers
+                .entry(written_value(&class.op))
+                .or_default()
+                .push(number);
         }
-        Unanswered {
+        IndeterminateOps {
             all: (0u32..).take(classes.len()).collect(),
             classes,
             writers,
         }
     }
 
-    /// The first gap that nothing fills, whatever operations expect and however often they are
-    /// used.
-    pub(crate) fn hopeless<'g>(&self, gaps: &'g [Gap]) -> Option<&'g Gap> {
+    /// The first gap that cannot be filled even if preconditions are ignored and operations reused.
+    pub(crate) fn first_unfillable<'g>(&self, gaps: &'g [Gap]) -> Option<&'g Gap> {
         let called = |classes: &[u32], deadline: u32| {
             let calls = classes.iter().map(|&class| {
                 let calls = &self.classes[class as usize].calls;
@@ -109,12 +112,13 @@ impl Unanswered {
             });
             calls.sum::<usize>()
         };
-        let few = |gap: &&Gap| !gap.has_room() || called(self.last_of(gap), gap.deadline) == 0;
+        let few =
+            |gap: &&Gap| !gap.has_room() || called(self.final_classes(gap), gap.deadline) == 0;
         gaps.iter().find(few)
     }
 
-    /// The classes that may be the last to fill a gap.
-    fn last_of(&self, gap: &Gap) -> &[u32] {
+    /// The classes that can end a chain for this gap.
+    fn final_classes(&self, gap: &Gap) -> &[u32] {
         match gap.until {
             VersionedOp::Read(value, _) | VersionedOp::Cas(Expected::Value(value), ..) => {
                 self.writers.get(&value).map_or(&[], Vec::as_slice)
@@ -126,7 +130,7 @@ impl Unanswered {
     /// Finds chains for all gaps.
     pub(crate) fn fill(&self, gaps: &[Gap]) -> FillOutcome {
         let mut filling = Filling {
-            unanswered: self,
+            indeterminate: self,
             used: vec![0; self.classes.len()],
             path: Vec::new(),
         };
@@ -145,7 +149,7 @@ impl Unanswered {
                 chosen: 0,
                 are_all: false,
             });
-            match filling.go_on(gaps) {
+            match filling.select_next_chain(gaps) {
                 Ok(true) => {}
                 Ok(false) => return FillOutcome::Not,
                 Err(TooMany) => return FillOutcome::Undecided,
@@ -154,7 +158,7 @@ impl Unanswered {
     }
 }
 
-fn written(op: &VersionedOp) -> u32 {
+fn written_value(op: &VersionedOp) -> u32 {
     match *op {
         VersionedOp::Read(value, _)
         | VersionedOp::Write(value, _)
@@ -162,7 +166,7 @@ fn written(op: &VersionedOp) -> u32 {
     }
 }
 
-/// How many gaps an operation may be of use to, roughly.
+/// A rough rank of how many gaps an operation can fill.
 fn generality(op: &VersionedOp) -> u32 {
     match op {
         VersionedOp::Cas(Expected::Revision(_), ..) => 0,
@@ -171,11 +175,11 @@ fn generality(op: &VersionedOp) -> u32 {
     }
 }
 
-/// What may fill a gap, and how many of that were tried.
+/// The candidate chains for one gap, and how many were tried.
 struct Choice {
     chains: Vec<Chain>,
     chosen: usize,
-    /// Whether chains of more than one operation are among them.
+    /// Whether the candidates include the chains of several operations.
     are_all: bool,
 }
 
@@ -183,18 +187,19 @@ struct Choice {
 struct TooMany;
 
 struct Filling<'u> {
-    unanswered: &'u Unanswered,
-    /// How many operations of each class are used, those that were called first.
+    indeterminate: &'u IndeterminateOps,
+    /// How many operations of each class are used, earliest invocation first.
     used: Vec<u32>,
     path: Vec<Choice>,
 }
 
 impl Filling<'_> {
-    /// Takes the next chain of the last gap, or of the last one before it that has another.
+    /// Selects the next chain for the last gap, backtracking to earlier gaps if it has none left.
+    /// Returns `false` if all choices are exhausted.
     ///
     /// # Errors
-    /// If a gap has too many.
-    fn go_on(&mut self, gaps: &[Gap]) -> Result<bool, TooMany> {
+    /// If a gap has too many chains.
+    fn select_next_chain(&mut self, gaps: &[Gap]) -> Result<bool, TooMany> {
         while let Some(at) = self.path.len().checked_sub(1) {
             if self.path[at].chosen == self.path[at].chains.len() && !self.path[at].are_all {
                 let longer = self.longer_chains(&gaps[at])?;
@@ -220,47 +225,47 @@ impl Filling<'_> {
         Ok(false)
     }
 
-    fn is_free(&self, class: u32, deadline: u32, chain: &[u32]) -> bool {
+    fn has_unused_op(&self, class: u32, deadline: u32, chain: &[u32]) -> bool {
         let more = chain.iter().filter(|&&other| other == class).count();
         let used = self.used[class as usize] as usize + more;
-        let calls = &self.unanswered.classes[class as usize].calls;
+        let calls = &self.indeterminate.classes[class as usize].calls;
         calls.get(used).is_some_and(|&call| call < deadline)
     }
 
     /// The single operations that fill a gap.
     fn short_chains(&self, gap: &Gap) -> Vec<Chain> {
         let fills = |class: &&u32| {
-            let after = self.unanswered.classes[**class as usize]
+            let after = self.indeterminate.classes[**class as usize]
                 .op
-                .after(gap.before);
-            after.and_then(|after| gap.until.after(after)).is_some()
-                && self.is_free(**class, gap.deadline, &[])
+                .apply(gap.before);
+            after.and_then(|after| gap.until.apply(after)).is_some()
+                && self.has_unused_op(**class, gap.deadline, &[])
         };
-        let classes = self.unanswered.last_of(gap).iter().filter(fills);
+        let classes = self.indeterminate.final_classes(gap).iter().filter(fills);
         classes.map(|&class| vec![class]).collect()
     }
 
     /// The chains of more than one operation that fill a gap, short ones first.
     ///
     /// # Errors
-    /// If they are too many.
+    /// If there are too many chains.
     fn longer_chains(&self, gap: &Gap) -> Result<Vec<Chain>, TooMany> {
         let mut chains = Vec::new();
         let mut open: Vec<(State, Chain)> = vec![(gap.before, Vec::new())];
         let mut next = Vec::new();
         while !open.is_empty() {
             for (state, chain) in open.drain(..) {
-                for (class, of) in (0u32..).zip(&self.unanswered.classes) {
-                    if self.is_needless(&of.op, &chain)
-                        || !self.is_free(class, gap.deadline, &chain)
+                for (class, of) in (0u32..).zip(&self.indeterminate.classes) {
+                    if self.is_redundant(&of.op, &chain)
+                        || !self.has_unused_op(class, gap.deadline, &chain)
                     {
                         continue;
                     }
-                    let Some(after) = of.op.after(state) else {
+                    let Some(after) = of.op.apply(state) else {
                         continue;
                     };
                     let longer = [&chain[..], &[class]].concat();
-                    match gap.until.after(after) {
+                    match gap.until.apply(after) {
                         Some(_) if chain.is_empty() => {}
                         Some(_) => chains.push(longer),
                         None => next.push((after, longer)),
@@ -275,11 +280,12 @@ impl Filling<'_> {
         Ok(chains)
     }
 
-    /// Whether a shorter chain does as well: a write makes what was before it needless, and so does
-    /// coming back to a value.
-    fn is_needless(&self, op: &VersionedOp, chain: &[u32]) -> bool {
-        let classes = &self.unanswered.classes;
-        let comes_back = |&class: &u32| written(&classes[class as usize].op) == written(op);
+    /// Whether appending `op` to `chain` is redundant: a write hides all earlier operations, and
+    /// returning to an earlier value forms a loop.
+    fn is_redundant(&self, op: &VersionedOp, chain: &[u32]) -> bool {
+        let classes = &self.indeterminate.classes;
+        let comes_back =
+            |&class: &u32| written_value(&classes[class as usize].op) == written_value(op);
         !chain.is_empty() && matches!(op, VersionedOp::Write(..)) || chain.iter().any(comes_back)
     }
 }

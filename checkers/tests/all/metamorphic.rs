@@ -8,22 +8,22 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::made::{Answer, Step, build, cases, events, header, like, lock_steps, register_steps};
-use crate::oracles::{collections, ends, sessions, watches};
+use crate::oracles::{collections, final_states, sessions, watches};
 
-/// Steps of every kind that a checker of operations speaks of.
+/// Generates steps for every checker of client operations.
 pub fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     prop_oneof![
         2 => lock_steps().boxed(),
         1 => register_steps(12).boxed(),
         1 => sessions::steps(12).boxed(),
-        1 => ends::small_steps().boxed(),
+        1 => final_states::final_state_steps().boxed(),
         4 => collections::any_steps().boxed(),
-        1 => watches::stream().boxed(),
+        1 => watches::watch_steps().boxed(),
         4 => steps_of_examples().boxed(),
     ]
 }
 
-/// Steps like those in the example of some checker, so that there are some for each.
+/// Generates steps drawn from some checker's example, so that every checker is exercised.
 fn steps_of_examples() -> impl Strategy<Value = Vec<Step>> {
     let like_example = |checker: &&dyn Checker| {
         let example = checker.example();
@@ -33,7 +33,8 @@ fn steps_of_examples() -> impl Strategy<Value = Vec<Step>> {
     (0..all.len()).prop_flat_map(move |checker| all[checker].clone())
 }
 
-/// What each checker says; of an unknown only of what kind it is, since its reason may name a key.
+/// The verdict of each checker. An `unknown` is reduced to its kind, since its reason may name a
+/// key.
 fn verdicts(history: &History) -> Vec<(&'static str, String)> {
     let said = |checker: &dyn Checker| match checker.check(history, &Budget::unlimited()).verdict {
         Verdict::Unknown(reason) => format!("{:?}", std::mem::discriminant(&reason)),
@@ -50,11 +51,11 @@ fn verdict(name: &str, history: &History) -> Verdict {
     checker.check(history, &Budget::unlimited()).verdict
 }
 
-fn reports(name: &str, history: &History) -> bool {
+fn is_invalid(name: &str, history: &History) -> bool {
     verdict(name, history) == Verdict::Invalid
 }
 
-/// Whether a history speaks of what a checker checks.
+/// Whether the named checker applies to a history.
 fn applies(name: &str, history: &History) -> bool {
     !matches!(
         verdict(name, history),
@@ -62,20 +63,20 @@ fn applies(name: &str, history: &History) -> bool {
     )
 }
 
-/// The checkers that obey a law, by name.
-fn lawful(law: Law) -> impl Iterator<Item = &'static str> {
+/// The names of the checkers that declare a law.
+fn checkers_with_law(law: Law) -> impl Iterator<Item = &'static str> {
     let obey = move |checker: &&&dyn Checker| checker.laws().contains(&law);
     CHECKERS.iter().filter(obey).map(|checker| checker.name())
 }
 
-fn params() -> Value {
+fn checker_params() -> Value {
     json!({
         "drift_ms": 0, "ttl_ms": 100, "slack_ms": 2, "bound_ms": 5, "write_order": "realtime",
         "max_terms": 2,
     })
 }
 
-fn renamed(events: &[Event]) -> Vec<Event> {
+fn rename_processes_and_keys(events: &[Event]) -> Vec<Event> {
     events
         .iter()
         .cloned()
@@ -89,17 +90,18 @@ fn renamed(events: &[Event]) -> Vec<Event> {
         .collect()
 }
 
-/// Numbers of a register become strings; null stays the initial value.
-fn revalued(value: &Value) -> Value {
+/// Replaces a register's numbers with strings; null remains the initial value.
+fn numbers_to_strings(value: &Value) -> Value {
     match value {
         Value::Number(number) => json!(format!("value {number}")),
-        Value::Array(items) => items.iter().map(revalued).collect(),
+        Value::Array(items) => items.iter().map(numbers_to_strings).collect(),
         other => other.clone(),
     }
 }
 
-/// Moves one event away from its partner, as far as its process and others allow: `by` places.
-fn widened(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
+/// Moves one event up to `by` positions away from its partner, without passing another event of its
+/// process.
+fn widen_operation(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
     let mut moved = events.to_vec();
     let at = pick % moved.len();
     let event = moved.remove(at);
@@ -125,26 +127,25 @@ fn widened(events: &[Event], pick: usize, by: usize) -> Vec<Event> {
     moved
 }
 
-/// Whether somebody said this without being asked.
-fn is_unasked(event: &Event) -> bool {
+/// Whether the event is unsolicited.
+fn is_unsolicited(event: &Event) -> bool {
     event.kind == Kind::Info && event.error.is_none()
 }
 
-/// The steps in which nobody shows a token: one that is shown before its grant is answered would
-/// belong to no hold.
+/// Removes the steps that present a token: one presented before its grant completes would belong to
+/// no hold.
 fn without_tokens(steps: Vec<Step>) -> Vec<Step> {
     let shows_none = |step: &Step| step.input.get("token").is_none();
     steps.into_iter().filter(shows_none).collect()
 }
 
-/// The same without operations that show a token which nobody had been granted yet: no client
-/// could.
-fn granted_before_shown(events: Vec<Event>) -> Vec<Event> {
+/// Removes the operations that present a token before it is granted, which no client could do.
+fn drop_ungranted_token_uses(events: Vec<Event>) -> Vec<Event> {
     let (mut granted, mut dropped) = (Vec::new(), BTreeSet::new());
     let mut kept = Vec::new();
     for event in events {
         let token = event.value.get("token").cloned();
-        let is_asked = event.kind == Kind::Invoke || is_unasked(&event);
+        let is_asked = event.kind == Kind::Invoke || is_unsolicited(&event);
         if is_asked && token.as_ref().is_some_and(|token| !granted.contains(token)) {
             if event.kind == Kind::Invoke {
                 dropped.insert(event.process.to_string());
@@ -162,8 +163,8 @@ fn granted_before_shown(events: Vec<Event>) -> Vec<Event> {
     kept
 }
 
-/// What observers may say at the end of a time in which the machine was in the way.
-fn trouble_of_the_machine(why: usize, from_ns: u64, until_ns: u64) -> Event {
+/// An observer event that reports a host problem in this interval.
+fn host_problem_event(why: usize, from_ns: u64, until_ns: u64) -> Event {
     let why = [
         "stopped",
         "suspended",
@@ -175,8 +176,8 @@ fn trouble_of_the_machine(why: usize, from_ns: u64, until_ns: u64) -> Event {
     Event::new(until_ns, Process::observer(), Kind::Info, "host", value)
 }
 
-/// The same, stamped by clocks that are apart: each process by its own.
-fn by_clocks(events: &[Event], apart_ms: &[u64]) -> Vec<Event> {
+/// Adds a per-process clock offset to the events' timestamps.
+fn with_clock_offsets(events: &[Event], apart_ms: &[u64]) -> Vec<Event> {
     let mut events = events.to_vec();
     for event in &mut events {
         if let Process::Number(number) = event.process {
@@ -187,8 +188,8 @@ fn by_clocks(events: &[Event], apart_ms: &[u64]) -> Vec<Event> {
     events
 }
 
-/// Time runs backwards, and every operation has a process of its own.
-fn backwards(history: &History) -> Vec<Event> {
+/// Reverses time, giving each operation its own process.
+fn reverse_time(history: &History) -> Vec<Event> {
     let mut events = Vec::new();
     for (number, op) in (0..).zip(history.ops()) {
         let asked = op.invoke.to_event();
@@ -207,9 +208,9 @@ fn backwards(history: &History) -> Vec<Event> {
     events
 }
 
-/// One more operation, of a process of its own, that is never answered: another like `one`, with
-/// the argument of `other`.
-fn with_unanswered(events: &[Event], one: &Event, other: &Event, at: usize) -> Vec<Event> {
+/// Inserts an operation that never completes, in a new process: a copy of `one` with the argument
+/// of `other`.
+fn with_pending_operation(events: &[Event], one: &Event, other: &Event, at: usize) -> Vec<Event> {
     let time = at.checked_sub(1).map_or(0, |before| events[before].time);
     let event = Event {
         time,
@@ -226,10 +227,10 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn names_do_not_matter(steps in any_steps()) {
+    fn renaming_processes_and_keys_keeps_verdicts(steps in any_steps()) {
         let events = events(&steps);
-        let before = verdicts(&build(header("", params()), events.clone()));
-        let after = verdicts(&build(header("", params()), renamed(&events)));
+        let before = verdicts(&build(header("", checker_params()), events.clone()));
+        let after = verdicts(&build(header("", checker_params()), rename_processes_and_keys(&events)));
         prop_assert_eq!(before, after);
     }
 
@@ -237,17 +238,17 @@ proptest! {
     fn values_of_a_register_do_not_matter(steps in register_steps(12)) {
         let events = events(&steps);
         let other = events.iter().cloned().map(|mut event| {
-            event.value = revalued(&event.value);
+            event.value = numbers_to_strings(&event.value);
             event
         });
-        let before = reports("linearizable", &build(header("register", Value::Null), events.clone()));
-        let after = reports("linearizable", &build(header("register", Value::Null), other.collect()));
+        let before = is_invalid("linearizable", &build(header("register", Value::Null), events.clone()));
+        let after = is_invalid("linearizable", &build(header("register", Value::Null), other.collect()));
         prop_assert_eq!(before, after);
     }
 
-    /// Less is known of when a widened operation took effect, so that it can only excuse.
+    /// Widening an operation only adds possible orders, so it cannot create a violation.
     #[test]
-    fn widening_never_reports(
+    fn widening_an_operation_never_creates_a_violation(
         steps in any_steps(),
         pick in any::<prop::sample::Index>(),
         by in 1usize..6,
@@ -256,83 +257,83 @@ proptest! {
         prop_assume!(!steps.is_empty());
         let events = events(&steps);
         let at = pick.index(events.len());
-        prop_assume!(!is_unasked(&events[at]));
-        let wide = widened(&events, at, by);
-        // A holder that is told later that the lock is gone has it for longer, and one that waits
-        // for longer than its ttl has a lease that began later.
+        prop_assume!(!is_unsolicited(&events[at]));
+        let wide = widen_operation(&events, at, by);
+        // A holder that learns of a loss later holds the lock for longer, and an acquire that waits
+        // longer than its ttl has a lease that starts later.
         let is_of_a_holder = match events[at].f.as_str() {
             "acquire" => !matches!(events[at].kind, Kind::Fail | Kind::Info),
             _ => events[at].kind == Kind::Fail,
         };
-        // A read that is asked for earlier may no longer be the last one.
+        // A read that is invoked earlier may no longer be the last one.
         let is_a_read = events[at].kind == Kind::Invoke && events[at].f.ends_with("read");
-        let (before, after) = (build(header("", params()), events), build(header("", params()), wide));
-        let but_reads = lawful(Law::LongerButReads).filter(|_| !is_a_read);
-        let but_answers = lawful(Law::LongerButAnswersToHolders).filter(|_| !is_of_a_holder);
-        for name in lawful(Law::Longer).chain(but_reads).chain(but_answers) {
-            prop_assert!(reports(name, &before) || !reports(name, &after), "{}", name);
+        let (before, after) = (build(header("", checker_params()), events), build(header("", checker_params()), wide));
+        let but_reads = checkers_with_law(Law::LongerButReads).filter(|_| !is_a_read);
+        let but_answers = checkers_with_law(Law::LongerButAnswersToHolders).filter(|_| !is_of_a_holder);
+        for name in checkers_with_law(Law::Longer).chain(but_reads).chain(but_answers) {
+            prop_assert!(is_invalid(name, &before) || !is_invalid(name, &after), "{}", name);
         }
     }
 
-    /// Nobody who kept a promise is reported because clocks were apart, if it is told how far.
+    /// Clock offsets within the declared error never create a violation.
     #[test]
-    fn clocks_report_nobody(steps in any_steps(), apart in prop::collection::vec(0u64..4, 5)) {
+    fn declared_clock_error_never_creates_a_violation(steps in any_steps(), apart in prop::collection::vec(0u64..4, 5)) {
         let events = events(&without_tokens(steps));
-        let stamped = by_clocks(&events, &apart);
-        let mut told = params();
-        told["ties"] = json!("concurrent");
-        told["clock_error_ms"] = json!(apart.iter().max());
-        let (before, after) = (build(header("", params()), events), build(header("", told), stamped));
-        let is_told = |checker: &&&dyn Checker| {
+        let stamped = with_clock_offsets(&events, &apart);
+        let mut declared = checker_params();
+        declared["ties"] = json!("concurrent");
+        declared["clock_error_ms"] = json!(apart.iter().max());
+        let (before, after) = (build(header("", checker_params()), events), build(header("", declared), stamped));
+        let reads_clock_error = |checker: &&&dyn Checker| {
             checker.params().iter().any(|param| param.name == "clock_error_ms")
         };
-        for name in CHECKERS.iter().filter(is_told).map(|checker| checker.name()) {
-            prop_assert!(reports(name, &before) || !reports(name, &after), "{}", name);
+        for name in CHECKERS.iter().filter(reads_clock_error).map(|checker| checker.name()) {
+            prop_assert!(is_invalid(name, &before) || !is_invalid(name, &after), "{}", name);
         }
     }
 
-    /// A promise about objects is broken if it is broken for one of them.
+    /// A per-key property is violated if and only if it is violated for some key.
     #[test]
-    fn objects_are_checked_apart(
+    fn keys_are_checked_independently(
         steps in any_steps(),
         keys in prop::collection::vec(any::<bool>(), 20),
     ) {
         let mut steps = without_tokens(steps);
         for (step, is_first) in steps.iter_mut().zip(keys) {
             step.key = Some(if is_first { "x" } else { "y" });
-            // What is not answered ends a session, whatever it was about.
+            // An indeterminate operation ends its session on all keys, so make it fail instead.
             if matches!(step.answer, Answer::Info | Answer::Never) {
                 step.answer = Answer::Fail(None);
             }
         }
         let events = events(&steps);
-        let whole = build(header("", params()), events.clone());
+        let whole = build(header("", checker_params()), events.clone());
         let parts = ["x", "y"].map(|key| {
             let own = events.iter().filter(|event| event.key == Some(json!(key)));
-            build(header("", params()), own.cloned().collect())
+            build(header("", checker_params()), own.cloned().collect())
         });
-        for name in lawful(Law::ByKey) {
+        for name in checkers_with_law(Law::ByKey) {
             let all = parts.iter().chain([&whole]);
             if all.into_iter().all(|history| applies(name, history)) {
-                let any = parts.iter().any(|part| reports(name, part));
-                prop_assert_eq!(reports(name, &whole), any, "{}", name);
+                let any = parts.iter().any(|part| is_invalid(name, part));
+                prop_assert_eq!(is_invalid(name, &whole), any, "{}", name);
             }
         }
     }
 
-    /// Where time plays no part, it may as well run backwards.
+    /// Reversing time does not change the verdict of a checker that ignores time.
     #[test]
-    fn time_may_run_backwards(steps in any_steps()) {
-        let before = build(header("", params()), events(&steps));
-        let after = build(header("", params()), backwards(&before));
-        for name in lawful(Law::Timeless) {
-            prop_assert_eq!(reports(name, &before), reports(name, &after), "{}", name);
+    fn reversing_time_keeps_timeless_verdicts(steps in any_steps()) {
+        let before = build(header("", checker_params()), events(&steps));
+        let after = build(header("", checker_params()), reverse_time(&before));
+        for name in checkers_with_law(Law::Timeless) {
+            prop_assert_eq!(is_invalid(name, &before), is_invalid(name, &after), "{}", name);
         }
     }
 
-    /// Backwards, what goes into a queue comes out of it, and who takes a lock gives it back.
+    /// Reversing time swaps enqueues with dequeues, and acquires with releases.
     #[test]
-    fn queues_and_locks_run_backwards(
+    fn reversing_a_queue_or_lock_history_keeps_its_verdict(
         spans in prop::collection::vec((0u64..20, 1u64..9, 0u64..12, 1u64..9), 1..7),
         is_lock in any::<bool>(),
     ) {
@@ -357,9 +358,9 @@ proptest! {
                 [step(enters, from, first, &value), step(leaves, gap, second, &Value::Null)]
             });
             let both: Vec<Step> = both.collect();
-            reports("linearizable", &build(header("", json!({"model": model})), events(&both)))
+            is_invalid("linearizable", &build(header("", json!({"model": model})), events(&both)))
         };
-        // No two events at one time: which of them is first would not turn round.
+        // Make all timestamps distinct, because the order of tied events would not be reversed.
         let apart = |(at, &(from, first, gap, second)): (usize, &(u64, u64, u64, u64))| {
             (from * 100 + at as u64, first * 100, gap * 100 + 10, second * 100 + 10)
         };
@@ -369,32 +370,32 @@ proptest! {
         prop_assert_eq!(checked(&forwards), checked(&turned.collect::<Vec<_>>()));
     }
 
-    /// What happens afterwards cannot put a violation right, and neither can what is told of the
-    /// machine then: a run may end when it is seen.
+    /// Neither later events nor later host problems can excuse a violation, so a run may stop as
+    /// soon as one is found.
     #[test]
-    fn a_violation_lasts(
+    fn later_events_never_excuse_a_violation(
         steps in any_steps(),
         end in any::<prop::sample::Index>(),
-        trouble in prop::option::of((0usize..5, any::<prop::sample::Index>())),
+        host_problem in prop::option::of((0usize..5, any::<prop::sample::Index>())),
     ) {
-        let mut events = granted_before_shown(events(&steps));
+        let mut events = drop_ungranted_token_uses(events(&steps));
         prop_assume!(!events.is_empty());
         let beginning = events[..end.index(events.len())].to_vec();
-        if let Some((why, since)) = trouble {
+        if let Some((why, since)) = host_problem {
             let since = events[since.index(events.len())].time;
-            events.push(trouble_of_the_machine(why, since, events[events.len() - 1].time));
+            events.push(host_problem_event(why, since, events[events.len() - 1].time));
         }
-        let (before, after) = (build(header("", params()), beginning), build(header("", params()), events));
-        for name in lawful(Law::Lasting) {
-            // It may turn out that the history is not what the checker reads.
+        let (before, after) = (build(header("", checker_params()), beginning), build(header("", checker_params()), events));
+        for name in checkers_with_law(Law::Lasting) {
+            // Later events may show that the checker does not apply to the history.
             let is_excused = matches!(verdict(name, &after), Verdict::Valid | Verdict::Unknown(Reason::Host(_)));
-            prop_assert!(!reports(name, &before) || !is_excused, "{}", name);
+            prop_assert!(!is_invalid(name, &before) || !is_excused, "{}", name);
         }
     }
 
-    /// What was never answered need not have happened.
+    /// An operation that never completes need not have taken effect.
     #[test]
-    fn an_unanswered_operation_never_reports(
+    fn adding_a_pending_operation_never_creates_a_violation(
         steps in any_steps(),
         at in any::<prop::sample::Index>(),
         picks in any::<[prop::sample::Index; 2]>(),
@@ -407,11 +408,11 @@ proptest! {
         let alike: Vec<&&Event> = asked.iter().filter(|event| event.f == one.f).collect();
         let other = alike[picks[1].index(alike.len())];
         let shows_a_token = other.value.get("token").is_some();
-        let more = with_unanswered(&events, one, other, at.index(events.len() + 1));
-        let (before, after) = (build(header("", params()), events), build(header("", params()), more));
-        // A write that was asked for begins or ends the time in which there should have been one,
-        // one that explains what was read may show what was not, and who shows a token acts for its
-        // holder, or wrote what was read with it.
+        let more = with_pending_operation(&events, one, other, at.index(events.len() + 1));
+        let (before, after) = (build(header("", checker_params()), events), build(header("", checker_params()), more));
+        // Exceptions: an invoked write can extend the period that requires availability, or explain
+        // a read value and so expose a missing one. An operation that presents a token acts for its
+        // holder, or may be the source of a read.
         let is_excepted = |name: &str| match name {
             "availability" | "causal-reverse" => true,
             "loss-notice" | "stale-writes" => shows_a_token,
@@ -419,19 +420,19 @@ proptest! {
         };
         let names = CHECKERS.iter().map(|checker| checker.name());
         for name in names.filter(|name| !is_excepted(name)) {
-            prop_assert!(verdict(name, &before) != Verdict::Valid || !reports(name, &after), "{}", name);
+            prop_assert!(verdict(name, &before) != Verdict::Valid || !is_invalid(name, &after), "{}", name);
         }
     }
 
-    /// A read that is left out, answered or not, takes evidence away.
+    /// Removing a read only removes evidence, whether or not it completed.
     #[test]
-    fn a_read_left_out_never_reports(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
+    fn removing_a_read_never_creates_a_violation(steps in register_steps(14), pick in any::<prop::sample::Index>()) {
         let reads: Vec<usize> = (0..steps.len()).filter(|&at| steps[at].f == "read").collect();
         prop_assume!(!reads.is_empty());
         let mut fewer: Vec<Step> = steps.clone();
         let gone = fewer[reads[pick.index(reads.len())]].clone();
         let before = events(&steps);
-        // The time that it took stays.
+        // Replace the read with an idle step, to keep the timing.
         for step in &mut fewer {
             if step.process == gone.process && step.f == "read" && step.gap == gone.gap {
                 step.f = "idle";
@@ -439,6 +440,6 @@ proptest! {
         }
         let after = build(header("register", Value::Null), events(&fewer));
         let before = build(header("register", Value::Null), before);
-        prop_assert!(reports("linearizable", &before) || !reports("linearizable", &after));
+        prop_assert!(is_invalid("linearizable", &before) || !is_invalid("linearizable", &after));
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::made::{build, cases, header};
 
-/// What is used, and who checks it: a checker, or a model of `linearizable`.
+/// Each kind of object, with the checkers or `linearizable` models that check it.
 const OBJECTS: &[(&str, &[&str])] = &[
     ("set", &["set-full", "lost-writes", "set"]),
     (
@@ -19,7 +19,8 @@ const OBJECTS: &[(&str, &[&str])] = &[
     ("lock", &["mutex", "owner-aware-mutex"]),
 ];
 
-/// What happens to a correct object if such a choice is made: who calls what, and the answer.
+/// Applies the operation that `choice` selects to a correct object. Returns the process, function,
+/// argument and result.
 fn step(
     object: &str,
     held: &mut Vec<Value>,

@@ -1,0 +1,202 @@
+//! Object-safe traits through which explanations access a model, so that their code is compiled
+//! once for all models.
+
+use history::History;
+use rustc_hash::FxHashSet;
+use verdict::Budget;
+use verdict::numbers::Numbers;
+
+use crate::decide::{Decision, decide};
+use crate::frontier::SearchOutcome;
+use crate::model::{Answer, CounterexampleOp, Model, NEVER, RecordedOp, Timed};
+use crate::parts::{Part, Reader};
+use crate::search;
+
+/// A part that is not linearizable, with its model's types erased.
+pub(crate) trait FailingPart {
+    /// The key of the part.
+    fn key(&self) -> Option<u32>;
+
+    /// The invocation and completion of the operation at `index`.
+    fn timed(&self, index: usize) -> Timed<()>;
+
+    /// Indices of the operations that produce the state that this one requires; `None` if it is
+    /// possible in several states.
+    fn source_writes(&self, index: usize) -> Option<Vec<usize>>;
+
+    /// The model's explanation for the operations at `indices`, if it recognizes the pattern.
+    fn model_explanation(
+        &self,
+        indices: &[usize],
+        shown: &[CounterexampleOp<()>],
+    ) -> Option<String>;
+
+    /// The operations invoked before the event `end`.
+    fn prefix(&self, end: u32) -> Box<dyn Prefix + '_>;
+}
+
+/// A prefix of a part in which each response can be kept or forgotten.
+pub(crate) trait Prefix {
+    /// The invocation and completion of each operation.
+    fn timed(&self) -> Vec<Timed<()>>;
+
+    /// Whether an operation leaves the state unchanged.
+    fn is_read_only(&self, at: usize) -> bool;
+
+    /// Whether the state after an operation is independent of the state before it.
+    fn leaves_known_state(&self, at: usize) -> bool;
+
+    /// Whether the prefix is not linearizable when only the responses in `kept` are known.
+    fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool;
+
+    /// Like `fails`, for only the operations in `later`, starting in the state after `checkpoint`.
+    fn fails_from_checkpoint(
+        &self,
+        checkpoint: usize,
+        later: &[usize],
+        kept: &FxHashSet<usize>,
+        limits: &Budget,
+    ) -> bool;
+}
+
+/// A part together with its model and history.
+pub(crate) struct ModelPart<'p, M: Model> {
+    pub(crate) history: &'p History,
+    pub(crate) model: &'p M,
+    pub(crate) part: &'p Part<M::Op>,
+}
+
+impl<M: Model> FailingPart for ModelPart<'_, M> {
+    fn key(&self) -> Option<u32> {
+        self.part.key
+    }
+
+    fn timed(&self, index: usize) -> Timed<()> {
+        self.part.ops[index].interval()
+    }
+
+    fn source_writes(&self, index: usize) -> Option<Vec<usize>> {
+        let state = self
+            .model
+            .effect(&self.part.ops[index].op)
+            .required_state()?;
+        let leads_there = |&at: &usize| {
+            let effect = self.model.effect(&self.part.ops[at].op);
+            !effect.is_passive() && effect.state_after().as_ref() == Some(&state)
+        };
+        Some((0..self.part.ops.len()).filter(leads_there).collect())
+    }
+
+    fn model_explanation(
+        &self,
+        indices: &[usize],
+        shown: &[CounterexampleOp<()>],
+    ) -> Option<String> {
+        let ops = indices.iter().map(|&index| &self.part.ops[index].op);
+        let shown: Vec<CounterexampleOp<M::Op>> = shown
+            .iter()
+            .zip(ops)
+            .map(|(shown, op)| shown.clone().with_op(op.clone()))
+            .collect();
+        self.model.why(&shown, &self.part.ops)
+    }
+
+    fn prefix(&self, end: u32) -> Box<dyn Prefix + '_> {
+        let known = self.part.ops.iter().take_while(|timed| timed.call < end);
+        let reader = Reader::of(self.history);
+        // Parse the operations again, with a separate interner.
+        let mut numbers = Numbers::default();
+        let (mut ops, mut indeterminate) = (Vec::new(), Vec::new());
+        for timed in known {
+            let op = self.history.event(timed.call as usize).op();
+            let recorded = reader.recorded_op(self.model, op);
+            let without_response = RecordedOp {
+                answer: Answer::Unknown,
+                ..recorded
+            };
+            let mut read = |recorded| self.model.read(recorded, &mut numbers).ok().flatten();
+            let again = read(&recorded);
+            indeterminate.push(read(&without_response));
+            ops.push(Timed {
+                op: again.unwrap_or_else(|| timed.op.clone()),
+                ..*timed
+            });
+        }
+        Box::new(ModelPrefix {
+            model: self.model,
+            key: self.part.key,
+            ops,
+            indeterminate,
+        })
+    }
+}
+
+struct ModelPrefix<'p, M: Model> {
+    model: &'p M,
+    key: Option<u32>,
+    ops: Vec<Timed<M::Op>>,
+    /// Each operation parsed as indeterminate; `None` if it is then irrelevant.
+    indeterminate: Vec<Option<M::Op>>,
+}
+
+impl<M: Model> ModelPrefix<'_, M> {
+    /// The operations at `indices`, made indeterminate unless they are in `kept`.
+    fn ops_keeping(
+        &self,
+        indices: impl Iterator<Item = usize>,
+        kept: &FxHashSet<usize>,
+    ) -> Vec<Timed<M::Op>> {
+        let ops = indices.filter_map(|at| {
+            let timed = &self.ops[at];
+            if kept.contains(&at) {
+                return Some(timed.clone());
+            }
+            self.indeterminate[at].as_ref().map(|op| Timed {
+                op: op.clone(),
+                call: timed.call,
+                ret: NEVER,
+            })
+        });
+        ops.collect()
+    }
+}
+
+impl<M: Model> Prefix for ModelPrefix<'_, M> {
+    fn timed(&self) -> Vec<Timed<()>> {
+        self.ops.iter().map(Timed::interval).collect()
+    }
+
+    fn is_read_only(&self, at: usize) -> bool {
+        self.model.effect(&self.ops[at].op).is_passive()
+    }
+
+    fn leaves_known_state(&self, at: usize) -> bool {
+        self.model.effect(&self.ops[at].op).state_after().is_some()
+    }
+
+    fn fails(&self, kept: &FxHashSet<usize>, limits: &Budget) -> bool {
+        let part = Part {
+            key: self.key,
+            ops: self.ops_keeping(0..self.ops.len(), kept),
+        };
+        !matches!(
+            decide(self.model, &part, limits),
+            Decision::Linearizable | Decision::Exhausted { .. }
+        )
+    }
+
+    fn fails_from_checkpoint(
+        &self,
+        checkpoint: usize,
+        later: &[usize],
+        kept: &FxHashSet<usize>,
+        limits: &Budget,
+    ) -> bool {
+        let Some(state) = self.model.effect(&self.ops[checkpoint].op).state_after() else {
+            return false;
+        };
+        let ops = self.ops_keeping(later.iter().copied(), kept);
+        let found = search::decide(self.model, &ops, &state, limits);
+        matches!(found, SearchOutcome::At(_))
+    }
+}
