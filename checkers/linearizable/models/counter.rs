@@ -12,7 +12,7 @@ use verdict::words;
 use crate::model::{CounterexampleOp, Effect, Model, NEVER, RecordedOp, Shortcut, Timed};
 use crate::ranks;
 
-/// A number to which numbers are added.
+/// An integer counter.
 pub struct Counter {
     initial: i64,
 }

@@ -74,7 +74,7 @@ impl Model for Lease {
         let op = match recorded.f {
             "acquire" => Some(Action::Write(owner)),
             "renew" => recorded.output().map(|_| Action::Read(owner)),
-            // An unanswered release enables nothing: the next acquire may succeed anyway.
+            // An indeterminate release enables nothing: the next acquire may succeed anyway.
             "release" => recorded.output().map(|_| Action::Cas(owner, INITIAL)),
             _ => return recorded.unknown("`acquire`, `renew` and `release`"),
         };

@@ -59,7 +59,6 @@ fn every_checker_is_compared_with_an_oracle() {
         let calls = [
             format!("check(\"{name}\""),
             format!("is_invalid(\"{name}\""),
-            format!("reports(\"{name}\""),
             format!("\n    \"{name}\",\n"),
         ];
         assert!(

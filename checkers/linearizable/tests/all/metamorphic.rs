@@ -21,7 +21,7 @@ fn verdict(events: &[Event]) -> Verdict {
     check_on_threads(&register_history(events), 1).verdict
 }
 
-/// Steps on three keys.
+/// Generates register steps on three keys.
 fn keyed_steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = prop::collection::vec(prop::sample::select(vec!["x", "y", "z"]), 24);
     (register_steps(24), keys).prop_map(|(mut steps, keys)| {

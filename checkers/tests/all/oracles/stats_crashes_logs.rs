@@ -47,7 +47,7 @@ fn kill_event(target: Value) -> Event {
     Event::new(0, Process::nemesis(), Kind::Info, "kill", value)
 }
 
-/// How many exits have no kill of their node before them, or share the last one with an earlier
+/// Counts the exits that follow no kill of their node, or whose kill already explains an earlier
 /// exit of the same service.
 fn count_crashes(history: &History) -> u64 {
     let events: Vec<Event> = history.events().map(|event| event.to_event()).collect();

@@ -62,8 +62,9 @@ fn history_with_faults(
     build(header("register", params), all)
 }
 
-/// The most milliseconds with demand between two served writes or losses of the majority. There is
-/// demand while a write is pending, and during three or more consecutive failures of one process.
+/// The longest time, in ms, with demand but without a successful write or a loss of the majority.
+/// There is demand while a write is pending, and during three or more consecutive failures of one
+/// process.
 fn longest_gap(history: &History, faults: &[(u64, u64, bool, bool)]) -> u64 {
     let writes: Vec<_> = history.ops().filter(|op| op.f() == "write").collect();
     let ms = |time: u64| time / 1_000_000;
@@ -331,7 +332,8 @@ proptest! {
     #[test]
     fn two_leaders_in_a_term_match_the_oracle(polls in status_polls()) {
         let sample = status_history(&polls, Value::Null);
-        // A claim, or the first term reported for a node that has not been polled yet.
+        // A leader is proven by its own claim, or by the first term reported for it before it is
+        // polled.
         let proven = (0..polls.len()).filter_map(|at| {
             let (_, node, leader, term) = polls[at];
             let is_polled = polls[..=at].iter().any(|poll| Some(poll.1) == leader);
