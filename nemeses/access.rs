@@ -13,7 +13,7 @@ use cluster::{
 
 use crate::effect::Effect;
 
-/// The frames that were dropped on purpose on each directed link since the cluster was made.
+/// The number of frames deliberately dropped on each directed link since the cluster was created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropCounts {
     nodes: usize,
@@ -21,14 +21,14 @@ pub struct DropCounts {
 }
 
 impl DropCounts {
-    /// Counts for a cluster of so many nodes, as a function of the indices of the link's ends.
+    /// Builds the counts for `nodes` nodes by calling `count(from, to)` for each link.
     pub fn new(nodes: usize, mut count: impl FnMut(usize, usize) -> u64) -> DropCounts {
         let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
         let dropped = pairs.map(|(from, to)| count(from, to)).collect();
         DropCounts { nodes, dropped }
     }
 
-    /// The count of one link.
+    /// The number of frames dropped on one link.
     ///
     /// # Panics
     /// When an index is out of range.
@@ -37,7 +37,7 @@ impl DropCounts {
     }
 }
 
-/// A cluster as the nemesis sees it. Every method asks once and never retries.
+/// The cluster operations that faults use. Every method sends one request and never retries.
 #[async_trait]
 pub trait ClusterAccess: Send + Sync {
     /// The names of all nodes, in the order of the link matrix.
@@ -46,10 +46,11 @@ pub trait ClusterAccess: Send + Sync {
     /// Replaces the whole link matrix at once.
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error>;
 
-    /// How many frames were dropped on purpose so far, per link.
+    /// The number of frames deliberately dropped so far, per link.
     async fn drops(&self) -> Result<DropCounts, Error>;
 
-    /// The system's own frames so far; `None` if the network does not count them.
+    /// Frame counts for the system under test, without probes; `None` if the network has no
+    /// counters.
     async fn traffic(&self) -> Result<Option<Traffic>, Error> {
         Ok(None)
     }
@@ -57,7 +58,7 @@ pub trait ClusterAccess: Send + Sync {
     /// Sends numbered datagrams from one node to the agent of another.
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error>;
 
-    /// How many datagrams with this number have arrived at a node.
+    /// The number of datagrams with this nonce that have arrived at a node.
     async fn probes_received(&self, at: &str, nonce: u64) -> Result<u64, Error>;
 
     /// Like [`ClusterAccess::send_probes`], with a chosen size and source port.
@@ -73,18 +74,18 @@ pub trait ClusterAccess: Send + Sync {
     /// Freezes a service or client program on a node, with its children.
     async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error>;
 
-    /// Thaws what was frozen.
+    /// Resumes a frozen service or client program.
     async fn thaw(&self, node: &str, process: &str) -> Result<ThawEvidence, Error>;
 
-    /// Moves the time of day that a service or client program reads, with its children, to so many
-    /// nanoseconds ahead of the true one.
+    /// Sets the wall clock of a service or client program and its children `offset_ns` ahead of the
+    /// true time.
     async fn skew(&self, node: &str, process: &str, offset_ns: i64)
     -> Result<ClockEvidence, Error>;
 
-    /// Gives what was moved its true time back.
+    /// Restores the true time for a service or client program.
     async fn unskew(&self, node: &str, process: &str) -> Result<ClockEvidence, Error>;
 
-    /// What the clocks of a service or client program say.
+    /// Reads the clocks of a service or client program.
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error>;
 
     /// How a service or client program has used its clocks since they were changed.
@@ -92,8 +93,8 @@ pub trait ClusterAccess: Send + Sync {
         Err(Error::Spec(format!("{node} does not count clock reads")))
     }
 
-    /// Sets the clock of a node's machine to so many nanoseconds ahead of the true time, and lets
-    /// all clocks there go so many parts in a million too fast.
+    /// Sets a node's host clock `ahead_ns` ahead of the true time, and makes all clocks of that
+    /// host run `fast_ppm` parts per million fast.
     async fn set_machine_clock(
         &self,
         node: &str,
@@ -101,20 +102,20 @@ pub trait ClusterAccess: Send + Sync {
         fast_ppm: i64,
     ) -> Result<MachineClock, Error>;
 
-    /// Puts the clock of a node's machine right.
+    /// Restores a node's host clock.
     async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error>;
 
-    /// What the clock of a node's machine shows.
+    /// Reads a node's host clock.
     async fn machine_clock(&self, node: &str) -> Result<MachineClock, Error>;
 
-    /// Sends a signal to a service or client program on a node, with its children. After SIGKILL it
-    /// returns when all are gone.
+    /// Sends a signal to a service or client program on a node, and to its children. With SIGKILL,
+    /// it returns once all have exited.
     async fn kill(&self, node: &str, process: &str, signal: i32) -> Result<KillEvidence, Error>;
 
-    /// Starts again what has ended, as it was started before.
+    /// Restarts a service or client program that has exited, with its original command.
     async fn restart(&self, node: &str, process: &str) -> Result<(), Error>;
 
-    /// The living processes of a service or client program.
+    /// The live processes of a service or client program.
     async fn processes(&self, node: &str, process: &str) -> Result<Vec<ProcessState>, Error>;
 
     /// Runs one stage of an action on a node.
@@ -123,11 +124,11 @@ pub trait ClusterAccess: Send + Sync {
     }
 }
 
-/// Finds the nodes that a target names, at the moment when the fault strikes. The nemesis never
-/// knows which system it hurts.
+/// Resolves roles such as `leader` to nodes at injection time, which keeps the nemesis independent
+/// of the system under test.
 #[async_trait]
 pub trait Targets: Send + Sync {
-    /// The server that leads, as most nodes see it now.
+    /// The current leader according to most servers.
     async fn leader(&self) -> Option<String>;
 
     /// The consensus groups by name; empty in a system with a single leader.
@@ -138,25 +139,26 @@ pub trait Targets: Send + Sync {
     /// The client node whose process holds the lock now.
     async fn holder(&self) -> Option<String>;
 
-    /// Waits briefly until a holder starts a write under its lock, and returns its node, so that a
-    /// fault with this effect hits it at work. After `None`, [`Targets::holder`] is asked.
+    /// Waits briefly for a holder to start a write under its lock, and returns its node, so that a
+    /// fault with this effect interrupts the write. After `None`, the caller uses
+    /// [`Targets::holder`].
     async fn holder_at_write(&self, _effect: Effect) -> Option<String> {
         None
     }
 
-    /// How long a node that was just paused must run before it is paused again, so that the pause
-    /// falls where [`Targets::holder_at_write`] aimed it. `None` if the pause stays.
+    /// How long a node that was just paused must run before it is paused again, so that it stops at
+    /// the write that [`Targets::holder_at_write`] selected. `None` if it can stay paused.
     async fn advance_pause(&self, _node: &str) -> Option<std::time::Duration> {
         None
     }
 
-    /// Reports the processes, by node and name, that a fault is about to hit.
+    /// Reports the processes, as (node, name), that a fault is about to affect.
     fn chosen(&self, _fault: u64, _processes: &[(String, String)]) {}
 
     /// Sets a field of a fault's next history events.
     fn annotate(&self, _fault: u64, _field: &str, _value: serde_json::Value) {}
 
-    /// The processes on a node that a fault may hit: names of its services or client programs.
+    /// The names of the services or client programs on a node that a fault may target.
     fn processes(&self, node: &str) -> Vec<String>;
 }
 

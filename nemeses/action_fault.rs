@@ -14,35 +14,34 @@ use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
 use crate::installed::SIGKILL;
-use crate::processes::{Termination, fold};
+use crate::processes::{Termination, combine_results};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
-/// How long a service may take to exit after the last error that it was given.
+/// How long a service may take to exit after the last injected error.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
 
 /// How long a server may take to become ready on damaged data, or to exit.
 const START_GRACE: Duration = Duration::from_secs(15);
 
-/// What happens to the services around an action.
+/// The state of the target services while an action is in effect.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Services {
-    /// They keep running, with this effect.
+    /// The services keep running, with this effect.
     Running(Effect),
-    /// They are paused with their whole node, including its agent.
+    /// The services are paused with their whole node, including its agent.
     Suspended,
-    /// They may exit and log fatal errors, but not crash. Those that exited are restarted after
-    /// healing.
+    /// The services may exit and log fatal errors, but not crash. Any that exited are restarted
+    /// after healing.
     MayStop,
     /// Like [`Services::MayStop`], but they get I/O errors and so may also crash.
     MayExit,
     /// Like [`Services::MayStop`], and other faults may pause or kill them meanwhile.
     Stalled,
-    /// They are killed before the installation and restarted after healing.
+    /// The services are killed before the installation and restarted after healing.
     Down,
-    /// They are killed before the installation and restarted on the damaged data once it is
-    /// verified. They may exit or crash while it is damaged; those that did are restarted after
-    /// healing.
+    /// The services are killed before the installation, and restarted on the damaged data once the
+    /// damage is verified. They may then exit or crash, and if so are restarted after healing.
     OnDamagedData,
 }
 
@@ -180,7 +179,7 @@ pub(crate) struct ActionInjection {
     processes: Termination,
     services: Services,
     lead: Duration,
-    /// The action of each node, or why there is none.
+    /// Each node's action, or the error in building it.
     actions: Vec<(String, Result<Action, String>)>,
 }
 
@@ -205,7 +204,7 @@ impl ActionInjection {
     }
 
     /// Runs a stage on all nodes at once.
-    async fn run(&self, stage: Stage) -> Proof {
+    async fn run_stage(&self, stage: Stage) -> Proof {
         let strike = self.strike();
         let reports = self.actions.iter().map(async |(node, action)| {
             let here = strike.processes().iter().filter(|(other, _)| other == node);
@@ -227,7 +226,7 @@ impl ActionInjection {
             Ok(json!({ "node": node, "summary": report.summary, "facts": report.facts }))
         });
         let reports: Vec<Result<_, String>> = join_all(reports).await;
-        fold(reports, |done| {
+        combine_results(reports, |done| {
             let lines = done.iter().map(|report| {
                 ["node", "summary"]
                     .map(|field| report[field].as_str().unwrap_or_default())
@@ -247,8 +246,8 @@ impl ActionInjection {
         try_join_all(nodes).await.map(drop)
     }
 
-    /// Records what healing did to damaged data. Restored data excuses nothing more.
-    async fn end_damage(&self, healed: &Evidence) -> Result<(), String> {
+    /// Records whether healing restored the damaged data. Restored data excuses no further errors.
+    async fn record_restored_data(&self, healed: &Evidence) -> Result<(), String> {
         let strike = self.strike();
         let mut restored = serde_json::Map::new();
         for ((node, _), report) in self
@@ -287,7 +286,7 @@ impl Injection for ActionInjection {
 
     async fn install(&mut self) -> Proof {
         if !self.lead.is_zero() {
-            self.run(Stage::Arm).await?;
+            self.run_stage(Stage::Arm).await?;
             let due_ns = self.strike().now() + self.lead.as_nanos() as u64;
             if self.strike().wait_until(Some(due_ns)).await {
                 return Err(Evidence::says(
@@ -299,18 +298,18 @@ impl Injection for ActionInjection {
             self.expect_errors(true).await?;
         }
         if matches!(self.services, Services::Down | Services::OnDamagedData) {
-            self.processes.end(SIGKILL, Duration::ZERO).await?;
+            self.processes.terminate(SIGKILL, Duration::ZERO).await?;
         }
         if self.services == Services::OnDamagedData {
             self.expect_errors(true).await?;
             self.strike().mark_damaged();
             self.strike().annotate("damaged_ns", self.strike().now());
         }
-        self.run(Stage::Install).await
+        self.run_stage(Stage::Install).await
     }
 
     async fn verify(&mut self) -> Proof {
-        let evidence = self.run(Stage::Verify).await?;
+        let evidence = self.run_stage(Stage::Verify).await?;
         if self.services == Services::Stalled {
             self.strike().share();
         }
@@ -322,9 +321,9 @@ impl Injection for ActionInjection {
 
     async fn recheck(&mut self) -> Proof {
         if self.services == Services::Down {
-            self.processes.prove_gone().await?;
+            self.processes.verify_exited().await?;
         }
-        self.run(Stage::Recheck).await
+        self.run_stage(Stage::Recheck).await
     }
 
     async fn heal(&mut self) -> Proof {
@@ -334,9 +333,9 @@ impl Injection for ActionInjection {
             let started = join_all(self.actions.iter().map(|(node, _)| system.wait_ready(node)));
             let _ = tokio::time::timeout(START_GRACE, started).await;
         }
-        let mut evidence = self.run(Stage::Heal).await?;
+        let mut evidence = self.run_stage(Stage::Heal).await?;
         if self.services == Services::OnDamagedData {
-            self.end_damage(&evidence).await?;
+            self.record_restored_data(&evidence).await?;
         }
         if self.services.may_exit() {
             tokio::time::sleep(EXIT_GRACE).await;
@@ -363,6 +362,6 @@ impl Injection for ActionInjection {
         if actions.any(|(_, action)| matches!(action, Ok(Action::Script(_)))) {
             self.strike().blame_system();
         }
-        self.run(Stage::VerifyHealed).await
+        self.run_stage(Stage::VerifyHealed).await
     }
 }

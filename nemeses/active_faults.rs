@@ -15,20 +15,21 @@ use crate::limits::Limits;
 use crate::majority::Connectivity;
 use crate::target::Roster;
 
-/// What one fault hits, and what it does to it.
+/// The processes and links that one fault affects, and its effect on them.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Hit {
+pub(crate) struct Impact {
     pub(crate) effect: Effect,
-    /// Programs, by node and name.
+    /// The affected services or client programs, as (node, name).
     pub(crate) processes: Vec<(String, String)>,
     /// Directed links, from one node to another.
     pub(crate) links: BTreeSet<(String, String)>,
-    /// From one cut to the next, in nanoseconds, where links flap.
+    /// The period of flapping links, in nanoseconds.
     pub(crate) flaps_every_ns: Option<u64>,
 }
 
-impl Hit {
-    /// Two parts of a service count as the same, because killing one may end the other.
+impl Impact {
+    /// Whether it affects this process. Two programs of one service count as the same, because
+    /// killing one may terminate the other.
     fn includes(&self, (node, process): &(String, String)) -> bool {
         let service = |name| service_and_program(name).0;
         self.processes
@@ -37,9 +38,9 @@ impl Hit {
     }
 }
 
-/// Why a fault cannot strike yet.
+/// Why a fault cannot be injected yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Wait {
+pub(crate) enum Conflict {
     #[error("{process} on {node} is already affected by fault {by}")]
     Occupied {
         node: String,
@@ -52,7 +53,7 @@ pub(crate) enum Wait {
     Agents { by: u64 },
 }
 
-/// The faults that are active, by number.
+/// The active faults, by id.
 #[derive(Debug)]
 pub(crate) struct ActiveFaults {
     /// The current members.
@@ -65,10 +66,10 @@ pub(crate) struct ActiveFaults {
     pub(crate) stop_agents: BTreeSet<u64>,
     /// Planned faults that may need the agent of any node.
     pub(crate) need_agents: BTreeSet<u64>,
-    /// The nodes of each other role, and how many of them the system needs.
+    /// The nodes of each non-server role, and that role's quorum size.
     pub(crate) roles: Vec<(Vec<String>, usize)>,
-    /// Faults whose victims are never restarted.
-    permanent: Vec<Hit>,
+    /// Faults whose target processes are never restarted.
+    permanent: Vec<Impact>,
     clients: Vec<String>,
     max_harmed: Option<usize>,
     limits: Limits,
@@ -77,8 +78,8 @@ pub(crate) struct ActiveFaults {
 
 #[derive(Debug)]
 struct Active {
-    hit: Hit,
-    majority_all_along: bool,
+    impact: Impact,
+    majority_throughout: bool,
 }
 
 impl ActiveFaults {
@@ -98,45 +99,45 @@ impl ActiveFaults {
         }
     }
 
-    /// Starts a fault or changes what an active one affects, or says why it has to wait.
-    pub(crate) fn begin(&mut self, id: u64, hit: Hit) -> Result<(), Wait> {
+    /// Registers a fault or changes the targets of an active one, unless that causes a conflict.
+    pub(crate) fn begin(&mut self, id: u64, impact: Impact) -> Result<(), Conflict> {
         for (&by, active) in self.faults.iter().filter(|(other, _)| **other != id) {
             let blocks = |a, b| self.stop_agents.contains(&a) && self.need_agents.contains(&b);
             if blocks(id, by) || blocks(by, id) {
-                return Err(Wait::Agents { by });
+                return Err(Conflict::Agents { by });
             }
-            if self.shared.contains(&by) && hit.effect.stops() {
+            if self.shared.contains(&by) && impact.effect.stops() {
                 continue;
             }
-            let is_taken = |process: &&(String, String)| active.hit.includes(process);
-            if let Some((node, process)) = hit.processes.iter().find(is_taken) {
+            let is_taken = |process: &&(String, String)| active.impact.includes(process);
+            if let Some((node, process)) = impact.processes.iter().find(is_taken) {
                 let (node, process) = (node.clone(), process.clone());
-                return Err(Wait::Occupied { node, process, by });
+                return Err(Conflict::Occupied { node, process, by });
             }
         }
-        let harmed = self.harmed(Some(&hit));
+        let harmed = self.count_harmed(Some(&impact));
         if let Some(max) = self.max_harmed
             && harmed > max
         {
-            return Err(Wait::Budget { harmed, max });
+            return Err(Conflict::Budget { harmed, max });
         }
-        if hit.effect.stays() {
-            self.permanent.push(hit.clone());
+        if impact.effect.stays() {
+            self.permanent.push(impact.clone());
         }
-        let majority_all_along = self
+        let majority_throughout = self
             .faults
             .get(&id)
-            .is_none_or(|active| active.majority_all_along);
+            .is_none_or(|active| active.majority_throughout);
         self.faults.insert(
             id,
             Active {
-                hit,
-                majority_all_along,
+                impact,
+                majority_throughout,
             },
         );
         let majority = self.has_majority();
         for active in self.faults.values_mut() {
-            active.majority_all_along &= majority;
+            active.majority_throughout &= majority;
         }
         Ok(())
     }
@@ -145,71 +146,74 @@ impl ActiveFaults {
     pub(crate) fn is_taken(&self, process: &(String, String), except: u64) -> bool {
         self.faults
             .iter()
-            .any(|(&id, active)| id != except && active.hit.includes(process))
+            .any(|(&id, active)| id != except && active.impact.includes(process))
     }
 
-    /// The links that faults other than `except` affect with a policy that `counts`.
+    /// The links on which a fault other than `except` has a policy that satisfies `counts`.
     pub(crate) fn links_of_others(
         &self,
         except: u64,
         counts: impl Fn(LinkPolicy) -> bool,
     ) -> BTreeSet<(String, String)> {
         let others = self.faults.iter().filter(|(id, _)| **id != except);
-        let hits = others.map(|(_, active)| &active.hit);
-        let hits = hits.filter(|hit| counts(hit.effect.on_links()));
-        hits.flat_map(|hit| hit.links.iter().cloned()).collect()
+        let impacts = others.map(|(_, active)| &active.impact);
+        let impacts = impacts.filter(|impact| counts(impact.effect.on_links()));
+        impacts
+            .flat_map(|impact| impact.links.iter().cloned())
+            .collect()
     }
 
-    /// Whether a fault that ends processes decides when this one runs again.
+    /// Whether a fault that may terminate this process controls its restart.
     pub(crate) fn keeps_down(&self, process: &(String, String)) -> bool {
-        self.hits().chain(&self.permanent).any(|hit| {
+        self.impacts().chain(&self.permanent).any(|impact| {
             matches!(
-                hit.effect,
+                impact.effect,
                 Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
-            ) && hit.includes(process)
+            ) && impact.includes(process)
         })
     }
 
     /// Frees the processes of an active fault for other faults.
     pub(crate) fn release(&mut self, id: u64) {
         if let Some(active) = self.faults.get_mut(&id) {
-            active.hit.processes.clear();
+            active.impact.processes.clear();
         }
     }
 
-    /// Ends a fault and says whether there was a majority all the time while it lasted.
+    /// Unregisters a fault, and returns whether a majority existed throughout it.
     pub(crate) fn end(&mut self, id: u64) -> bool {
         let active = self.faults.remove(&id);
-        active.is_none_or(|active| active.majority_all_along)
+        active.is_none_or(|active| active.majority_throughout)
     }
 
-    /// Whether a majority of unharmed servers, each within the reach of some client, can agree with
-    /// a possible leader now, in time. What no client can ask for cannot be expected to be done.
+    /// Whether a majority of healthy servers, each reachable from some client, can communicate with
+    /// a possible leader within the timeouts. Servers that no client reaches cannot be expected to
+    /// serve requests.
     ///
-    /// A server with a wrong clock is harmed, too: each jump holds it still for a moment, and some
-    /// systems stop on purpose when clocks disagree.
+    /// A server with a skewed clock is not healthy: each jump pauses it briefly, and some systems
+    /// deliberately stop when clocks disagree.
     pub(crate) fn has_majority(&self) -> bool {
-        let mut flapping = self.hits().filter_map(|hit| hit.flaps_every_ns);
-        if flapping.any(|every_ns| !self.limits.can_settle(every_ns)) {
+        let mut flapping = self.impacts().filter_map(|impact| impact.flaps_every_ns);
+        if flapping.any(|every_ns| !self.limits.can_elect_between_flaps(every_ns)) {
             return false;
         }
-        if self.hits().any(|hit| hit.effect == Effect::Outage) {
+        if self.impacts().any(|impact| impact.effect == Effect::Outage) {
             return false;
         }
         // A cut of some ports may stop all work while heartbeats keep the leader in place.
         if self
-            .hits()
-            .any(|hit| matches!(hit.effect, Effect::Impaired(policy) if policy.drop))
+            .impacts()
+            .any(|impact| matches!(impact.effect, Effect::Impaired(policy) if policy.drop))
         {
             return false;
         }
-        let links = self.links();
+        let links = self.combined_link_policies();
         let between = |a: &str, b: &str| {
             let link = |from, to| links.get(&(from, to)).copied().unwrap_or_default();
             (link(a, b), link(b, a))
         };
         let is_up = |node: &String| {
-            !self.hits_program(node, Effect::impairs_programs) && !self.damaged.contains(node)
+            !self.affects_node(node, Effect::impairs_programs) && !self.damaged.contains(node)
         };
         let reaches = |from: &String, to: &String| {
             let (there, back) = between(from, to);
@@ -227,87 +231,91 @@ impl ActiveFaults {
                     >= *quorum
             })
         };
-        let mut picture = Connectivity::whole(self.servers.len());
+        let mut graph = Connectivity::fully_connected(self.servers.len());
         for (at, server) in self.servers.iter().enumerate() {
-            let is_asked = |client: &String| {
+            let is_reachable = |client: &String| {
                 let (there, back) = between(client, server);
-                !self.hits_program(client, Effect::stops) && self.limits.can_ask(&there, &back)
+                !self.affects_node(client, Effect::stops)
+                    && self.limits.can_serve_client(&there, &back)
             };
-            let is_asked = self.clients.is_empty() || self.clients.iter().any(is_asked);
-            if !is_up(server) || !is_asked || !has_roles(server) {
-                picture.set_down(at);
+            let is_reachable = self.clients.is_empty() || self.clients.iter().any(is_reachable);
+            if !is_up(server) || !is_reachable || !has_roles(server) {
+                graph.set_down(at);
             }
             for (other, peer) in self.servers[..at].iter().enumerate() {
                 let (there, back) = between(server, peer);
                 if there.drop || back.drop {
-                    picture.set_cut(at, other);
+                    graph.set_cut(at, other);
                 } else if !self.limits.can_elect(&there, &back) {
-                    picture.set_late(at, other);
+                    graph.set_slow(at, other);
                 }
             }
         }
-        picture.has_majority()
+        graph.has_majority()
     }
 
-    /// What all faults together do to each link that they hit, as if none were limited to ports.
-    fn links(&self) -> BTreeMap<(&str, &str), LinkPolicy> {
+    /// The combined policy of all faults on each affected link, ignoring port restrictions.
+    fn combined_link_policies(&self) -> BTreeMap<(&str, &str), LinkPolicy> {
         let mut links: BTreeMap<_, LinkPolicy> = BTreeMap::new();
-        for hit in self.hits() {
-            for (from, to) in &hit.links {
+        for impact in self.impacts() {
+            for (from, to) in &impact.links {
                 let link = links.entry((from.as_str(), to.as_str())).or_default();
-                *link = link.combined(&hit.effect.on_links());
+                *link = link.combined(&impact.effect.on_links());
             }
         }
         links
     }
 
-    /// Whether a fault that counts hits a program on this node.
-    fn hits_program(&self, node: &str, counts: impl Fn(Effect) -> bool) -> bool {
-        let mut counting = self.hits().filter(|hit| counts(hit.effect));
-        counting.any(|hit| hit.processes.iter().any(|(hit, _)| hit == node))
+    /// Whether a fault whose effect satisfies `counts` affects a process on this node.
+    fn affects_node(&self, node: &str, counts: impl Fn(Effect) -> bool) -> bool {
+        let mut counting = self.impacts().filter(|impact| counts(impact.effect));
+        counting.any(|impact| impact.processes.iter().any(|(other, _)| other == node))
     }
 
-    fn hits(&self) -> impl Iterator<Item = &Hit> {
-        self.faults.values().map(|active| &active.hit)
+    fn impacts(&self) -> impl Iterator<Item = &Impact> {
+        self.faults.values().map(|active| &active.impact)
     }
 
-    /// How many servers are harmed, with one more fault if it is given: every link that is hit
+    /// The number of servers affected by the active faults and `candidate`. Every affected link
     /// counts as cut.
-    fn harmed(&self, candidate: Option<&Hit>) -> usize {
-        let mut picture = Connectivity::whole(self.servers.len());
+    fn count_harmed(&self, candidate: Option<&Impact>) -> usize {
+        let mut graph = Connectivity::fully_connected(self.servers.len());
         let at = |name: &str| self.servers.iter().position(|server| server == name);
-        for hit in self
-            .hits()
+        for impact in self
+            .impacts()
             .chain(candidate)
-            .filter(|hit| hit.effect != Effect::Transparent)
+            .filter(|impact| impact.effect != Effect::Transparent)
         {
-            for server in hit.processes.iter().filter_map(|(node, _)| at(node)) {
-                picture.set_down(server);
+            for server in impact.processes.iter().filter_map(|(node, _)| at(node)) {
+                graph.set_down(server);
             }
-            for (from, to) in &hit.links {
+            for (from, to) in &impact.links {
                 if let (Some(from), Some(to)) = (at(from), at(to)) {
-                    picture.set_cut(from, to);
+                    graph.set_cut(from, to);
                 }
             }
         }
-        picture.harmed()
+        graph.count_harmed()
     }
 }
 
-/// How many servers these faults harm, whatever else is active.
-pub(crate) fn harmed_by<'a>(roster: &Roster, hits: impl IntoIterator<Item = &'a Hit>) -> usize {
+/// The number of servers affected by these faults alone.
+pub(crate) fn count_harmed_by<'a>(
+    roster: &Roster,
+    impacts: impl IntoIterator<Item = &'a Impact>,
+) -> usize {
     let mut all = ActiveFaults::new(roster, None, Limits::default());
-    for (id, hit) in (1..).zip(hits) {
-        let (hit, majority_all_along) = (hit.clone(), true);
+    for (id, impact) in (1..).zip(impacts) {
+        let (impact, majority_throughout) = (impact.clone(), true);
         all.faults.insert(
             id,
             Active {
-                hit,
-                majority_all_along,
+                impact,
+                majority_throughout,
             },
         );
     }
-    all.harmed(None)
+    all.count_harmed(None)
 }
 
 #[cfg(test)]
@@ -315,15 +323,15 @@ mod tests {
     use super::*;
     use crate::timing::Timing;
 
-    fn servers(n: usize) -> Roster {
+    fn roster_of(n: usize) -> Roster {
         Roster {
             servers: (1..=n).map(|at| format!("n{at}")).collect(),
             ..Roster::default()
         }
     }
 
-    fn down(node: &str) -> Hit {
-        Hit {
+    fn pause_of(node: &str) -> Impact {
+        Impact {
             effect: Effect::Frozen,
             processes: vec![(node.to_owned(), "db".to_owned())],
             links: BTreeSet::new(),
@@ -331,7 +339,7 @@ mod tests {
         }
     }
 
-    fn active(roster: &Roster, max_harmed: Option<usize>) -> ActiveFaults {
+    fn active_faults(roster: &Roster, max_harmed: Option<usize>) -> ActiveFaults {
         let second = 1_000_000_000;
         let timing = Timing {
             ttl_ns: None,
@@ -339,12 +347,12 @@ mod tests {
             election_timeout_ns_min: Some(second / 2),
             op_timeout_ns: Some(5 * second),
         };
-        ActiveFaults::new(roster, max_harmed, Limits::of(timing))
+        ActiveFaults::new(roster, max_harmed, Limits::new(timing))
     }
 
-    fn cut(pairs: &[(&str, &str)]) -> Hit {
+    fn partition_of(pairs: &[(&str, &str)]) -> Impact {
         let link = |(a, b): &(&str, &str)| ((*a).to_owned(), (*b).to_owned());
-        Hit {
+        Impact {
             effect: Effect::Cut,
             processes: Vec::new(),
             links: pairs.iter().map(link).collect(),
@@ -353,82 +361,92 @@ mod tests {
     }
 
     #[test]
-    fn the_majority_is_remembered_for_each_fault() {
-        let mut active = active(&servers(3), None);
-        active.begin(1, down("n1")).unwrap();
+    fn majority_loss_is_tracked_per_fault() {
+        let mut active = active_faults(&roster_of(3), None);
+        active.begin(1, pause_of("n1")).unwrap();
         assert!(active.has_majority());
-        active.begin(2, cut(&[("n2", "n3")])).unwrap();
+        active.begin(2, partition_of(&[("n2", "n3")])).unwrap();
         assert!(!active.has_majority());
         assert!(!active.end(2));
-        active.begin(3, down("c1")).unwrap();
+        active.begin(3, pause_of("c1")).unwrap();
         assert!(active.end(3));
-        assert!(!active.end(1), "it was lost for a while");
+        assert!(!active.end(1), "the majority was lost for a while");
     }
 
     #[test]
-    fn a_majority_that_no_client_reaches_is_none() {
+    fn a_majority_must_be_reachable_by_a_client() {
         let clients = vec!["c1".to_owned(), "c2".to_owned()];
         let roster = Roster {
             clients,
-            ..servers(3)
+            ..roster_of(3)
         };
-        let mut active = active(&roster, None);
-        // The clients are left with n1, which is cut from the others.
-        active.begin(1, cut(&[("n1", "n2"), ("n1", "n3")])).unwrap();
+        let mut active = active_faults(&roster, None);
+        // The clients reach only n1, which is partitioned from the other servers.
+        active
+            .begin(1, partition_of(&[("n1", "n2"), ("n1", "n3")]))
+            .unwrap();
         assert!(active.has_majority());
         active
-            .begin(2, cut(&[("c1", "n2"), ("n3", "c1"), ("c1", "n3")]))
+            .begin(2, partition_of(&[("c1", "n2"), ("n3", "c1"), ("c1", "n3")]))
             .unwrap();
         assert!(active.has_majority(), "c2 reaches them");
-        active.begin(3, down("c2")).unwrap();
+        active.begin(3, pause_of("c2")).unwrap();
         assert!(!active.has_majority());
         assert!(!active.end(3));
-        active.begin(4, cut(&[("n2", "c2")])).unwrap();
-        assert!(!active.has_majority(), "no answer of n2 comes back");
+        active.begin(4, partition_of(&[("n2", "c2")])).unwrap();
+        assert!(!active.has_majority(), "responses from n2 are dropped");
         active.end(4);
         assert!(active.has_majority());
     }
 
     #[test]
     fn a_process_has_one_fault_at_a_time() {
-        let mut active = active(&servers(3), None);
-        active.begin(1, down("n1")).unwrap();
-        let wait = active.begin(2, down("n1")).unwrap_err();
-        assert!(matches!(wait, Wait::Occupied { by: 1, .. }), "{wait}");
+        let mut active = active_faults(&roster_of(3), None);
+        active.begin(1, pause_of("n1")).unwrap();
+        let conflict = active.begin(2, pause_of("n1")).unwrap_err();
+        assert!(
+            matches!(conflict, Conflict::Occupied { by: 1, .. }),
+            "{conflict}"
+        );
         active.end(1);
-        active.begin(2, down("n1")).unwrap();
+        active.begin(2, pause_of("n1")).unwrap();
     }
 
     #[test]
-    fn the_budget_counts_across_families() {
-        let mut active = active(&servers(5), Some(2));
-        active.begin(1, down("n1")).unwrap();
-        active.begin(2, cut(&[("n2", "n3"), ("n3", "n2")])).unwrap();
-        let wait = active.begin(3, down("n4")).unwrap_err();
-        assert_eq!(wait, Wait::Budget { harmed: 3, max: 2 });
-        // A cut that touches a server which is down already harms nobody else.
-        active.begin(3, cut(&[("n1", "n4")])).unwrap();
+    fn the_budget_counts_process_and_link_faults() {
+        let mut active = active_faults(&roster_of(5), Some(2));
+        active.begin(1, pause_of("n1")).unwrap();
+        active
+            .begin(2, partition_of(&[("n2", "n3"), ("n3", "n2")]))
+            .unwrap();
+        let conflict = active.begin(3, pause_of("n4")).unwrap_err();
+        assert_eq!(conflict, Conflict::Budget { harmed: 3, max: 2 });
+        // A partition of a server that is already down affects no further server.
+        active.begin(3, partition_of(&[("n1", "n4")])).unwrap();
         // Clients are not counted.
-        active.begin(4, down("c1")).unwrap();
+        active.begin(4, pause_of("c1")).unwrap();
         active.end(2);
-        active.begin(5, down("n4")).unwrap();
+        active.begin(5, pause_of("n4")).unwrap();
     }
 
     #[test]
-    fn wrong_clocks_harm_servers() {
-        let skewed = |node| Hit {
+    fn skewed_clocks_count_against_majority_and_budget() {
+        let skewed = |node| Impact {
             effect: Effect::ClockMoved { ahead_ns: 1 },
-            ..down(node)
+            ..pause_of(node)
         };
-        let mut active = active(&servers(3), Some(2));
+        let mut active = active_faults(&roster_of(3), Some(2));
         active.begin(1, skewed("n1")).unwrap();
         assert!(active.has_majority());
         active.begin(2, skewed("n2")).unwrap();
         assert!(!active.has_majority());
-        let wait = active.begin(4, down("n3")).unwrap_err();
-        assert_eq!(wait, Wait::Budget { harmed: 3, max: 2 });
-        let wait = active.begin(4, down("n1")).unwrap_err();
-        assert!(matches!(wait, Wait::Occupied { by: 1, .. }), "{wait}");
+        let conflict = active.begin(4, pause_of("n3")).unwrap_err();
+        assert_eq!(conflict, Conflict::Budget { harmed: 3, max: 2 });
+        let conflict = active.begin(4, pause_of("n1")).unwrap_err();
+        assert!(
+            matches!(conflict, Conflict::Occupied { by: 1, .. }),
+            "{conflict}"
+        );
     }
 
     const ALL: &[(&str, &str)] = &[
@@ -440,62 +458,62 @@ mod tests {
         ("n3", "n2"),
     ];
 
-    fn slow(delay_ms: u64, pairs: &[(&str, &str)]) -> Hit {
+    fn latency_on(delay_ms: u64, pairs: &[(&str, &str)]) -> Impact {
         let delay = std::time::Duration::from_millis(delay_ms);
-        Hit {
+        Impact {
             effect: Effect::Impaired(LinkPolicy {
                 delay,
                 ..LinkPolicy::CLEAR
             }),
-            ..cut(pairs)
+            ..partition_of(pairs)
         }
     }
 
     #[test]
     fn slow_links_count_for_the_budget() {
-        let mut active = active(&servers(3), Some(1));
-        let wait = active.begin(1, slow(1, ALL)).unwrap_err();
-        assert_eq!(wait, Wait::Budget { harmed: 2, max: 1 });
+        let mut active = active_faults(&roster_of(3), Some(1));
+        let conflict = active.begin(1, latency_on(1, ALL)).unwrap_err();
+        assert_eq!(conflict, Conflict::Budget { harmed: 2, max: 1 });
     }
 
     #[test]
-    fn links_on_which_no_election_is_over_in_time_count_against_the_majority() {
-        let mut active = active(&servers(3), None);
-        active.begin(1, slow(100, ALL)).unwrap();
+    fn links_too_slow_for_an_election_leave_no_majority() {
+        let mut active = active_faults(&roster_of(3), None);
+        active.begin(1, latency_on(100, ALL)).unwrap();
         assert!(active.has_majority());
-        // Each of the two would do no harm alone.
-        active.begin(2, slow(100, ALL)).unwrap();
+        // Either delay alone would be tolerable.
+        active.begin(2, latency_on(100, ALL)).unwrap();
         assert!(!active.has_majority());
         assert!(!active.end(2));
         assert!(active.has_majority());
-        // One direction is enough, since an answer has to come back.
+        // A delay in one direction is enough, since the response must come back.
         let back = [("n2", "n1"), ("n3", "n1"), ("n3", "n2")];
-        active.begin(3, slow(400, &back)).unwrap();
+        active.begin(3, latency_on(400, &back)).unwrap();
         assert!(!active.has_majority());
     }
 
     #[test]
-    fn a_client_that_waits_too_long_reaches_nobody() {
+    fn client_links_slower_than_the_timeout_leave_no_majority() {
         let clients = vec!["c1".to_owned()];
         let roster = Roster {
             clients,
-            ..servers(3)
+            ..roster_of(3)
         };
-        let mut active = active(&roster, None);
+        let mut active = active_faults(&roster, None);
         let links = [("c1", "n1"), ("c1", "n2"), ("n3", "c1")];
-        active.begin(1, slow(400, &links)).unwrap();
+        active.begin(1, latency_on(400, &links)).unwrap();
         assert!(active.has_majority());
-        active.begin(2, slow(400, &links)).unwrap();
+        active.begin(2, latency_on(400, &links)).unwrap();
         assert!(!active.has_majority());
     }
 
     #[test]
     fn links_that_flap_faster_than_leaders_are_elected_leave_no_majority() {
-        let flapping = |ms: u64| Hit {
+        let flapping = |ms: u64| Impact {
             flaps_every_ns: Some(ms * 1_000_000),
-            ..cut(&[("n1", "n2")])
+            ..partition_of(&[("n1", "n2")])
         };
-        let mut active = active(&servers(3), None);
+        let mut active = active_faults(&roster_of(3), None);
         active.begin(1, flapping(3_000)).unwrap();
         assert!(active.has_majority());
         active.begin(2, flapping(1_500)).unwrap();

@@ -10,7 +10,7 @@ use params::Params;
 use crate::effect::Effect;
 use crate::fault::Fault;
 
-/// Something that a cluster may or may not be able to do.
+/// A fault injection feature that a cluster may support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
     /// Freeze and thaw a service's processes.
@@ -19,22 +19,22 @@ pub enum Capability {
     Kill,
     /// Start a killed service again.
     Restart,
-    /// Move the time of day that processes read.
+    /// Skew the wall clock of processes.
     Clock,
-    /// Set the clock of a node's machine.
+    /// Set a node's host clock.
     MachineClock,
     /// Cut directed links, and probe them.
     Cut,
-    /// Lose some of what goes over links.
+    /// Drop a fraction of the frames on links.
     Lose,
-    /// Delay it.
+    /// Delay the frames on links.
     Delay,
     /// Duplicate or reorder frames, limit bandwidth, or delay only some ports.
     Shape,
 }
 
 impl Capability {
-    /// What a cluster must be able to do for an effect.
+    /// The capabilities that an effect requires.
     pub fn needed_for(effect: Effect) -> Vec<Capability> {
         match effect {
             Effect::Frozen => vec![Capability::Freeze],
@@ -76,12 +76,12 @@ impl fmt::Display for Capability {
     }
 }
 
-/// Why a cluster cannot do something.
+/// Why a cluster lacks a capability.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lack {
-    /// What is missing.
+    /// The missing prerequisite.
     pub reason: String,
-    /// What a user can change so that it is not, if that is known.
+    /// How the user can provide the prerequisite, if known.
     pub change: Option<Remedy>,
 }
 
@@ -95,17 +95,17 @@ impl fmt::Display for Lack {
     }
 }
 
-/// What a cluster can do, and why it cannot do the rest.
+/// The capabilities of a cluster, with a reason for each missing one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Capabilities(BTreeMap<Capability, Lack>);
 
 impl Capabilities {
-    /// A cluster that can do everything, such as one of the local backend.
+    /// Every capability, as on the local backend.
     pub fn all() -> Capabilities {
         Capabilities::default()
     }
 
-    /// The same cluster without one of its abilities.
+    /// Removes a capability, with the reason and a remedy.
     #[must_use]
     pub fn without(
         mut self,
@@ -123,7 +123,7 @@ impl Capabilities {
         self
     }
 
-    /// Why the cluster lacks something; `None` if it does not.
+    /// Why the cluster lacks a capability; `None` if it has it.
     pub fn lack(&self, capability: Capability) -> Option<&Lack> {
         self.0.get(&capability)
     }
@@ -133,11 +133,11 @@ impl Capabilities {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the fault `{fault}` cannot {capability} here: {lack}")]
 pub struct UnsupportedFaultError {
-    /// The fault.
+    /// The fault's name.
     pub fault: &'static str,
-    /// What it needs.
+    /// The required capability.
     pub capability: Capability,
-    /// Why that is missing, and what to change.
+    /// Why the capability is missing, and the remedy.
     pub lack: Lack,
 }
 
@@ -145,7 +145,7 @@ pub struct UnsupportedFaultError {
 #[deprecated(note = "use `UnsupportedFaultError`")]
 pub type Refused = UnsupportedFaultError;
 
-/// What a fault with these parameters needs that this cluster lacks.
+/// One error for each capability that a fault with these parameters requires and the cluster lacks.
 pub fn refuse(
     fault: &dyn Fault,
     params: &Params,
@@ -170,7 +170,7 @@ mod tests {
     use crate::faults::{declared, find};
 
     #[test]
-    fn what_the_cluster_cannot_do_is_refused_with_what_to_change() {
+    fn an_unsupported_fault_is_rejected_with_a_remedy() {
         let lacking = Capabilities::all().without(
             Capability::Delay,
             "this kernel has no netem",

@@ -1,8 +1,8 @@
-//! Counts what a fault did to the system under test itself.
+//! Counts the packets, calls or clock reads of the system under test that a fault affected.
 //!
-//! Verification shows that a fault was in place, using schism's own probes. The count shows that
-//! the system met it. It is recorded in the field `touched` of the fault's `end` event, from which
-//! the verdict policy decides whether the fault took effect.
+//! Verification shows that a fault was in place, using schism's own probes. The count shows that it
+//! affected the system. It is recorded in the field `touched` of the fault's `end` event, from
+//! which the verdict policy decides whether the fault took effect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::strike::Strike;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Contact {
-    /// The packets that it dropped, delayed or duplicated, without probes.
+    /// The packets that the fault dropped, delayed or duplicated, excluding probes.
     Packets,
     /// The reads of the changed wall clock.
     ClockReads,
@@ -33,7 +33,7 @@ pub enum Contact {
         fact: &'static str,
         /// What is counted, in the plural.
         unit: &'static str,
-        /// What to change if it is zero.
+        /// What to change in the suite if the count is zero.
         remedy: &'static str,
     },
     /// There is nothing to count, for this reason.
@@ -41,8 +41,8 @@ pub enum Contact {
 }
 
 impl Contact {
-    /// What follows from a fault's effect and action.
-    pub(crate) fn of(effect: Effect, action: Option<&Action>) -> Contact {
+    /// The counting method for a fault with this effect and action.
+    pub(crate) fn from_effect(effect: Effect, action: Option<&Action>) -> Contact {
         match (effect, action) {
             (Effect::Cut | Effect::Impaired(_), _) => Contact::Packets,
             (Effect::ClockMoved { .. }, _) => Contact::ClockReads,
@@ -68,7 +68,7 @@ impl Contact {
                 Contact::Direct("it stops the processes themselves")
             }
             (Effect::MachineClockMoved { .. }, _) => {
-                Contact::Direct("every program on the machine reads the changed clock")
+                Contact::Direct("every program on the host reads the changed clock")
             }
             _ => Contact::Direct("its verification examines the system itself"),
         }
@@ -88,10 +88,10 @@ impl Contact {
 /// The value of the event field `touched`.
 #[derive(Debug, PartialEq, Serialize)]
 struct Touched {
-    /// `None` if it could not be counted.
+    /// `None` if no count is available.
     count: Option<u64>,
     unit: String,
-    /// What the fault missed.
+    /// Why the fault affected the system only partly or not at all.
     #[serde(skip_serializing_if = "Option::is_none")]
     gap: Option<String>,
     /// What to change in the suite. A gap without one is not caused by the suite.
@@ -118,7 +118,7 @@ impl Touched {
         }
     }
 
-    fn excused(self, gap: &str) -> Touched {
+    fn with_excuse(self, gap: &str) -> Touched {
         Touched {
             gap: Some(gap.to_owned()),
             remedy: None,
@@ -128,7 +128,10 @@ impl Touched {
 }
 
 /// Adds counting to an injection.
-pub(crate) fn counted(contact: Contact, injection: Box<dyn Injection>) -> Box<dyn Injection> {
+pub(crate) fn with_contact_count(
+    contact: Contact,
+    injection: Box<dyn Injection>,
+) -> Box<dyn Injection> {
     let meter = Meter {
         contact,
         strike: injection.strike().clone(),
@@ -180,7 +183,7 @@ impl Injection for Counted {
     }
 }
 
-/// The count of one injection.
+/// Counts the system's packets, calls or clock reads that one injection affects.
 struct Meter {
     contact: Contact,
     strike: Strike,
@@ -200,7 +203,7 @@ impl Meter {
     async fn finish(&self, recheck: &Evidence) {
         let touched = match self.contact {
             Contact::Direct(_) => return,
-            Contact::Packets => self.packets().await,
+            Contact::Packets => self.count_packets().await,
             Contact::ClockReads => self.clock_reads().await,
             Contact::Reported { fact, unit, remedy } => {
                 let reports = recheck.facts.as_array().into_iter().flatten();
@@ -209,14 +212,14 @@ impl Meter {
             }
         };
         if let Some(count) = touched.count {
-            self.strike.run.note(self.strike.id(), |outcome| {
+            self.strike.run.update_outcome(self.strike.id(), |outcome| {
                 outcome.evidence += &format!("; {} affected: {count}", touched.unit);
             });
         }
         self.strike.annotate("touched", serde_json::json!(touched));
     }
 
-    async fn packets(&self) -> Touched {
+    async fn count_packets(&self) -> Touched {
         let access = &self.strike.installed().access;
         let (Some(before), Ok(Some(after))) = (&self.before, access.traffic().await) else {
             return Touched::uncounted("packets", "only the emulated network counts them");
@@ -234,14 +237,14 @@ impl Meter {
         let has_peers = |node: usize| {
             servers.contains(&node) && servers.iter().any(|&peer| after.at(peer, node).sent() > 0)
         };
-        let policy = self.strike.hit.effect.on_links();
-        let seen = LinkUse {
+        let policy = self.strike.impact.effect.on_links();
+        let usage = LinkUse {
             sent: during(&LinkTraffic::sent),
             exposed: during(&|link| link.exposed(&policy)),
             affected: during(&|link| link.affected(&policy)),
             joins_peers: links.iter().all(|&(a, b)| has_peers(a) && has_peers(b)),
         };
-        seen.touched(&policy)
+        usage.to_touched(&policy)
     }
 
     async fn clock_reads(&self) -> Touched {
@@ -255,7 +258,7 @@ impl Meter {
     }
 }
 
-/// The system's packets on the links of a fault while it lasted.
+/// Counts of the system's packets on a fault's links while it was active.
 struct LinkUse {
     sent: u64,
     exposed: u64,
@@ -265,7 +268,7 @@ struct LinkUse {
 }
 
 impl LinkUse {
-    fn touched(&self, policy: &LinkPolicy) -> Touched {
+    fn to_touched(&self, policy: &LinkPolicy) -> Touched {
         let (unit, remedy) = match policy.ports {
             Ports::ALL if self.sent > 0 => (
                 "packets".to_owned(),
@@ -284,10 +287,10 @@ impl LinkUse {
         if self.affected > 0 {
             touched
         } else if self.exposed > 0 {
-            touched.excused("by chance it affected none of the few packets on its links")
+            touched.with_excuse("by chance it affected none of the few packets on its links")
         } else if self.sent == 0 && self.joins_peers && policy.ports == Ports::ALL {
             // Which links are idle depends on who was elected, not on the suite.
-            touched.excused("its links were idle, although the servers use other links")
+            touched.with_excuse("its links were idle, although the servers use other links")
         } else {
             touched
         }
@@ -315,7 +318,7 @@ fn clock_reads(usage: &[ClockUsage]) -> Touched {
         };
     }
     if touched.count == Some(0) && usage.iter().any(|usage| usage.all_reads > 0) {
-        return touched.excused("its targets read only monotonic clocks");
+        return touched.with_excuse("its targets read only monotonic clocks");
     }
     touched
 }
@@ -324,13 +327,13 @@ fn clock_reads(usage: &[ClockUsage]) -> Touched {
 mod tests {
     use super::*;
 
-    /// Whether there is a gap, and whether the suite can close it.
-    fn kind(touched: &Touched) -> (bool, bool) {
+    /// Whether the count has a gap, and whether the suite can close it.
+    fn gap_and_remedy(touched: &Touched) -> (bool, bool) {
         (touched.gap.is_some(), touched.remedy.is_some())
     }
 
     #[test]
-    fn only_a_link_fault_that_the_suite_aimed_badly_gets_a_remedy() {
+    fn only_a_mistargeted_link_fault_gets_a_remedy() {
         for (ports, [sent, exposed, affected], joins_peers, expected) in [
             ("", [9, 9, 2], false, (false, false)),
             ("", [9, 9, 0], false, (true, false)),
@@ -344,28 +347,28 @@ mod tests {
                 ports: ports.parse().unwrap(),
                 ..LinkPolicy::CLEAR
             };
-            let seen = LinkUse {
+            let usage = LinkUse {
                 sent,
                 exposed,
                 affected,
                 joins_peers,
             };
-            let touched = seen.touched(&policy);
-            assert_eq!(kind(&touched), expected, "{touched:?}");
+            let touched = usage.to_touched(&policy);
+            assert_eq!(gap_and_remedy(&touched), expected, "{touched:?}");
         }
     }
 
     #[test]
-    fn a_monotonic_system_is_excused_and_missed_programs_are_not() {
-        let of = |wall_reads, all_reads, parent: Option<&str>| {
+    fn monotonic_only_reads_are_excused_but_unpatched_programs_are_not() {
+        let gaps = |wall_reads, all_reads, parent: Option<&str>| {
             let mut usage = ClockUsage::default();
             (usage.wall_reads, usage.all_reads) = (wall_reads, all_reads);
             usage.parents_of_missed.extend(parent.map(str::to_owned));
-            kind(&clock_reads(&[usage]))
+            gap_and_remedy(&clock_reads(&[usage]))
         };
-        assert_eq!(of(5, 9, None), (false, false));
-        assert_eq!(of(0, 9, None), (true, false));
-        assert_eq!(of(0, 0, None), (true, true));
-        assert_eq!(of(5, 9, Some("sh")), (true, true));
+        assert_eq!(gaps(5, 9, None), (false, false));
+        assert_eq!(gaps(0, 9, None), (true, false));
+        assert_eq!(gaps(0, 0, None), (true, true));
+        assert_eq!(gaps(5, 9, Some("sh")), (true, true));
     }
 }

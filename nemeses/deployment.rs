@@ -1,5 +1,5 @@
 //! The operations on the system under test that some faults need. The controller implements them
-//! from the system's definition. Errors are evidence against the fault, in words.
+//! from the system's definition. An error message is recorded as evidence that the step failed.
 
 use async_trait::async_trait;
 use cluster::actions::Action;
@@ -19,7 +19,7 @@ pub trait Deployment: Send + Sync {
     /// Starts or ends a period in which a fault explains fatal errors in a node's logs.
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String>;
 
-    /// The nodes of each role beside the servers, and how many of them the system needs.
+    /// The nodes of each non-server role, and that role's quorum size.
     fn roles(&self) -> Vec<(Vec<String>, usize)> {
         Vec::new()
     }
@@ -35,8 +35,8 @@ pub trait Deployment: Send + Sync {
     /// Adds a node to the cluster, starts it without data, and waits until it is ready.
     async fn add_member(&self, node: &str) -> Result<(), String>;
 
-    /// Lets a member that is about to be removed catch up, and reads it. `is_disturbed` tells
-    /// whether another fault may keep it from catching up.
+    /// Waits for a member that is about to be removed to catch up, and reads its data.
+    /// `is_disturbed` returns whether another fault may keep it from catching up.
     async fn read_member(&self, _node: &str, _is_disturbed: &(dyn Fn() -> bool + Sync)) {}
 
     /// Removes a node from the cluster, and stops it.
@@ -52,7 +52,7 @@ pub trait Deployment: Send + Sync {
     async fn wait_ready(&self, node: &str) -> Result<String, String>;
 }
 
-/// What a fault needs from the definition of a system.
+/// A prerequisite that a fault needs from the system's definition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Requirement {

@@ -1,4 +1,4 @@
-//! What disk faults share.
+//! Shared by disk faults: requirements, the `operations` parameter, and recovery after I/O errors.
 
 use std::time::Duration;
 
@@ -45,10 +45,12 @@ pub(crate) async fn stop_unready(strike: &Strike) -> Result<(), String> {
         return Ok(());
     }
     let mut narrowed = strike.clone();
-    let processes = &mut narrowed.hit.processes;
+    let processes = &mut narrowed.impact.processes;
     processes.retain(|(node, _)| unready.contains(node));
     strike.annotate("unready", unready);
     // A service that ignores the signal is killed, and its restart reports any other failure.
-    let _ = Termination::new(narrowed, true).end(SIGTERM, GRACE).await;
+    let _ = Termination::new(narrowed, true)
+        .terminate(SIGTERM, GRACE)
+        .await;
     Ok(())
 }

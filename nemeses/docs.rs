@@ -14,21 +14,21 @@ pub fn markdown() -> String {
     let mut page = String::from(INTRODUCTION);
     page.push_str("## Aliases\n\n| alias | canonical name, used in results |\n|---|---|\n");
     for (alias, canonical) in ALIASES {
-        row(&mut page, &[&code(alias), &code(canonical)]);
+        push_row(&mut page, &[&as_code(alias), &as_code(canonical)]);
     }
     page.push_str("\n## Targets\n\n| nodes | |\n|---|---|\n");
     for (word, meaning) in &ROLE_DOCS {
-        row(&mut page, &[&code(word), meaning]);
+        push_row(&mut page, &[&as_code(word), meaning]);
     }
     page.push_str(LINKS);
     for (name, _, meaning) in &SHAPES {
-        row(&mut page, &[&code(name), meaning]);
+        push_row(&mut page, &[&as_code(name), meaning]);
     }
     page.push_str(WAITING);
     page.push_str(CONTACT);
     page.push_str(TRIGGERS);
     page.push_str("## Parameters of every fault\n\n");
-    params(&mut page, COMMON);
+    push_param_table(&mut page, COMMON);
     for fault in FAULTS {
         let takes = match fault.target_kind() {
             TargetKind::Nodes => "nodes",
@@ -36,7 +36,7 @@ pub fn markdown() -> String {
             TargetKind::FlappingLinks => "links, optionally flapping",
         };
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
-        let (default, events) = (fault.default_target(), events(*fault));
+        let (default, events) = (fault.default_target(), event_fields(*fault));
         let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
         let contact = fault.contact(&defaults).describe();
         let _ = write!(
@@ -44,13 +44,13 @@ pub fn markdown() -> String {
             "\n## {name}\n\nIt {about}.\n\nTargets: {takes}; by default `{default}`. Event fields: \
              `{events}`. {contact}\n\n{evidence}\n\n"
         );
-        params(&mut page, fault.params());
+        push_param_table(&mut page, fault.params());
     }
     page
 }
 
-/// What the events of a fault say that it does, unless its parameters change that.
-fn events(fault: &dyn Fault) -> String {
+/// The effect fields in a fault's history events, with default parameters.
+fn event_fields(fault: &dyn Fault) -> String {
     let params = Params::resolve(&declared(fault), []).unwrap_or_default();
     let fields = effect_fields(fault.effect(&params)).into_iter();
     let fields = fields.map(|(name, value)| format!("\"{name}\": {value}"));
@@ -74,7 +74,7 @@ params = { clients = \"with-minority\" }
 ```
 
 Every fault is injected, verified, held, rechecked, healed, and verified as healed. Without
-evidence it is recorded as not landed (unverified), with the reason in the ledger.
+evidence it is recorded as unverified, with the reason in the ledger.
 
 Its `begin` and `end` events in the history record the effect: `programs` are `frozen`, `ended`,
 `degraded` (possibly slow or down) or `running` (`exits` lists the expected exits; any other is a crash), `links` are `cut` or `impaired`, the
@@ -95,7 +95,7 @@ named: `a>b` from a to b, `a-b` in both directions, where a and b are nodes as a
 
 const WAITING: &str = "
 Targets are resolved at injection time; the seed selects `one`. If nothing matches, the fault waits,
-and is recorded as not landed on timeout. Faults on the same process run one at a time, except that
+and is recorded as unverified on timeout. Faults on the same process run one at a time, except that
 one under `disk-slow` can be paused or killed. A fault also
 waits while it would affect more than `max-harmed` servers at once, counted as the servers that must
 be excluded for the rest to be up and fully connected.
@@ -106,7 +106,7 @@ const CONTACT: &str = "## A fault must touch the system
 
 Verification uses schism's own probes. Where it can, schism also counts the system's packets, calls or clock reads that a fault
 affected, and records them in the field `touched` of its `end` event. A fault that touched nothing did not take effect, and the run is
-inconclusive. So is one in which a service under a clock fault ran programs that exited before they could be patched. It is a
+inconclusive. The same applies if a service under a clock fault ran programs that exited before they could be patched. It is a
 blind spot of a passing run instead if:
 
 - a random plan drew the fault, and another fault took effect;
@@ -153,7 +153,7 @@ A system can [define further faults](systems.md) as shell commands.
 
 "#;
 
-fn params(page: &mut String, params: &[Param]) {
+fn push_param_table(page: &mut String, params: &[Param]) {
     if params.is_empty() {
         return;
     }
@@ -166,20 +166,25 @@ fn params(page: &mut String, params: &[Param]) {
         let default = if default.is_empty() {
             String::new()
         } else {
-            code(&default)
+            as_code(&default)
         };
-        row(
+        push_row(
             page,
-            &[&code(param.name), &param.expects(), &default, param.about],
+            &[
+                &as_code(param.name),
+                &param.expects(),
+                &default,
+                param.about,
+            ],
         );
     }
 }
 
-fn row(page: &mut String, cells: &[&str]) {
+fn push_row(page: &mut String, cells: &[&str]) {
     let _ = writeln!(page, "| {} |", cells.join(" | "));
 }
 
-fn code(text: &str) -> String {
+fn as_code(text: &str) -> String {
     if text.contains('`') {
         text.to_owned()
     } else {

@@ -1,5 +1,5 @@
-//! A fault's effect on its target: the one declaration from which other modules derive what they
-//! need to know about the fault.
+//! A fault's effect on its target: the one declaration from which other modules derive the fault's
+//! consequences.
 //!
 //! It tells the engine whether a majority remains, capability checks what the cluster must support,
 //! random plans whether the target becomes unresponsive, and suites whether the target is
@@ -7,46 +7,45 @@
 
 use cluster::LinkPolicy;
 
-/// Any exit but a crash, in [`Effect::Ended`].
+/// Any exit except a crash, in [`Effect::Ended`].
 pub const ANY_EXIT: &str = "any";
 
 /// A panic or a crash signal, in [`Effect::Degraded`]. Only faults that make a disk return errors
 /// may declare it.
 pub(crate) const CRASH: &str = "crash";
 
-/// What a fault does to the programs of the nodes, or to the links, that it hits.
+/// The effect of a fault on its target processes or links.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Effect {
-    /// Programs stand still, keep their memory and connections, and go on later.
+    /// Processes are paused with their memory and connections intact, and resume later.
     Frozen,
-    /// Programs end.
+    /// Processes are terminated.
     Ended {
-        /// How their exits may look to an observer: `signal 9`, `exit status 0`, [`ANY_EXIT`]. Any
-        /// other exit is a crash.
+        /// The expected exit statuses: `signal 9`, `exit status 0`, [`ANY_EXIT`]. Any other exit is
+        /// a crash.
         exits: &'static [&'static str],
-        /// Whether they are started again when the fault ends; else they stay down until the run
+        /// Whether the processes are restarted when the fault ends, or stay down until the run
         /// ends.
         restarted: bool,
     },
-    /// Programs read a wrong time of day.
+    /// Processes read a skewed wall clock.
     ClockMoved {
-        /// How far it is ahead of the true one, in nanoseconds; negative if it is behind.
+        /// The offset from the true time, in nanoseconds; negative if the clock is behind.
         ahead_ns: i64,
     },
-    /// All programs of a machine read a wrong time of day, and its clocks may go too fast or too
-    /// slow.
+    /// All processes on a host read a skewed wall clock, and the host's clocks may drift.
     MachineClockMoved {
-        /// How far the time of day is put ahead of the true one, in nanoseconds; negative if it is
-        /// behind.
+        /// The wall clock's offset from the true time, in nanoseconds; negative if it is behind.
         ahead_ns: i64,
     },
-    /// Links carry nothing, at least at times.
+    /// Links drop all traffic, at least intermittently.
     Cut,
-    /// Links carry less than they were given, or carry it late.
+    /// Links lose, delay or otherwise impair traffic.
     Impaired(LinkPolicy),
     /// Processes may respond late, with errors or not at all. They do not count toward a majority.
     Degraded {
-        /// How they may exit, as in [`Effect::Ended`]; empty if they must not.
+        /// The expected exit statuses, as in [`Effect::Ended`]; empty if the processes must not
+        /// exit.
         exits: &'static [&'static str],
     },
     /// The whole cluster may be unavailable.
@@ -56,27 +55,27 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Whether programs do not run, or links carry nothing.
+    /// Whether processes stop running, or links drop all traffic.
     pub fn stops(self) -> bool {
         matches!(self, Effect::Frozen | Effect::Ended { .. } | Effect::Cut)
     }
 
-    /// Whether it excuses a panic or a crash signal of its targets while it lasts.
+    /// Whether the fault excuses a panic or a crash signal of its targets while it is active.
     pub fn excuses_crashes(self) -> bool {
         matches!(self, Effect::Degraded { exits } if exits.contains(&CRASH))
     }
 
-    /// Whether the servers that it targets cannot be counted on.
+    /// Whether the target servers do not count toward a majority.
     pub(crate) fn impairs_programs(self) -> bool {
         self.hits_programs() && self != Effect::Transparent
     }
 
-    /// Whether it is done to programs; else it is done to links.
+    /// Whether the effect applies to processes rather than links.
     pub fn hits_programs(self) -> bool {
         !matches!(self, Effect::Cut | Effect::Impaired(_))
     }
 
-    /// What it does to each frame on the links that it hits: nothing, if it hits programs.
+    /// The policy on the affected links; clear for an effect on processes.
     pub(crate) fn on_links(self) -> LinkPolicy {
         match self {
             Effect::Cut => LinkPolicy::CUT,
@@ -85,7 +84,7 @@ impl Effect {
         }
     }
 
-    /// Whether it lasts until the run ends, however long it was to last.
+    /// Whether the effect lasts until the run ends, regardless of the planned duration.
     pub fn stays(self) -> bool {
         matches!(
             self,
@@ -96,13 +95,13 @@ impl Effect {
         )
     }
 
-    /// For how many nanoseconds somebody is silent, or seems so, when it lasts so long without a
-    /// break.
+    /// How long the target is or appears unresponsive if the effect lasts `for_ns` without
+    /// interruption, in nanoseconds.
     pub fn silent_ns(self, for_ns: u64) -> u64 {
         match self {
             _ if self.stops() => for_ns,
             Effect::Degraded { .. } | Effect::Outage => for_ns,
-            // To whoever measures silence by the time of day, a jump forward is one.
+            // To a timeout that uses the wall clock, a forward jump looks like silence.
             Effect::ClockMoved { ahead_ns } | Effect::MachineClockMoved { ahead_ns } => {
                 ahead_ns.max(0).unsigned_abs()
             }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
-use crate::contact::counted;
+use crate::contact::with_contact_count;
 use crate::deployment::Deployment;
 use crate::evidence::Evidence;
 use crate::fault::Injection;
@@ -29,9 +29,9 @@ use crate::trigger::{Occurrences, TriggerEvent};
 /// The result of running a plan.
 #[derive(Debug)]
 pub struct NemesisOutcome {
-    /// What became of each fault.
+    /// The outcome of each fault.
     pub outcomes: Vec<FaultOutcome>,
-    /// What could not be undone: the cluster is not what it was.
+    /// The changes to the cluster that could not be undone.
     pub unhealed: Vec<Unhealed>,
     /// The first error in writing the ledger.
     pub ledger: Option<std::io::Error>,
@@ -54,8 +54,8 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Readies a plan. Nothing is done to the cluster before [`Nemesis::run`]. By the timing it is
-    /// known what links must carry so that a majority can work.
+    /// Prepares a plan; the cluster is not changed before [`Nemesis::run`]. `timing` determines how
+    /// much latency and packet loss a majority tolerates.
     pub fn new(
         plan: Plan,
         timing: Timing,
@@ -72,7 +72,7 @@ impl Nemesis {
         });
         let faults = faults.collect();
         let records = Records { ledger, faults };
-        let mut active = ActiveFaults::new(&plan.roster, plan.max_harmed, Limits::of(timing));
+        let mut active = ActiveFaults::new(&plan.roster, plan.max_harmed, Limits::new(timing));
         for (id, planned) in plan.numbered() {
             if planned.fault.stops_agent() {
                 active.stop_agents.insert(id);
@@ -92,7 +92,7 @@ impl Nemesis {
         }
     }
 
-    /// Connects it to a deployed system, and to the events that triggers wait for.
+    /// Connects the nemesis to a deployed system, and to the events that triggers wait for.
     #[must_use]
     pub fn with_system(
         mut self,
@@ -105,7 +105,8 @@ impl Nemesis {
         self
     }
 
-    /// A function that tells whether a fault decides when a service of a node runs again.
+    /// Returns a function of (node, service) that reports whether a fault controls that service's
+    /// restart.
     pub fn keeps_down(&self) -> impl Fn(&str, &str) -> bool + Send + Sync + use<> {
         let run = Arc::clone(&self.run);
         move |node, service| {
@@ -123,13 +124,13 @@ impl Nemesis {
         })
     }
 
-    /// Runs a plan that has no workload beside it: like [`Nemesis::run_until`], but it also stops
-    /// when only faults without a duration are left.
+    /// Runs a plan without a workload: like [`Nemesis::run_until`], but it also stops when only
+    /// faults without a duration are left.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> NemesisOutcome {
         self.run_until(async {
             tokio::select! {
                 () = stop => {}
-                () = self.timed_faults_over() => {}
+                () = self.wait_for_timed_faults() => {}
             }
         })
         .await
@@ -138,29 +139,29 @@ impl Nemesis {
     /// Runs the plan and heals. Faults without a duration last until `stop` is ready. After `stop`
     /// no fault is injected, and active ones are healed at once.
     pub async fn run_until(&self, stop: impl Future<Output = ()>) -> NemesisOutcome {
-        let mut strikes = FuturesUnordered::new();
+        let mut tasks = FuturesUnordered::new();
         for (id, planned) in self.plan.numbered() {
-            strikes.push(async move {
-                self.live(id, planned).await;
-                self.run.records().of(id).over = true;
+            tasks.push(async move {
+                self.run_lifecycle(id, planned).await;
+                self.run.records().get_mut(id).over = true;
                 self.run.ended.notify_waiters();
             });
         }
         let mut stop = std::pin::pin!(stop);
         let mut stopped = false;
-        while !strikes.is_empty() {
+        while !tasks.is_empty() {
             tokio::select! {
                 biased;
                 () = &mut stop, if !stopped => {
                     stopped = true;
                     self.stop.send_replace(true);
                 }
-                _ = strikes.next() => {}
+                _ = tasks.next() => {}
             }
         }
-        drop(strikes);
+        drop(tasks);
         let unhealed = self.heal_all().await;
-        let ledger = self.run.records().ledger.take_trouble();
+        let ledger = self.run.records().ledger.take_error();
         NemesisOutcome {
             outcomes: self.outcomes(),
             unhealed,
@@ -168,23 +169,23 @@ impl Nemesis {
         }
     }
 
-    /// Undoes everything that this nemesis may have left, and says what it could not undo, or what
-    /// was not seen to be gone. It does nothing where nothing is left, and can be called at any
-    /// time, also after a [`Nemesis::run`] that was dropped.
+    /// Undoes all remaining changes, and returns those that could not be undone or were not
+    /// verified as healed. It is idempotent and can be called at any time, even after a
+    /// [`Nemesis::run`] future was dropped.
     pub async fn heal_all(&self) -> Vec<Unhealed> {
         self.stop.send_replace(true);
         let on_refusal = |id, why| {
             let mut records = self.run.records();
-            let record = records.of(id);
+            let record = records.get_mut(id);
             (record.blames_system, record.remains) = (true, Some(why));
         };
         let mut unhealed = self.run.installed.heal_all(on_refusal).await;
         if unhealed.is_empty() {
-            for id in self.run.close() {
+            for id in self.run.close_records() {
                 self.run.end(id);
             }
         }
-        unhealed.extend(self.run.remains());
+        unhealed.extend(self.run.unverified_heals());
         let refused = self.refused_heals().into_iter();
         let left: Vec<String> = unhealed
             .iter()
@@ -199,8 +200,8 @@ impl Nemesis {
         unhealed
     }
 
-    /// The faults that remain because the system under test refused to have them healed, each
-    /// with the reason. [`Nemesis::heal_all`] does not list them.
+    /// The faults that remain because the system under test rejected their healing, each with the
+    /// reason. [`Nemesis::heal_all`] does not list them.
     pub fn refused_heals(&self) -> Vec<(u64, String)> {
         let records = self.run.records();
         let blamed = records.faults.iter().filter(|record| record.blames_system);
@@ -209,7 +210,7 @@ impl Nemesis {
             .collect()
     }
 
-    /// What became of each fault so far.
+    /// The outcome of each fault so far.
     pub fn outcomes(&self) -> Vec<FaultOutcome> {
         self.run
             .records()
@@ -220,10 +221,10 @@ impl Nemesis {
     }
 
     /// Waits until every fault is over, or is active and has no duration.
-    async fn timed_faults_over(&self) {
+    async fn wait_for_timed_faults(&self) {
         let is_done = |(id, planned): (u64, &PlannedFault)| {
             let mut records = self.run.records();
-            let record = records.of(id);
+            let record = records.get_mut(id);
             record.over || (record.open && planned.for_ns.is_none())
         };
         loop {
@@ -235,17 +236,17 @@ impl Nemesis {
         }
     }
 
-    /// The whole life of one fault.
-    async fn live(&self, id: u64, planned: &PlannedFault) {
+    /// Runs one fault from its trigger to the verification of its healing.
+    async fn run_lifecycle(&self, id: u64, planned: &PlannedFault) {
         let run = &self.run;
         let Some(trigger) = self.wait_due(id, planned).await else {
             return;
         };
         run.write(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
-        let strike = match self.aim(id, planned, &trigger).await {
+        let strike = match self.claim_target(id, planned, &trigger).await {
             Ok(strike) => strike,
             Err(reason) => {
-                run.note(id, |outcome| outcome.evidence.clone_from(&reason));
+                run.update_outcome(id, |outcome| outcome.evidence.clone_from(&reason));
                 run.write(Some(id), Step::NotLanded, &Err(Evidence::says(reason)));
                 run.begin(id);
                 run.end(id);
@@ -253,14 +254,14 @@ impl Nemesis {
             }
         };
         let contact = planned.fault.contact(&planned.params);
-        let mut injection = counted(contact, planned.fault.arm(strike));
+        let mut injection = with_contact_count(contact, planned.fault.arm(strike));
         self.inject(id, planned, &mut *injection).await;
         let end_ns = run.now();
-        run.note(id, |outcome| outcome.end_ns = Some(end_ns));
+        run.update_outcome(id, |outcome| outcome.end_ns = Some(end_ns));
         let undone = run
             .step(id, Step::Healed, injection.step_timeout(), injection.heal())
             .await;
-        let gone = run
+        let verified = run
             .step(
                 id,
                 Step::VerifiedHealed,
@@ -268,20 +269,20 @@ impl Nemesis {
                 injection.verify_healed(),
             )
             .await;
-        run.note(id, |outcome| outcome.healed = undone && gone);
-        if undone && gone {
+        run.update_outcome(id, |outcome| outcome.healed = undone && verified);
+        if undone && verified {
             run.end(id);
-            self.announce(id, planned, TriggerEvent::End);
+            self.fire_triggers(id, planned, TriggerEvent::End);
         } else if undone || planned.fault.is_gradual() {
             let mut records = run.records();
-            let record = records.of(id);
+            let record = records.get_mut(id);
             record.remains = Some(record.outcome.evidence.clone());
         }
     }
 
     /// Fires the triggers that wait for a named fault, if it was verified.
-    fn announce(&self, id: u64, planned: &PlannedFault, event: fn(String) -> TriggerEvent) {
-        let outcome = self.run.records().of(id).outcome.clone();
+    fn fire_triggers(&self, id: u64, planned: &PlannedFault, event: fn(String) -> TriggerEvent) {
+        let outcome = self.run.records().get_mut(id).outcome.clone();
         if let Some(name) = planned.name.clone().filter(|_| outcome.landed) {
             let nodes = outcome.resolved.split(',').map(str::to_owned).collect();
             self.occurrences.record(event(name), self.run.now(), nodes);
@@ -291,8 +292,8 @@ impl Nemesis {
     /// Installs a fault, and holds it if it was installed.
     async fn inject(&self, id: u64, planned: &PlannedFault, injection: &mut dyn Injection) {
         let run = &self.run;
-        run.note(id, |outcome| outcome.healed = false);
-        run.records().of(id).since_ns = Some(run.now());
+        run.update_outcome(id, |outcome| outcome.healed = false);
+        run.records().get_mut(id).since_ns = Some(run.now());
         let installed = run
             .step(
                 id,
@@ -311,21 +312,21 @@ impl Nemesis {
                     injection.verify(),
                 )
                 .await;
-        run.note(id, |outcome| {
+        run.update_outcome(id, |outcome| {
             outcome.begin_ns = Some(begin_ns);
             outcome.landed = verified;
         });
         run.begin(id);
         run.ended.notify_waiters();
-        self.announce(id, planned, TriggerEvent::Start);
+        self.fire_triggers(id, planned, TriggerEvent::Start);
         if !installed {
             return;
         }
         let held = injection
             .hold(planned.for_ns.map(|for_ns| begin_ns.saturating_add(for_ns)))
             .await;
-        if let Err(against) = &held {
-            run.note(id, |outcome| outcome.evidence.clone_from(&against.says));
+        if let Err(failure) = &held {
+            run.update_outcome(id, |outcome| outcome.evidence.clone_from(&failure.says));
         }
         let still = run
             .step(
@@ -335,6 +336,6 @@ impl Nemesis {
                 injection.recheck(),
             )
             .await;
-        run.note(id, |outcome| outcome.landed &= held.is_ok() && still);
+        run.update_outcome(id, |outcome| outcome.landed &= held.is_ok() && still);
     }
 }

@@ -3,17 +3,17 @@
 /// Why a plan cannot be run as it is written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A name, a value or a duration that cannot be taken.
+    /// An invalid name, value or duration.
     #[error(transparent)]
     Spec(#[from] params::Error),
-    /// A target that is no target of this fault.
+    /// A target of a kind that this fault does not accept.
     #[error("invalid target `{target}` for {fault}: {why}")]
     Target {
-        /// The fault.
+        /// The fault's name.
         fault: &'static str,
         /// The target as written.
         target: String,
-        /// What it would have to be.
+        /// The kind of target that was expected.
         why: String,
     },
     /// A target that no node or link of this cluster can ever match.
@@ -21,28 +21,28 @@ pub enum Error {
     MatchesNothing {
         /// The target as written.
         target: String,
-        /// What the cluster lacks.
+        /// The nodes that the cluster lacks.
         why: String,
     },
-    /// A combination of parameters that means nothing.
+    /// An invalid combination of parameters.
     #[error("{fault}: {why}")]
     Contradiction {
-        /// The fault.
+        /// The fault's name.
         fault: &'static str,
-        /// What contradicts what.
+        /// A description of the conflict.
         why: String,
     },
-    /// More servers would be harmed at once than the quorum budget permits.
+    /// More servers would be affected at once than the quorum budget permits.
     #[error("{faults} would affect {harmed} servers at once, but `max-harmed` is {max}")]
     Budget {
-        /// The faults that together exceed it, in words.
+        /// A description of the faults that together exceed the budget.
         faults: String,
-        /// How many servers they would harm.
+        /// The number of servers that they would affect.
         harmed: usize,
         /// The budget.
         max: usize,
     },
-    /// Faults to choose from, of which there are none.
+    /// A random plan has no applicable fault, or no time for one.
     #[error("cannot generate a random plan: {0}")]
     NothingToDraw(String),
 }

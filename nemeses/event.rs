@@ -5,38 +5,37 @@ use serde_json::{Value, json};
 
 use crate::effect::Effect;
 
-/// Which of the two it is.
+/// Whether an event marks the start or the end of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// The fault was installed, and it was looked whether it landed.
+    /// The fault was installed and its verification has finished.
     Begin,
-    /// The fault was undone, and it was looked whether it is gone.
+    /// The fault was healed and the verification of healing has finished.
     End,
 }
 
-/// An event of the nemesis, as the history records it.
+/// A nemesis event, as recorded in the history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NemesisEvent {
     /// The fault's number in the plan.
     pub id: u64,
     /// The fault's name: the event's function.
     pub fault: &'static str,
-    /// What the fault does to what it hits.
+    /// The fault's effect on its target.
     pub effect: Effect,
-    /// Which of the two it is.
+    /// Whether the fault begins or ends.
     pub phase: Phase,
-    /// What was hit; where nothing was, the target as the plan has it.
+    /// The resolved target, or the planned target if it did not resolve.
     pub target: String,
-    /// At the beginning: since when the fault may have been felt, in nanoseconds since the run
-    /// began. The event itself comes later, when it was looked whether the fault landed.
+    /// In a `begin` event: the earliest time at which the fault may have had an effect, in
+    /// nanoseconds since the run began. The event itself is recorded later, after verification.
     pub since_ns: Option<u64>,
-    /// At the beginning: whether a majority of unharmed servers that clients reach can talk to each
-    /// other now that the fault is there. At the end: whether there was one all the time in
-    /// between.
+    /// In a `begin` event: whether clients can reach a connected majority of healthy servers under
+    /// the fault. In an `end` event: whether they could throughout the fault.
     pub majority: bool,
-    /// At the beginning: whether the evidence was there that the fault landed. At the end: whether
-    /// it was there all the time.
+    /// In a `begin` event: whether the fault was verified. In an `end` event: whether it was still
+    /// in effect at every later check.
     pub verified: bool,
 }
 
@@ -60,7 +59,7 @@ impl NemesisEvent {
     }
 }
 
-/// What a fault does, as its events say it.
+/// The fields that describe an effect in a history event.
 pub(crate) fn effect_fields(effect: Effect) -> Vec<(&'static str, Value)> {
     match effect {
         Effect::Frozen => vec![("programs", "frozen".into())],
@@ -85,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_says_what_the_fault_does() {
+    fn an_event_includes_the_effect_fields() {
         let event = NemesisEvent {
             id: 3,
             fault: "kill",

@@ -2,22 +2,22 @@
 
 use serde_json::Value;
 
-/// What was seen: a sentence for people, and the facts.
+/// The observations of one step: a readable summary and the supporting data.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Evidence {
-    /// What was seen, in words.
+    /// The readable summary.
     pub says: String,
-    /// The facts behind the words; `null` where there are none.
+    /// The supporting data, or `null`.
     pub facts: Value,
 }
 
 impl Evidence {
-    /// Evidence with facts.
+    /// Evidence with a summary and supporting data.
     pub fn new(says: String, facts: Value) -> Evidence {
         Evidence { says, facts }
     }
 
-    /// Words only.
+    /// Evidence with only a summary.
     pub fn says(says: String) -> Evidence {
         Evidence {
             says,
@@ -32,5 +32,5 @@ impl From<String> for Evidence {
     }
 }
 
-/// Evidence for a step, or against it.
+/// The evidence that a step succeeded (`Ok`) or failed (`Err`).
 pub type Proof = Result<Evidence, Evidence>;

@@ -18,33 +18,33 @@ use crate::evidence::{Evidence, Proof};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
-/// One kind of fault. How it is done is the matter of its file.
+/// One kind of fault, such as `kill` or `cut`.
 pub trait Fault: Send + Sync {
-    /// Its name, as users write it.
+    /// The name used in suites.
     fn name(&self) -> &'static str;
 
-    /// What it does, in one sentence.
+    /// A one-sentence description, without its subject: "adds latency to links".
     fn about(&self) -> &'static str;
 
-    /// How it is installed, what counts as evidence that it landed, and how it is healed.
+    /// How the fault is injected, verified and healed, as Markdown.
     fn evidence(&self) -> &'static str;
 
-    /// The parameters that a plan may give it, besides those that every fault takes.
+    /// The fault's parameters, besides the common ones.
     fn params(&self) -> &'static [Param];
 
-    /// What it can be aimed at.
+    /// Whether the fault targets nodes or links.
     fn target_kind(&self) -> TargetKind;
 
-    /// What it is aimed at when nothing else is said.
+    /// The target used when a plan gives none.
     fn default_target(&self) -> &'static str;
 
-    /// What a random plan may aim it at.
+    /// The targets that a random plan chooses from.
     fn random_targets(&self) -> &'static [&'static str];
 
-    /// What it does to what it hits. All that others know about the fault follows from it.
+    /// The effect on the target, from which majorities, capabilities and verdicts are derived.
     fn effect(&self, params: &Params) -> Effect;
 
-    /// Checks what its declared parameters cannot say alone.
+    /// Checks constraints on the parameters that their declarations cannot express.
     ///
     /// # Errors
     /// [`Error::Contradiction`].
@@ -59,10 +59,10 @@ pub trait Fault: Send + Sync {
 
     /// How its effect on the system under test is counted, or why there is nothing to count.
     fn contact(&self, params: &Params) -> Contact {
-        Contact::of(self.effect(params), self.action(params).as_ref())
+        Contact::from_effect(self.effect(params), self.action(params).as_ref())
     }
 
-    /// What it needs from the definition of the system.
+    /// The prerequisites that the fault needs from the system's definition.
     fn requirements(&self) -> &'static [Requirement] {
         &[]
     }
@@ -98,7 +98,7 @@ pub trait Fault: Send + Sync {
         false
     }
 
-    /// Readies one injection. Nothing is done to the cluster yet.
+    /// Prepares one injection, without changing the cluster.
     fn arm(&self, strike: Strike) -> Box<dyn Injection>;
 }
 
@@ -108,20 +108,20 @@ impl fmt::Debug for dyn Fault {
     }
 }
 
-/// One fault in a cluster, from its installation until it is seen to be gone. Each step returns
-/// what was seen, as evidence for or against it.
+/// One injection of a fault, from installation until healing is verified. Each step returns
+/// evidence of its success or failure.
 #[async_trait]
 pub trait Injection: Send {
-    /// The strike that this is about.
+    /// The context of this injection.
     fn strike(&self) -> &Strike;
 
     /// Puts the fault in place. After an error the engine heals at once.
     async fn install(&mut self) -> Proof;
 
-    /// Looks for evidence of the fault, right after it was installed.
+    /// Verifies the fault, right after it was installed.
     async fn verify(&mut self) -> Proof;
 
-    /// Looks for evidence that the fault held, before it is healed.
+    /// Verifies that the fault is still in effect, just before it is healed.
     async fn recheck(&mut self) -> Proof {
         self.verify().await
     }
@@ -131,15 +131,15 @@ pub trait Injection: Send {
         Duration::from_secs(20)
     }
 
-    /// Lets time pass until the given moment, or until the run is stopped.
+    /// Keeps the fault in place until `until_ns`, or until the run is stopped.
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         self.strike().wait_until(until_ns).await;
         Ok(Evidence::says(String::new()))
     }
 
-    /// Undoes the fault. It is safe where nothing, or only a part, was installed.
+    /// Undoes the fault. Must be safe after a partial or failed installation.
     async fn heal(&mut self) -> Proof;
 
-    /// Looks whether the fault is gone.
+    /// Verifies that the fault has no effect any more.
     async fn verify_healed(&mut self) -> Proof;
 }

@@ -62,7 +62,6 @@ pub static FAULTS: &[&dyn Fault] = &[
 /// The parameters that every fault takes.
 pub(crate) static COMMON: &[Param] = &[WAIT];
 
-/// How long a target may be waited for.
 pub(crate) const WAIT: Param = Param {
     name: "wait",
     kind: ParamKind::Duration {
@@ -95,7 +94,7 @@ pub fn canonical_name(name: &str) -> &str {
     alias.map_or(name, |&(_, canonical)| canonical)
 }
 
-/// Everything that a fault's parameters may be.
+/// All parameters of a fault: its own and the common ones.
 pub fn declared(fault: &dyn Fault) -> Vec<Param> {
     fault.params().iter().chain(COMMON).copied().collect()
 }
@@ -123,9 +122,9 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_and_the_registry_list_the_same_faults() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/faults");
-        let files: BTreeSet<String> = std::fs::read_dir(folder)
+    fn the_registry_matches_the_fault_files() {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/faults");
+        let files: BTreeSet<String> = std::fs::read_dir(directory)
             .unwrap()
             .map(|file| {
                 file.unwrap()
@@ -143,20 +142,20 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_programs_take_nodes_and_faults_of_links_take_links() {
+    fn target_kind_matches_effect_and_parameters() {
         for fault in FAULTS {
             let declared = declared(*fault);
             let effect = fault.effect(&Params::resolve(&declared, []).unwrap());
             let nodes = fault.target_kind() == TargetKind::Nodes;
             assert_eq!(effect.hits_programs(), nodes, "{}", fault.name());
             let flaps = fault.target_kind() == TargetKind::FlappingLinks;
-            let says_how = declared.iter().any(|param| param.name == links::DOWN.name);
-            assert_eq!(flaps, says_how, "{}", fault.name());
+            let has_flap_params = declared.iter().any(|param| param.name == links::DOWN.name);
+            assert_eq!(flaps, has_flap_params, "{}", fault.name());
         }
     }
 
     #[test]
-    fn every_fault_is_documented_and_its_parameters_are_its_own() {
+    fn every_fault_has_docs_valid_defaults_and_distinct_parameters() {
         for fault in FAULTS {
             assert!(!fault.about().is_empty() && !fault.evidence().is_empty());
             for param in declared(*fault) {

@@ -17,30 +17,29 @@ use tokio::time::{Instant, sleep};
 
 use crate::access::ClusterAccess;
 
-/// The signal that no process outlives.
 pub(crate) const SIGKILL: i32 = 9;
 
-/// How often it is looked whether a process that was told to end is gone.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// The interval between checks whether a signalled process has exited.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Something that could not be undone.
+/// A change to the cluster that could not be undone.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Unhealed {
-    /// What is left: `links`, `db on n1 is frozen`.
+    /// The remaining change: `links are not restored`, `db on n1 is paused`.
     pub what: String,
-    /// Why.
+    /// Why it could not be undone.
     pub reason: String,
 }
 
 type Link = (String, String);
 
-/// Everything that is installed now.
+/// The changes to the cluster that may currently be in effect.
 pub(crate) struct Installed {
     pub(crate) access: Arc<dyn ClusterAccess>,
     links: tokio::sync::Mutex<Links>,
     processes: Mutex<BTreeMap<(String, String), Undo>>,
-    /// The nodes whose machines may have a wrong clock.
-    machines: Mutex<BTreeSet<String>>,
+    /// The nodes whose host clocks may be skewed.
+    skewed_hosts: Mutex<BTreeSet<String>>,
     /// The call that heals each action, by fault and node.
     actions: Mutex<BTreeMap<(u64, String), ActionCall>>,
     nonces: AtomicU64,
@@ -51,18 +50,18 @@ struct Links {
     by_fault: BTreeMap<u64, BTreeMap<Link, LinkPolicy>>,
     /// How many matrices were applied.
     generation: u64,
-    /// Whether the cluster may have anything but a clear matrix.
+    /// Whether any link of the cluster may be impaired.
     touched: bool,
 }
 
-/// How a process gets back to what it was.
+/// The step that restores a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Undo {
     Thaw,
     Unskew,
-    /// It is gone.
+    /// The process has exited.
     Restart,
-    /// It was told to end, and nobody saw that it did.
+    /// The process was signalled, but its exit was not observed.
     EndAndRestart,
 }
 
@@ -81,18 +80,18 @@ impl Installed {
             access,
             links: tokio::sync::Mutex::default(),
             processes: Mutex::default(),
-            machines: Mutex::default(),
+            skewed_hosts: Mutex::default(),
             actions: Mutex::default(),
             nonces: AtomicU64::new(first_nonce),
         }
     }
 
-    /// A number for probes that no other probes of this run have.
+    /// A probe nonce that is unique within this run.
     pub(crate) fn nonce(&self) -> u64 {
         self.nonces.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Puts a fault's policies into force, merged with those of all other faults, in one step.
+    /// Applies a fault's link policies atomically, merged with those of all other faults.
     pub(crate) async fn set_links(
         &self,
         fault: u64,
@@ -103,7 +102,7 @@ impl Installed {
         self.apply(&mut links).await
     }
 
-    /// Takes a fault's policies out of force; `None` if it had none.
+    /// Removes a fault's link policies; `None` if it had none.
     pub(crate) async fn clear_links(&self, fault: u64) -> Result<Option<Applied>, Error> {
         let mut links = self.links.lock().await;
         let Some(policies) = links.by_fault.remove(&fault) else {
@@ -125,7 +124,7 @@ impl Installed {
         Ok(applied)
     }
 
-    /// What is in force for a port on all links now.
+    /// The current policy of every link for one port.
     pub(crate) async fn merged(&self, port: Option<u16>) -> Result<LinkSnapshot, Error> {
         let links = self.links.lock().await;
         let matrix = merge(&self.access.nodes(), links.by_fault.values())?;
@@ -144,90 +143,89 @@ impl Installed {
                 stage: Stage::Heal,
                 ..call.clone()
             };
-            held(&self.actions).insert(key.clone(), heal);
+            lock(&self.actions).insert(key.clone(), heal);
         }
         let report = self.access.act(node, &call).await?;
         if call.stage == Stage::Heal {
-            held(&self.actions).remove(&key);
+            lock(&self.actions).remove(&key);
         }
         Ok(report)
     }
 
     pub(crate) async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error> {
-        self.owe(node, process, Undo::Thaw);
+        self.record_undo(node, process, Undo::Thaw);
         let frozen = self.access.freeze(node, process).await;
-        if frozen.as_ref().err().is_some_and(is_absent) {
-            self.settle(node, process);
+        if frozen.as_ref().err().is_some_and(is_not_running) {
+            self.clear_undo(node, process);
         }
         frozen
     }
 
-    /// Thaws a process; `None` if there is nothing left that could be thawed.
+    /// Resumes a process; `None` if it is no longer running.
     pub(crate) async fn thaw(
         &self,
         node: &str,
         process: &str,
     ) -> Result<Option<ThawEvidence>, Error> {
         let thawed = match self.access.thaw(node, process).await {
-            Err(error) if is_absent(&error) => None,
-            answer => Some(answer?),
+            Err(error) if is_not_running(&error) => None,
+            response => Some(response?),
         };
-        self.settle(node, process);
+        self.clear_undo(node, process);
         Ok(thawed)
     }
 
-    /// Moves the clocks of a process.
+    /// Skews the wall clock of a process.
     pub(crate) async fn skew(
         &self,
         node: &str,
         process: &str,
         offset_ns: i64,
     ) -> Result<ClockEvidence, Error> {
-        self.owe(node, process, Undo::Unskew);
+        self.record_undo(node, process, Undo::Unskew);
         let moved = self.access.skew(node, process, offset_ns).await;
-        if moved.as_ref().err().is_some_and(is_absent) {
-            self.settle(node, process);
+        if moved.as_ref().err().is_some_and(is_not_running) {
+            self.clear_undo(node, process);
         }
         moved
     }
 
-    /// Gives a process its true clock back; `None` if there is nothing left that could have
-    /// another.
+    /// Restores the wall clock of a process; `None` if it is no longer running.
     pub(crate) async fn unskew(
         &self,
         node: &str,
         process: &str,
     ) -> Result<Option<ClockEvidence>, Error> {
         let moved = match self.access.unskew(node, process).await {
-            Err(error) if is_absent(&error) => None,
-            answer => Some(answer?),
+            Err(error) if is_not_running(&error) => None,
+            response => Some(response?),
         };
-        self.settle(node, process);
+        self.clear_undo(node, process);
         Ok(moved)
     }
 
-    /// Makes the clock of a node's machine wrong.
+    /// Sets the offset and drift of a node's host clock.
     pub(crate) async fn set_machine_clock(
         &self,
         node: &str,
         ahead_ns: i64,
         fast_ppm: i64,
     ) -> Result<MachineClock, Error> {
-        held(&self.machines).insert(node.to_owned());
+        lock(&self.skewed_hosts).insert(node.to_owned());
         let access = &self.access;
         access.set_machine_clock(node, ahead_ns, fast_ppm).await
     }
 
-    /// Puts the clock of a node's machine right.
+    /// Restores a node's host clock.
     pub(crate) async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let healed = self.access.heal_machine_clock(node).await?;
-        held(&self.machines).remove(node);
+        lock(&self.skewed_hosts).remove(node);
         Ok(healed)
     }
 
-    /// Ends a process with a signal and waits until it is gone. If it is still there after `grace`
-    /// it is killed; the evidence names the signal that ended it.
-    pub(crate) async fn end(
+    /// Signals a process and waits for it to exit, killing it after `grace`. The evidence names the
+    /// signal that terminated it.
+    pub(crate) async fn terminate(
         &self,
         node: &str,
         process: &str,
@@ -236,18 +234,18 @@ impl Installed {
         restart: bool,
     ) -> Result<KillEvidence, Error> {
         if restart {
-            self.owe(node, process, Undo::EndAndRestart);
+            self.record_undo(node, process, Undo::EndAndRestart);
         }
-        let ended = self.end_within(node, process, signal, grace).await;
+        let ended = self.signal_and_wait(node, process, signal, grace).await;
         match &ended {
-            Ok(ended) if restart && ended.gone => self.owe(node, process, Undo::Restart),
-            Err(error) if is_absent(error) => self.settle(node, process),
+            Ok(ended) if restart && ended.gone => self.record_undo(node, process, Undo::Restart),
+            Err(error) if is_not_running(error) => self.clear_undo(node, process),
             _ => {}
         }
         ended
     }
 
-    async fn end_within(
+    async fn signal_and_wait(
         &self,
         node: &str,
         process: &str,
@@ -257,16 +255,16 @@ impl Installed {
         let mut ended = self.access.kill(node, process, signal).await?;
         let deadline = Instant::now() + grace;
         while !ended.gone && Instant::now() < deadline {
-            sleep(LOOK_AGAIN).await;
-            let living = self.living(node, process).await?;
-            ended.gone = !any_is_left(&ended.processes, &living);
+            sleep(POLL_INTERVAL).await;
+            let live_processes = self.live_processes(node, process).await?;
+            ended.gone = !any_still_alive(&ended.processes, &live_processes);
         }
         if ended.gone || signal == SIGKILL {
             return Ok(ended);
         }
         match self.access.kill(node, process, SIGKILL).await {
-            // It went at the last moment.
-            Err(error) if is_absent(&error) => ended.gone = true,
+            // It exited just before SIGKILL.
+            Err(error) if is_not_running(&error) => ended.gone = true,
             killed => {
                 let killed = killed?;
                 (ended.gone, ended.signal) = (killed.gone, killed.signal);
@@ -275,30 +273,30 @@ impl Installed {
         Ok(ended)
     }
 
-    /// Starts a process again that was ended; `false` if it is running already.
+    /// Restarts a terminated process; `false` if it is already running.
     pub(crate) async fn restart(&self, node: &str, process: &str) -> Result<bool, Error> {
-        let mut running = self.living(node, process).await?;
+        let mut running = self.live_processes(node, process).await?;
         let key = (node.to_owned(), process.to_owned());
-        let ending = self.owed().get(&key) == Some(&Undo::EndAndRestart);
+        let ending = self.pending_undos().get(&key) == Some(&Undo::EndAndRestart);
         if ending && !running.is_empty() {
-            // It would end after this, and stay down.
+            // Otherwise it would exit later and stay down.
             match self.access.kill(node, process, SIGKILL).await {
-                Err(error) if !is_absent(&error) => return Err(error),
+                Err(error) if !is_not_running(&error) => return Err(error),
                 _ => {}
             }
-            running = self.living(node, process).await?;
+            running = self.live_processes(node, process).await?;
         }
         if running.is_empty() {
             let (service, part) = service_and_program(process);
             if part.is_some() {
                 match self.access.kill(node, service, SIGKILL).await {
-                    Err(error) if !is_absent(&error) => return Err(error),
+                    Err(error) if !is_not_running(&error) => return Err(error),
                     _ => {}
                 }
             }
             self.access.restart(node, service).await?;
         }
-        self.settle(node, process);
+        self.clear_undo(node, process);
         Ok(running.is_empty())
     }
 
@@ -309,26 +307,25 @@ impl Installed {
         process: &str,
     ) -> Result<Option<ClockEvidence>, Error> {
         match self.access.clocks(node, process).await {
-            Err(error) if is_absent(&error) => Ok(None),
-            answer => answer.map(Some),
+            Err(error) if is_not_running(&error) => Ok(None),
+            response => response.map(Some),
         }
     }
 
-    /// The living processes of a service; none if it was never started.
-    pub(crate) async fn living(
+    /// The live processes of a service; empty if it was never started.
+    pub(crate) async fn live_processes(
         &self,
         node: &str,
         process: &str,
     ) -> Result<Vec<ProcessState>, Error> {
         match self.access.processes(node, process).await {
-            Err(error) if is_absent(&error) => Ok(Vec::new()),
-            answer => answer,
+            Err(error) if is_not_running(&error) => Ok(Vec::new()),
+            response => response,
         }
     }
 
-    /// Undoes everything that may still be there. Can be called at any time and any number of
-    /// times; where nothing is left it does nothing. `on_refusal` gets each fault whose own `heal`
-    /// command fails.
+    /// Undoes every change that may still be in effect. It is idempotent and can be called at any
+    /// time. `on_refusal` receives each fault whose own `heal` command fails.
     pub(crate) async fn heal_all(&self, on_refusal: impl Fn(u64, String)) -> Vec<Unhealed> {
         let mut unhealed = Vec::new();
         let mut links = self.links.lock().await;
@@ -343,8 +340,8 @@ impl Installed {
             });
         }
         drop(links);
-        let machines = held(&self.machines).clone();
-        for node in machines {
+        let skewed_hosts = lock(&self.skewed_hosts).clone();
+        for node in skewed_hosts {
             if let Err(error) = self.heal_machine_clock(&node).await {
                 unhealed.push(Unhealed {
                     what: format!("the host clock of {node} is skewed"),
@@ -352,7 +349,7 @@ impl Installed {
                 });
             }
         }
-        let actions = held(&self.actions).clone();
+        let actions = lock(&self.actions).clone();
         for ((fault, node), heal) in actions {
             let is_script = matches!(heal.action, cluster::actions::Action::Script(_));
             match self.act(&node, heal).await {
@@ -366,8 +363,8 @@ impl Installed {
                 }),
             }
         }
-        let owed = self.owed().clone();
-        for ((node, process), undo) in owed {
+        let pending = self.pending_undos().clone();
+        for ((node, process), undo) in pending {
             let (done, state) = match undo {
                 Undo::Thaw => (self.thaw(&node, &process).await.map(drop), "paused"),
                 Undo::Unskew => (
@@ -389,34 +386,35 @@ impl Installed {
         unhealed
     }
 
-    fn owe(&self, node: &str, process: &str, undo: Undo) {
-        self.owed()
+    fn record_undo(&self, node: &str, process: &str, undo: Undo) {
+        self.pending_undos()
             .insert((node.to_owned(), process.to_owned()), undo);
     }
 
-    fn settle(&self, node: &str, process: &str) {
-        self.owed().remove(&(node.to_owned(), process.to_owned()));
+    fn clear_undo(&self, node: &str, process: &str) {
+        self.pending_undos()
+            .remove(&(node.to_owned(), process.to_owned()));
     }
 
-    fn owed(&self) -> MutexGuard<'_, BTreeMap<(String, String), Undo>> {
-        held(&self.processes)
+    fn pending_undos(&self) -> MutexGuard<'_, BTreeMap<(String, String), Undo>> {
+        lock(&self.processes)
     }
 }
 
-fn held<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
     list.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether one of some processes is among those that live.
-pub(crate) fn any_is_left(before: &[ProcessState], living: &[ProcessState]) -> bool {
+/// Whether any process in `before` is still alive.
+pub(crate) fn any_still_alive(before: &[ProcessState], live_processes: &[ProcessState]) -> bool {
     let is = |a: &ProcessState, b: &ProcessState| (a.pid, a.start_time) == (b.pid, b.start_time);
-    living
+    live_processes
         .iter()
         .any(|new| before.iter().any(|old| is(old, new)))
 }
 
-/// Whether a refusal says that there is no process to act on.
-fn is_absent(error: &Error) -> bool {
+/// Whether an error means that the target process is not running.
+fn is_not_running(error: &Error) -> bool {
     let kind = error.refusal().map(|refusal| refusal.kind);
     matches!(
         kind,
@@ -424,7 +422,7 @@ fn is_absent(error: &Error) -> bool {
     )
 }
 
-/// One matrix that does what all faults do together.
+/// Combines the policies of all faults into one link matrix.
 pub(crate) fn merge<'a>(
     nodes: &[String],
     faults: impl IntoIterator<Item = &'a BTreeMap<Link, LinkPolicy>>,

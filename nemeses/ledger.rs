@@ -11,97 +11,97 @@ use serde_json::Value;
 
 use crate::evidence::{Evidence, Proof};
 
-/// A step in the life of a fault.
+/// A step in the lifecycle of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// Its time has come.
+    /// The fault is due.
     Asked,
-    /// It has to wait for another fault to end.
+    /// The fault is waiting for another fault to end.
     Postponed,
-    /// It never struck, for the reason given.
+    /// The fault was never injected, for the reason given.
     NotLanded,
-    /// It was put in place.
+    /// The fault was installed.
     Installed,
-    /// It was looked whether it is there.
+    /// The fault was verified after its installation.
     Verified,
-    /// A flapping link became clear.
+    /// A flapping link was restored.
     FlapUp,
     /// A flapping link was cut again.
     FlapDown,
-    /// It was looked whether it was still there, before it was healed.
+    /// The fault was verified again, just before healing.
     Held,
-    /// It was undone.
+    /// The fault was undone.
     Healed,
-    /// It was looked whether it is gone.
+    /// Healing was verified.
     VerifiedHealed,
-    /// Everything that might still have been there was undone, whatever became of single faults.
+    /// The final cleanup undid all remaining changes, regardless of each fault's outcome.
     HealedAll,
 }
 
 /// One line of the ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When it was written, in nanoseconds since the run began.
+    /// When the entry was written, in nanoseconds since the run began.
     pub t: u64,
-    /// The fault's number in the plan; absent for what concerns all of them.
+    /// The fault's number in the plan; absent for the final cleanup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
     /// The fault's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
-    /// The target as the plan has it.
+    /// The target as written in the plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// What it was when the fault struck.
+    /// The nodes or links that the target resolved to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resolved: Option<String>,
-    /// What was done.
+    /// The lifecycle step.
     pub step: Step,
-    /// Whether it was done; for looks: whether it was as it should be.
+    /// Whether the step succeeded.
     pub ok: bool,
-    /// What was seen, in words.
+    /// A readable summary of the evidence.
     pub says: String,
-    /// The facts behind the words.
+    /// The supporting data.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub facts: Value,
 }
 
-/// What became of one fault.
+/// The outcome of one fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultOutcome {
-    /// Its number in the plan.
+    /// The fault's number in the plan.
     pub id: u64,
-    /// Its name.
+    /// The fault's name.
     pub fault: String,
-    /// The target as the plan has it.
+    /// The target as written in the plan.
     pub target: String,
-    /// What it was when the fault struck; empty if it did not.
+    /// The nodes or links that the target resolved to; empty if the fault was not injected.
     pub resolved: String,
-    /// When it was installed, in nanoseconds since the run began.
+    /// When the fault was installed, in nanoseconds since the run began.
     pub begin_ns: Option<u64>,
-    /// When its undoing began, in nanoseconds since the run began.
+    /// When healing began, in nanoseconds since the run began.
     pub end_ns: Option<u64>,
-    /// Whether the evidence says that it landed and stayed.
+    /// Whether the fault was verified after injection and again before healing.
     pub landed: bool,
-    /// Whether the evidence says that nothing of it is left.
+    /// Whether healing was verified, or there was nothing to heal.
     pub healed: bool,
-    /// The evidence, or why there is none, in words.
+    /// A summary of the evidence, or the reason why there is none.
     pub evidence: String,
 }
 
 /// Writes the ledger.
 pub struct Ledger {
     out: Box<dyn Write + Send>,
-    trouble: Option<io::Error>,
+    error: Option<io::Error>,
 }
 
 impl Ledger {
-    /// A ledger that goes to a file or anywhere else. Each line is flushed.
+    /// Creates a ledger that writes to `out` and flushes each line.
     pub fn new(out: impl Write + Send + 'static) -> Ledger {
         Ledger {
             out: Box::new(out),
-            trouble: None,
+            error: None,
         }
     }
 
@@ -114,30 +114,30 @@ impl Ledger {
                 self.out.flush()
             });
         if let Err(error) = line {
-            self.trouble.get_or_insert(error);
+            self.error.get_or_insert(error);
         }
     }
 
-    /// The first error in writing, if there was one.
-    pub(crate) fn take_trouble(&mut self) -> Option<io::Error> {
-        self.trouble.take()
+    /// Takes the first write error, if any.
+    pub(crate) fn take_error(&mut self) -> Option<io::Error> {
+        self.error.take()
     }
 }
 
-/// Reads a ledger. A last line without its end was torn by a crash and is left out.
+/// Parses a ledger. An unterminated last line was torn by a crash and is skipped.
 ///
 /// # Errors
-/// The number of a line, beginning with 1, that is not one of a ledger, and why.
+/// The 1-based number of the first invalid line, and the parse error.
 pub fn read_ledger(text: &str) -> Result<Vec<Entry>, (usize, serde_json::Error)> {
-    let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-    let lines = whole.lines().enumerate();
+    let complete = text.rfind('\n').map_or("", |end| &text[..end]);
+    let lines = complete.lines().enumerate();
     lines
         .map(|(at, line)| serde_json::from_str(line).map_err(|error| (at + 1, error)))
         .collect()
 }
 
-/// Whether a proof is for or against, and the evidence.
-pub(crate) fn checked(proof: &Proof) -> (bool, &Evidence) {
+/// Splits a proof into its success flag and its evidence.
+pub(crate) fn split_proof(proof: &Proof) -> (bool, &Evidence) {
     match proof {
         Ok(evidence) => (true, evidence),
         Err(evidence) => (false, evidence),

@@ -10,76 +10,77 @@ use cluster::LinkPolicy;
 
 use crate::timing::Timing;
 
-/// How long TCP waits before it sends again what was lost; then twice as long each time.
-const SENT_AGAIN_AFTER: Duration = Duration::from_millis(200);
+/// TCP's first retransmission timeout, which doubles with each retry.
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How late and how lossy links may be.
+/// The latency and packet loss that a system tolerates.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Limits {
     timing: Timing,
 }
 
 impl Limits {
-    /// The limits of a system with these timeouts. Where one is unknown, every link that is not
-    /// clear may be too much.
-    pub(crate) fn of(timing: Timing) -> Limits {
+    /// The limits of a system with these timeouts. If a timeout is unknown, any impairment exceeds
+    /// them.
+    pub(crate) fn new(timing: Timing) -> Limits {
         Limits { timing }
     }
 
-    /// Whether two servers can elect a leader over the links between them. That takes two
-    /// exchanges, one that asks whether an election has a chance and one that holds it, and they
-    /// must be over before somebody else loses patience.
+    /// Whether two servers can elect a leader over these links. That takes two round trips,
+    /// pre-vote and vote, which must finish before another server's election timeout.
     pub(crate) fn can_elect(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
-        can_exchange_twice(there, back, self.timing.election_timeout_ns_min)
+        two_round_trips_fit(there, back, self.timing.election_timeout_ns_min)
     }
 
-    /// Whether a client gets answers from a server: it connects and asks. An answer that takes
+    /// Whether a client can connect to a server and get a response in time. A response that takes
     /// longer than an election does not show whether there is a leader.
-    pub(crate) fn can_ask(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
+    pub(crate) fn can_serve_client(&self, there: &LinkPolicy, back: &LinkPolicy) -> bool {
         let Timing {
             election_timeout_ns: election,
             op_timeout_ns: operation,
             ..
         } = self.timing;
         let within = election.zip(operation).map(|(a, b)| a.min(b));
-        can_exchange_twice(there, back, within)
+        two_round_trips_fit(there, back, within)
     }
 
-    /// Whether a leader can be elected, and be of use, between two changes of flapping links: a
-    /// server that comes back may depose the leader each time.
-    pub(crate) fn can_settle(&self, flaps_every_ns: u64) -> bool {
+    /// Whether a leader can be elected and serve requests within one period of flapping links: a
+    /// reconnecting server may depose the leader each time.
+    pub(crate) fn can_elect_between_flaps(&self, flaps_every_ns: u64) -> bool {
         let election = self.timing.election_timeout_ns;
         election.is_some_and(|election| flaps_every_ns > election.saturating_mul(2))
     }
 }
 
-fn can_exchange_twice(there: &LinkPolicy, back: &LinkPolicy, within_ns: Option<u64>) -> bool {
+fn two_round_trips_fit(there: &LinkPolicy, back: &LinkPolicy, within_ns: Option<u64>) -> bool {
     if (there, back) == (&LinkPolicy::CLEAR, &LinkPolicy::CLEAR) {
         return true;
     }
     let within = within_ns.map(Duration::from_nanos);
-    let needed = exchange(there, back).map(|needed| needed.saturating_mul(2));
+    let needed = round_trip_time(there, back).map(|needed| needed.saturating_mul(2));
     needed
         .zip(within)
         .is_some_and(|(needed, within)| needed <= within)
 }
 
-/// How long a message and its answer need: all delays at their longest, and what it takes on
-/// average to send again what was lost. `None` if that has no bound.
-fn exchange(there: &LinkPolicy, back: &LinkPolicy) -> Option<Duration> {
+/// The round-trip time with maximum delays and the mean retransmission time; `None` if it is
+/// unbounded.
+fn round_trip_time(there: &LinkPolicy, back: &LinkPolicy) -> Option<Duration> {
     // The system's demand is unknown, so any bandwidth limit may starve it.
     if there.bits_per_second.or(back.bits_per_second).is_some() {
         return None;
     }
     let lost = 1.0 - (1.0 - there.loss) * (1.0 - back.loss);
-    // The sum of the waits, each twice as long and `lost` times as likely as the one before.
-    let ends = !there.drop && !back.drop && lost < 0.5;
-    let again = ends.then(|| SENT_AGAIN_AFTER.mul_f64(lost / (1.0 - 2.0 * lost)))?;
+    // A geometric series: each timeout is twice as long as the previous one, and `lost` times as
+    // likely.
+    let is_bounded = !there.drop && !back.drop && lost < 0.5;
+    let retransmission =
+        is_bounded.then(|| RETRANSMIT_TIMEOUT.mul_f64(lost / (1.0 - 2.0 * lost)))?;
     let delays = [there, back].map(|link| link.delay + link.jitter + link.reorder_delay);
-    let late = delays
+    let total = delays
         .iter()
-        .fold(again, |sum, &one| sum.saturating_add(one));
-    Some(late)
+        .fold(retransmission, |sum, &one| sum.saturating_add(one));
+    Some(total)
 }
 
 #[cfg(test)]
@@ -89,7 +90,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     fn limits() -> Limits {
-        Limits::of(Timing {
+        Limits::new(Timing {
             ttl_ns: None,
             election_timeout_ns: Some(SECOND),
             election_timeout_ns_min: Some(SECOND / 2),
@@ -97,7 +98,7 @@ mod tests {
         })
     }
 
-    fn slow(delay_ms: u64, jitter_ms: u64) -> LinkPolicy {
+    fn slow_policy(delay_ms: u64, jitter_ms: u64) -> LinkPolicy {
         LinkPolicy {
             delay: Duration::from_millis(delay_ms),
             jitter: Duration::from_millis(jitter_ms),
@@ -105,7 +106,7 @@ mod tests {
         }
     }
 
-    fn lossy(loss: f64) -> LinkPolicy {
+    fn lossy_policy(loss: f64) -> LinkPolicy {
         LinkPolicy {
             loss,
             ..LinkPolicy::CLEAR
@@ -113,40 +114,40 @@ mod tests {
     }
 
     #[test]
-    fn two_exchanges_must_fit_into_an_election_timeout() {
-        for (there, back, elects, asks) in [
+    fn two_round_trips_must_fit_into_an_election_timeout() {
+        for (there, back, elects, serves) in [
             (LinkPolicy::CLEAR, LinkPolicy::CLEAR, true, true),
-            (slow(100, 25), slow(100, 25), true, true),
-            (slow(100, 50), slow(100, 50), false, true),
-            (slow(250, 0), LinkPolicy::CLEAR, true, true),
-            (LinkPolicy::CLEAR, slow(300, 0), false, true),
-            (slow(300, 0), slow(300, 0), false, false),
-            (lossy(0.15), lossy(0.15), true, true),
-            (lossy(0.2), lossy(0.2), false, true),
-            (lossy(0.5), LinkPolicy::CLEAR, false, false),
+            (slow_policy(100, 25), slow_policy(100, 25), true, true),
+            (slow_policy(100, 50), slow_policy(100, 50), false, true),
+            (slow_policy(250, 0), LinkPolicy::CLEAR, true, true),
+            (LinkPolicy::CLEAR, slow_policy(300, 0), false, true),
+            (slow_policy(300, 0), slow_policy(300, 0), false, false),
+            (lossy_policy(0.15), lossy_policy(0.15), true, true),
+            (lossy_policy(0.2), lossy_policy(0.2), false, true),
+            (lossy_policy(0.5), LinkPolicy::CLEAR, false, false),
             (LinkPolicy::CUT, LinkPolicy::CLEAR, false, false),
         ] {
             let limits = limits();
             let found = (
                 limits.can_elect(&there, &back),
-                limits.can_ask(&there, &back),
+                limits.can_serve_client(&there, &back),
             );
-            assert_eq!(found, (elects, asks), "{there:?} {back:?}");
+            assert_eq!(found, (elects, serves), "{there:?} {back:?}");
         }
     }
 
     #[test]
-    fn of_a_system_without_timeouts_nothing_is_expected_but_on_clear_links() {
+    fn without_known_timeouts_any_impairment_exceeds_the_limits() {
         let limits = Limits::default();
         assert!(limits.can_elect(&LinkPolicy::CLEAR, &LinkPolicy::CLEAR));
-        assert!(!limits.can_elect(&slow(1, 0), &LinkPolicy::CLEAR));
-        assert!(!limits.can_ask(&slow(1, 0), &LinkPolicy::CLEAR));
-        assert!(!limits.can_settle(60 * SECOND));
+        assert!(!limits.can_elect(&slow_policy(1, 0), &LinkPolicy::CLEAR));
+        assert!(!limits.can_serve_client(&slow_policy(1, 0), &LinkPolicy::CLEAR));
+        assert!(!limits.can_elect_between_flaps(60 * SECOND));
     }
 
     #[test]
-    fn a_leader_must_last_longer_than_its_election() {
-        assert!(limits().can_settle(3 * SECOND));
-        assert!(!limits().can_settle(2 * SECOND));
+    fn the_flap_period_must_exceed_two_election_timeouts() {
+        assert!(limits().can_elect_between_flaps(3 * SECOND));
+        assert!(!limits().can_elect_between_flaps(2 * SECOND));
     }
 }

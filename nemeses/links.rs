@@ -16,7 +16,6 @@ use crate::probe::{self, ExpectedState};
 use crate::strike::Strike;
 use crate::target::{LinkTarget, NodeTarget, Roster, Target};
 
-/// Whom a shape turns around.
 pub(crate) const NODE: Param = Param {
     name: "node",
     kind: ParamKind::Text(""),
@@ -24,21 +23,18 @@ pub(crate) const NODE: Param = Param {
             empty for the leader, or for any server with bridge",
 };
 
-/// Which way a one-way shape goes.
 pub(crate) const DIRECTION: Param = Param {
     name: "direction",
     kind: ParamKind::Choice(&["to", "from"]),
     about: "whether one-way affects traffic to or from the node",
 };
 
-/// Where the clients are when the servers fall into two sides.
 pub(crate) const CLIENTS: Param = Param {
     name: "clients",
     kind: ParamKind::Choice(&["all", "with-minority", "with-majority"]),
     about: "which servers the clients reach: all, or only one side of the partition",
 };
 
-/// The ports to which a fault is limited.
 pub(crate) const PORT: Param = Param {
     name: "port",
     kind: ParamKind::Text(""),
@@ -47,7 +43,7 @@ pub(crate) const PORT: Param = Param {
             port must be unaffected",
 };
 
-/// How long flapping links are cut. Each change is verified, which takes a moment.
+/// The minimum leaves time to verify each change.
 pub(crate) const DOWN: Param = Param {
     name: "down",
     kind: ParamKind::Duration {
@@ -58,7 +54,6 @@ pub(crate) const DOWN: Param = Param {
     about: "with a flapping target: how long the links are cut each time",
 };
 
-/// How long flapping links are clear.
 pub(crate) const UP: Param = Param {
     name: "up",
     kind: ParamKind::Duration {
@@ -66,7 +61,7 @@ pub(crate) const UP: Param = Param {
         least: "100ms",
         most: "1h",
     },
-    about: "with a flapping target: how long they are up in between",
+    about: "with a flapping target: how long the links work between cuts",
 };
 
 pub(crate) fn ports(params: &Params) -> Result<Ports, String> {
@@ -87,7 +82,7 @@ pub(crate) fn effect(params: &Params, policy: LinkPolicy) -> Effect {
     Effect::Impaired(LinkPolicy { ports, ..policy })
 }
 
-/// Which side the clients are on.
+/// The side of a partition that the clients can reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
     Both,
@@ -107,7 +102,7 @@ pub(crate) fn direction_is_from(params: &Params) -> bool {
     params.text(DIRECTION.name) == "from"
 }
 
-/// The server that a shape is to turn around, if one was given.
+/// The central server of a shape, if the parameter `node` is set.
 pub(crate) fn shape_node(params: &Params, roster: &Roster) -> Option<NodeTarget> {
     match params.text(NODE.name) {
         "" => None,
@@ -115,7 +110,7 @@ pub(crate) fn shape_node(params: &Params, roster: &Roster) -> Option<NodeTarget>
     }
 }
 
-/// Checks that the parameters of a link fault mean something with its target.
+/// Checks that the parameters of a link fault apply to its target.
 pub(crate) fn check(
     fault: &'static str,
     target: &Target,
@@ -127,9 +122,9 @@ pub(crate) fn check(
     };
     let contradiction = |why: String| Err(Error::Contradiction { fault, why });
     ports(params).map_err(|why| Error::Contradiction { fault, why })?;
-    let (turns, one_way, sides) = match links {
+    let (has_center, one_way, sides) = match links {
         LinkTarget::Shape(shape) => (
-            shape.turns_around_a_node(),
+            shape.has_central_node(),
             shape.is_one_way(),
             shape.has_sides(),
         ),
@@ -139,7 +134,7 @@ pub(crate) fn check(
     let given = params.text(NODE.name);
     if !given.is_empty() {
         let node = NodeTarget::parse(given, roster)?;
-        if !turns {
+        if !has_center {
             return contradiction(format!("`node` does not apply to the target `{target}`"));
         }
         if !node.is_single() || !node.are_servers(roster) {
@@ -160,15 +155,15 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// How long a change took from the first link to the last.
-fn how(applied: &Applied) -> String {
+/// Describes how long a change took from the first link to the last.
+fn describe_spread(applied: &Applied) -> String {
     match applied.at_ns.saturating_sub(applied.first_ns) {
         0 => "simultaneously".to_owned(),
         ns => format!("within {:.1} ms, separately on each host", ns as f64 / 1e6),
     }
 }
 
-fn facts(applied: &Applied) -> Value {
+fn applied_facts(applied: &Applied) -> Value {
     let Applied {
         first_ns,
         at_ns,
@@ -177,22 +172,22 @@ fn facts(applied: &Applied) -> Value {
     json!({ "generation": generation, "first_ns": first_ns, "at_ns": at_ns })
 }
 
-/// One policy on the links of one fault, while it lasts.
-pub(crate) struct LinkHold {
+/// Installs, probes and heals one fault's policy on its links.
+pub(crate) struct LinkFault {
     pub(crate) strike: Strike,
     policy: LinkPolicy,
 }
 
-impl LinkHold {
-    pub(crate) fn new(strike: Strike) -> LinkHold {
-        let policy = strike.hit.effect.on_links();
+impl LinkFault {
+    pub(crate) fn new(strike: Strike) -> LinkFault {
+        let policy = strike.impact.effect.on_links();
         if policy.ports != Ports::ALL {
             strike.annotate("ports", policy.ports.listed().collect::<Vec<_>>());
         }
-        LinkHold { strike, policy }
+        LinkFault { strike, policy }
     }
 
-    /// Puts the policy on all links, together with those of other faults, in one step.
+    /// Applies the policy to all target links atomically, merged with those of other faults.
     pub(crate) async fn install(&self) -> Proof {
         let installed = self.strike.installed();
         let links = self.strike.links();
@@ -200,8 +195,12 @@ impl LinkHold {
         let applied = installed.set_links(self.strike.id(), policies.collect());
         match applied.await {
             Ok(applied) => {
-                let says = format!("{} directed links changed {}", links.len(), how(&applied));
-                Ok(Evidence::new(says, facts(&applied)))
+                let says = format!(
+                    "{} directed links changed {}",
+                    links.len(),
+                    describe_spread(&applied)
+                );
+                Ok(Evidence::new(says, applied_facts(&applied)))
             }
             Err(error) => Err(Evidence::says(format!(
                 "cannot apply the link fault: {error}"
@@ -209,49 +208,49 @@ impl LinkHold {
         }
     }
 
-    /// Takes the policy away and leaves those of other faults.
+    /// Removes the policy, leaving those of other faults in place.
     pub(crate) async fn heal(&self) -> Proof {
         match self.strike.installed().clear_links(self.strike.id()).await {
             Ok(Some(applied)) => {
-                let says = format!("links cleared {}", how(&applied));
-                Ok(Evidence::new(says, facts(&applied)))
+                let says = format!("links cleared {}", describe_spread(&applied));
+                Ok(Evidence::new(says, applied_facts(&applied)))
             }
             Ok(None) => Ok(Evidence::says("nothing was injected".to_owned())),
             Err(error) => Err(Evidence::says(format!("cannot restore the links: {error}"))),
         }
     }
 
-    /// Looks for evidence for a claim about all its links.
-    pub(crate) async fn prove(&self, claimed: ExpectedState) -> Proof {
-        probe::prove(
+    /// Probes all target links for the expected state.
+    pub(crate) async fn verify_state(&self, expected: ExpectedState) -> Proof {
+        probe::verify_state(
             self.strike.installed(),
             self.strike.links(),
             &self.policy,
-            claimed,
+            expected,
         )
         .await
     }
 }
 
 /// The injection of a link fault that stays the same until it is healed.
-pub(crate) fn steady(strike: Strike, claimed: ExpectedState) -> Box<dyn Injection> {
-    let hold = LinkHold::new(strike);
+pub(crate) fn steady(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
+    let hold = LinkFault::new(strike);
     Box::new(SteadyLinks {
         hold,
-        claimed,
+        expected,
         was_verified: false,
     })
 }
 
 struct SteadyLinks {
-    hold: LinkHold,
-    claimed: ExpectedState,
+    hold: LinkFault,
+    expected: ExpectedState,
     /// Whether probes have shown the fault. They cannot while other faults cut all its links.
     was_verified: bool,
 }
 
 impl SteadyLinks {
-    /// Its links on which no other fault has a policy that `counts`.
+    /// The target links on which no other fault has a policy that satisfies `counts`.
     fn links_without(&self, counts: fn(LinkPolicy) -> bool) -> BTreeSet<(String, String)> {
         let strike = &self.hold.strike;
         strike.links() - &strike.run.active().links_of_others(strike.id(), counts)
@@ -262,7 +261,7 @@ impl SteadyLinks {
     async fn probe_all(&mut self) -> Proof {
         let is_masked = |links: &Self| links.links_without(|other| other.drop).is_empty();
         let was_masked = is_masked(self);
-        let proof = self.hold.prove(self.claimed).await;
+        let proof = self.hold.verify_state(self.expected).await;
         self.was_verified = proof.is_ok();
         let access = &self.hold.strike.installed().access;
         match proof {
@@ -301,7 +300,7 @@ impl Injection for SteadyLinks {
         let mut own = self.links_without(|_| true);
         while !own.is_empty() {
             let installed = hold.strike.installed();
-            let proof = probe::prove(installed, &own, &hold.policy, self.claimed).await;
+            let proof = probe::verify_state(installed, &own, &hold.policy, self.expected).await;
             let still_own = &own & &self.links_without(|_| true);
             if proof.is_ok() || still_own == own {
                 return proof;
@@ -318,10 +317,10 @@ impl Injection for SteadyLinks {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        let healed = match self.claimed {
+        let healed = match self.expected {
             ExpectedState::Shows(_) => ExpectedState::Unaffected,
             _ => ExpectedState::Healed,
         };
-        self.hold.prove(healed).await
+        self.hold.verify_state(healed).await
     }
 }

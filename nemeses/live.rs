@@ -14,28 +14,28 @@ use cluster::{
 use crate::access::{ClusterAccess, DropCounts};
 use crate::run::Clock;
 
-/// Knows how the services and clients of a run are started, which the nemesis does not.
+/// Restarts the services and clients of a run, whose commands the nemesis does not know.
 #[async_trait]
 pub trait Restart: Send + Sync {
-    /// Starts a service or client program again that has ended, as it was started before.
+    /// Restarts a service or client program that has exited, with its original command.
     ///
     /// # Errors
-    /// What the node's agent said.
+    /// The error of the node's agent.
     async fn restart(&self, node: &Node, process: &str) -> Result<(), Error>;
 }
 
-/// [`ClusterAccess`] to a cluster that runs.
+/// [`ClusterAccess`] to a running cluster.
 pub struct OnCluster {
     nodes: Vec<Node>,
     guests: Vec<Guest>,
     network: Network,
     restart: Arc<dyn Restart>,
-    /// What the monotonic clock read when the run began.
+    /// The monotonic time at which the run began.
     began_ns: u64,
 }
 
 impl OnCluster {
-    /// Access to this cluster, with the clock of the run.
+    /// Creates access to this cluster, with timestamps on the run's clock.
     pub fn new(cluster: &Cluster, restart: Arc<dyn Restart>, clock: &Clock) -> OnCluster {
         OnCluster {
             nodes: cluster.nodes().to_vec(),
@@ -54,20 +54,20 @@ impl OnCluster {
             .ok_or_else(unknown)
     }
 
-    /// A time of the monotonic clock as a time of the run.
-    fn in_run(&self, at_ns: &mut u64) {
+    /// Converts a monotonic timestamp to the time since the run began.
+    fn to_run_time(&self, at_ns: &mut u64) {
         *at_ns = at_ns.saturating_sub(self.began_ns);
     }
 
-    fn clock_in_run(&self, mut shown: MachineClock) -> MachineClock {
-        self.in_run(&mut shown.asked_ns);
-        self.in_run(&mut shown.at_ns);
-        shown
+    fn host_clock_to_run_time(&self, mut reading: MachineClock) -> MachineClock {
+        self.to_run_time(&mut reading.asked_ns);
+        self.to_run_time(&mut reading.at_ns);
+        reading
     }
 
-    fn clocks_in_run(&self, mut evidence: ClockEvidence) -> ClockEvidence {
-        self.in_run(&mut evidence.asked_ns);
-        self.in_run(&mut evidence.at_ns);
+    fn process_clocks_to_run_time(&self, mut evidence: ClockEvidence) -> ClockEvidence {
+        self.to_run_time(&mut evidence.asked_ns);
+        self.to_run_time(&mut evidence.at_ns);
         evidence
     }
 }
@@ -83,8 +83,8 @@ impl ClusterAccess for OnCluster {
 
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         let mut applied = self.network.apply(matrix).await?;
-        self.in_run(&mut applied.at_ns);
-        self.in_run(&mut applied.first_ns);
+        self.to_run_time(&mut applied.at_ns);
+        self.to_run_time(&mut applied.first_ns);
         Ok(applied)
     }
 
@@ -121,15 +121,15 @@ impl ClusterAccess for OnCluster {
 
     async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error> {
         let mut frozen = self.node(node)?.freeze(process).await?;
-        self.in_run(&mut frozen.asked_ns);
-        self.in_run(&mut frozen.at_ns);
+        self.to_run_time(&mut frozen.asked_ns);
+        self.to_run_time(&mut frozen.at_ns);
         Ok(frozen)
     }
 
     async fn thaw(&self, node: &str, process: &str) -> Result<ThawEvidence, Error> {
         let mut thawed = self.node(node)?.thaw(process).await?;
-        self.in_run(&mut thawed.asked_ns);
-        self.in_run(&mut thawed.at_ns);
+        self.to_run_time(&mut thawed.asked_ns);
+        self.to_run_time(&mut thawed.at_ns);
         Ok(thawed)
     }
 
@@ -140,17 +140,17 @@ impl ClusterAccess for OnCluster {
         offset_ns: i64,
     ) -> Result<ClockEvidence, Error> {
         let moved = self.node(node)?.skew(process, offset_ns).await?;
-        Ok(self.clocks_in_run(moved))
+        Ok(self.process_clocks_to_run_time(moved))
     }
 
     async fn unskew(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
         let moved = self.node(node)?.unskew(process).await?;
-        Ok(self.clocks_in_run(moved))
+        Ok(self.process_clocks_to_run_time(moved))
     }
 
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
         let read = self.node(node)?.clocks(process).await?;
-        Ok(self.clocks_in_run(read))
+        Ok(self.process_clocks_to_run_time(read))
     }
 
     async fn clock_usage(&self, node: &str, process: &str) -> Result<ClockUsage, Error> {
@@ -167,23 +167,23 @@ impl ClusterAccess for OnCluster {
             .node(node)?
             .set_machine_clock(ahead_ns, fast_ppm)
             .await?;
-        Ok(self.clock_in_run(set))
+        Ok(self.host_clock_to_run_time(set))
     }
 
     async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
         let healed = self.node(node)?.heal_machine_clock().await?;
-        Ok(self.clock_in_run(healed))
+        Ok(self.host_clock_to_run_time(healed))
     }
 
     async fn machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
-        let shown = self.node(node)?.machine_clock().await?;
-        Ok(self.clock_in_run(shown))
+        let reading = self.node(node)?.machine_clock().await?;
+        Ok(self.host_clock_to_run_time(reading))
     }
 
     async fn kill(&self, node: &str, process: &str, signal: i32) -> Result<KillEvidence, Error> {
         let mut killed = self.node(node)?.kill(process, signal).await?;
-        self.in_run(&mut killed.asked_ns);
-        self.in_run(&mut killed.at_ns);
+        self.to_run_time(&mut killed.asked_ns);
+        self.to_run_time(&mut killed.at_ns);
         Ok(killed)
     }
 

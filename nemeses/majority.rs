@@ -9,36 +9,36 @@ pub(crate) struct Connectivity {
     up: Vec<bool>,
     /// Row `a` holds, for each `b`, whether packets from `a` reach `b`.
     reaches: Vec<Vec<bool>>,
-    /// Row `a` holds, for each `b`, whether what passes between them is too late for an election.
-    late: Vec<Vec<bool>>,
+    /// Row `a` holds, for each `b`, whether the links between them are too slow for an election.
+    slow: Vec<Vec<bool>>,
 }
 
 impl Connectivity {
-    /// Every server up, every link clear.
-    pub(crate) fn whole(servers: usize) -> Connectivity {
+    /// A graph in which all servers are up and connected.
+    pub(crate) fn fully_connected(servers: usize) -> Connectivity {
         Connectivity {
             up: vec![true; servers],
             reaches: vec![vec![true; servers]; servers],
-            late: vec![vec![false; servers]; servers],
+            slow: vec![vec![false; servers]; servers],
         }
     }
 
-    /// A server that is frozen or killed.
+    /// Marks a server as paused or killed.
     pub(crate) fn set_down(&mut self, server: usize) {
         self.up[server] = false;
     }
 
-    /// A directed link that is cut.
+    /// Marks a directed link as cut.
     pub(crate) fn set_cut(&mut self, from: usize, to: usize) {
         self.reaches[from][to] = false;
     }
 
-    /// Two servers that hear each other, and not in time.
-    pub(crate) fn set_late(&mut self, a: usize, b: usize) {
-        (self.late[a][b], self.late[b][a]) = (true, true);
+    /// Marks the links between two servers as too slow for an election.
+    pub(crate) fn set_slow(&mut self, a: usize, b: usize) {
+        (self.slow[a][b], self.slow[b][a]) = (true, true);
     }
 
-    fn linked(&self, a: usize, b: usize) -> bool {
+    fn are_connected(&self, a: usize, b: usize) -> bool {
         a == b || (self.reaches[a][b] && self.reaches[b][a])
     }
 
@@ -48,23 +48,26 @@ impl Connectivity {
             .collect()
     }
 
-    /// Whether more than half of all servers are up and one of them, a possible leader, has links
-    /// in both directions to the others, and in time. Whoever is heard by a majority, but late, may
-    /// lead on and get nothing done, and nobody has a reason to depose it: then there is none.
+    /// Whether some server, a possible leader, has fast two-way links to a majority of live
+    /// servers. It is false if any server reaches a majority only over slow links: that server
+    /// could stay leader without making progress, and no follower would depose it.
     pub(crate) fn has_majority(&self) -> bool {
         let up = self.servers_up();
         let has = |leader: usize, joined: &dyn Fn(usize) -> bool| {
-            let joined = |&&other: &&usize| self.linked(leader, other) && joined(other);
+            let joined = |&&other: &&usize| self.are_connected(leader, other) && joined(other);
             up.iter().filter(joined).count() > self.up.len() / 2
         };
-        let leads = |&leader: &usize| has(leader, &|other| !self.late[leader][other]);
-        let is_heard = |&leader: &usize| has(leader, &|_| true);
-        up.iter().any(leads) && up.iter().all(|server| leads(server) || !is_heard(server))
+        let leads = |&leader: &usize| has(leader, &|other| !self.slow[leader][other]);
+        let reaches_majority = |&leader: &usize| has(leader, &|_| true);
+        up.iter().any(leads)
+            && up
+                .iter()
+                .all(|server| leads(server) || !reaches_majority(server))
     }
 
-    /// The fewest servers that must be set aside so that the rest are all up and all linked to each
-    /// other: what a quorum budget counts.
-    pub(crate) fn harmed(&self) -> usize {
+    /// The fewest servers to exclude so that the rest are up and fully connected. A quorum budget
+    /// limits this number.
+    pub(crate) fn count_harmed(&self) -> usize {
         self.up.len() - self.largest_clique(&self.servers_up(), 0)
     }
 
@@ -78,21 +81,24 @@ impl Connectivity {
         let worst = candidates
             .iter()
             .copied()
-            .max_by_key(|&a| self.unlinked(a, candidates));
-        let Some(worst) = worst.filter(|&a| self.unlinked(a, candidates) > 0) else {
+            .max_by_key(|&a| self.count_unreachable(a, candidates));
+        let Some(worst) = worst.filter(|&a| self.count_unreachable(a, candidates) > 0) else {
             return candidates.len();
         };
         let without: Vec<usize> = candidates.iter().copied().filter(|&a| a != worst).collect();
         let known = self.largest_clique(&without, known);
-        let beside: Vec<usize> = without
+        let neighbours: Vec<usize> = without
             .into_iter()
-            .filter(|&other| self.linked(worst, other))
+            .filter(|&other| self.are_connected(worst, other))
             .collect();
-        known.max(1 + self.largest_clique(&beside, known.saturating_sub(1)))
+        known.max(1 + self.largest_clique(&neighbours, known.saturating_sub(1)))
     }
 
-    fn unlinked(&self, a: usize, candidates: &[usize]) -> usize {
-        candidates.iter().filter(|&&b| !self.linked(a, b)).count()
+    fn count_unreachable(&self, a: usize, candidates: &[usize]) -> usize {
+        candidates
+            .iter()
+            .filter(|&&b| !self.are_connected(a, b))
+            .count()
     }
 }
 
@@ -104,75 +110,82 @@ mod tests {
 
     use super::*;
 
-    /// The definitions, by trying every set of servers.
-    fn by_brute_force(picture: &Connectivity) -> (bool, usize) {
-        let n = picture.up.len();
-        let in_time = |a: usize, b: usize| picture.linked(a, b) && !picture.late[a][b];
-        let (mut leaders, mut heard, mut clean) = (BTreeSet::new(), BTreeSet::new(), 0);
+    /// Computes the majority flag and the affected count by trying every subset of servers.
+    fn evaluate_by_brute_force(graph: &Connectivity) -> (bool, usize) {
+        let n = graph.up.len();
+        let in_time = |a: usize, b: usize| graph.are_connected(a, b) && !graph.slow[a][b];
+        let (mut leaders, mut reaching, mut clean) = (BTreeSet::new(), BTreeSet::new(), 0);
         for set in 0_u32..1 << n {
             let set: Vec<usize> = (0..n).filter(|at| set >> at & 1 == 1).collect();
-            if set.iter().any(|&server| !picture.up[server]) {
+            if set.iter().any(|&server| !graph.up[server]) {
                 continue;
             }
-            let star = |&leader: &usize| set.iter().all(|&other| picture.linked(leader, other));
+            let star =
+                |&leader: &usize| set.iter().all(|&other| graph.are_connected(leader, other));
             if set.len() > n / 2 {
                 let leads = |&&leader: &&usize| set.iter().all(|&other| in_time(leader, other));
                 leaders.extend(set.iter().filter(leads).copied());
-                heard.extend(set.iter().copied().filter(star));
+                reaching.extend(set.iter().copied().filter(star));
             }
             if set.iter().all(star) {
                 clean = clean.max(set.len());
             }
         }
-        (!leaders.is_empty() && heard == leaders, n - clean)
+        (!leaders.is_empty() && reaching == leaders, n - clean)
     }
 
-    fn pictures() -> impl Strategy<Value = Connectivity> {
+    fn connectivity_graphs() -> impl Strategy<Value = Connectivity> {
         (1_usize..=7).prop_flat_map(|n| {
             let up = proptest::collection::vec(prop::bool::weighted(0.8), n);
             let row = proptest::collection::vec(prop::bool::weighted(0.8), n);
-            let late = proptest::collection::vec((0..n, 0..n), 0..4);
-            (up, proptest::collection::vec(row, n), late).prop_map(move |(up, reaches, late)| {
-                let mut picture = Connectivity::whole(n);
-                (picture.up, picture.reaches) = (up, reaches);
-                for (a, b) in late.into_iter().filter(|(a, b)| a != b) {
-                    picture.set_late(a, b);
+            let slow = proptest::collection::vec((0..n, 0..n), 0..4);
+            (up, proptest::collection::vec(row, n), slow).prop_map(move |(up, reaches, slow)| {
+                let mut graph = Connectivity::fully_connected(n);
+                (graph.up, graph.reaches) = (up, reaches);
+                for (a, b) in slow.into_iter().filter(|(a, b)| a != b) {
+                    graph.set_slow(a, b);
                 }
-                picture
+                graph
             })
         })
     }
 
     proptest! {
         #[test]
-        fn both_counts_agree_with_brute_force(picture in pictures()) {
-            let counted = (picture.has_majority(), picture.harmed());
-            prop_assert_eq!(counted, by_brute_force(&picture));
+        fn majority_and_harmed_count_agree_with_brute_force(graph in connectivity_graphs()) {
+            let counted = (graph.has_majority(), graph.count_harmed());
+            prop_assert_eq!(counted, evaluate_by_brute_force(&graph));
         }
     }
 
     #[test]
     fn a_hub_is_enough_for_a_majority_but_not_for_the_budget() {
         // n1 and n3 cannot reach each other, both reach n2: n2 may lead all three.
-        let mut picture = Connectivity::whole(3);
-        picture.set_cut(0, 2);
-        assert!(picture.has_majority());
-        assert_eq!(picture.harmed(), 1);
-        picture.set_down(1);
-        assert!(!picture.has_majority());
-        assert_eq!(picture.harmed(), 2);
+        let mut graph = Connectivity::fully_connected(3);
+        graph.set_cut(0, 2);
+        assert!(graph.has_majority());
+        assert_eq!(graph.count_harmed(), 1);
+        graph.set_down(1);
+        assert!(!graph.has_majority());
+        assert_eq!(graph.count_harmed(), 2);
     }
 
     #[test]
-    fn a_server_that_is_heard_late_may_lead_on_and_get_nothing_done() {
-        let mut picture = Connectivity::whole(3);
-        picture.set_late(0, 1);
-        assert!(picture.has_majority(), "all have a link in time to another");
-        picture.set_late(0, 2);
-        assert!(!picture.has_majority(), "n2 and n3 go on hearing n1");
-        picture.set_cut(0, 1);
-        assert!(!picture.has_majority(), "n3 does, and votes for nobody");
-        picture.set_cut(0, 2);
-        assert!(picture.has_majority());
+    fn a_possible_leader_with_only_slow_links_leaves_no_majority() {
+        let mut graph = Connectivity::fully_connected(3);
+        graph.set_slow(0, 1);
+        assert!(graph.has_majority(), "every server has a fast link");
+        graph.set_slow(0, 2);
+        assert!(
+            !graph.has_majority(),
+            "n2 and n3 still receive heartbeats from n1"
+        );
+        graph.set_cut(0, 1);
+        assert!(
+            !graph.has_majority(),
+            "n3 still follows n1, and does not vote"
+        );
+        graph.set_cut(0, 2);
+        assert!(graph.has_majority());
     }
 }

@@ -34,7 +34,7 @@ impl Fault for MembershipFault {
     fn evidence(&self) -> &'static str {
         "Runs the system's [membership hooks](systems.md#membership). The `list` hook must report \
          the expected members after injection, before healing and after it. A node always joins \
-         without data, and is read before it is removed. The event field `members` has the members from then on."
+         without data, and is read before it is removed. The event field `members` lists the new membership."
     }
 
     fn params(&self) -> &'static [Param] {
@@ -169,7 +169,7 @@ impl Injection for MembershipInjection {
         let nodes: Vec<&str> = changes.iter().map(|(_, node)| node.as_str()).collect();
         strike
             .run
-            .note(strike.id(), |outcome| outcome.resolved = nodes.join(","));
+            .update_outcome(strike.id(), |outcome| outcome.resolved = nodes.join(","));
         for (change, node) in changes {
             in_use.insert(node.clone());
             self.attempted.push((change, node.clone()));

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::access::ConsensusGroup;
-use crate::active_faults::{Hit, harmed_by};
+use crate::active_faults::{Impact, count_harmed_by};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::fault::Fault;
 use crate::faults::{FAULTS, declared, find};
 use crate::links;
-use crate::resolve::{Situation, Victims, questions, resolve};
+use crate::resolve::{ClusterState, ResolvedTarget, required_roles, resolve};
 use crate::target::{LinkTarget, NodeTarget, Roster, Shape, Target, TargetKind};
 use crate::timing::Timing;
 use crate::trigger::{Trigger, TriggerEvent};
@@ -27,15 +27,15 @@ use crate::trigger::{Trigger, TriggerEvent};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RawFault {
-    /// When, after the run began: `5s`.
+    /// The start time, relative to the start of the run: `5s`.
     pub at: String,
     /// The fault's name.
     pub fault: String,
-    /// What it is aimed at; the fault's own default if it is not given.
+    /// The target; the fault's default if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// How long it lasts: `4s`, or `end` for the rest of the run. If it is not given, twice the
-    /// longer of the system's lease and election timeout.
+    /// The duration: `4s`, or `end` for the rest of the run. The default is twice the longer of the
+    /// system's lease and election timeout.
     #[serde(default, rename = "for", skip_serializing_if = "Option::is_none")]
     pub lasts: Option<String>,
     /// The fault's parameters.
@@ -43,14 +43,14 @@ pub struct RawFault {
     pub params: BTreeMap<String, Value>,
 }
 
-/// One fault of a plan, checked.
+/// One validated fault of a plan.
 #[derive(Debug, Clone)]
 pub struct PlannedFault {
-    /// When it strikes, in nanoseconds since the run began.
+    /// The injection time, in nanoseconds since the run began.
     pub at_ns: u64,
     /// The kind of fault.
     pub fault: &'static dyn Fault,
-    /// How long it lasts, in nanoseconds; `None` until the run ends.
+    /// The duration in nanoseconds; `None` if the fault lasts until the run ends.
     pub for_ns: Option<u64>,
     /// Every parameter with its value.
     pub params: Params,
@@ -64,12 +64,12 @@ pub struct PlannedFault {
 }
 
 impl PlannedFault {
-    /// Checks a fault as it was written, and fills in what was not.
+    /// Validates a fault as written, and fills in the defaults.
     ///
     /// # Errors
-    /// [`Error::Spec`] for what cannot be read, [`Error::MatchesNothing`] for a target that this
-    /// cluster can never match, [`Error::Target`] and [`Error::Contradiction`] for what does not go
-    /// together.
+    /// [`Error::Spec`] for an invalid name or value, [`Error::MatchesNothing`] for a target that
+    /// this cluster can never match, [`Error::Target`] and [`Error::Contradiction`] for invalid
+    /// combinations.
     pub fn resolve(raw: RawFault, roster: &Roster, timing: &Timing) -> Result<PlannedFault, Error> {
         let Some(fault) = find(&raw.fault) else {
             let names = FAULTS.iter().map(|fault| fault.name());
@@ -147,12 +147,12 @@ impl PlannedFault {
         }
     }
 
-    /// What it does to what it hits.
+    /// The fault's effect on its target.
     pub fn effect(&self) -> Effect {
         self.fault.effect(&self.params)
     }
 
-    /// Whether its target names or means client nodes.
+    /// Whether the target can resolve to client nodes.
     pub fn is_aimed_at_clients(&self, roster: &Roster) -> bool {
         match &self.target {
             Target::Nodes(NodeTarget::Holder | NodeTarget::Clients) => true,
@@ -167,7 +167,7 @@ impl PlannedFault {
         }
     }
 
-    /// Whether it names this node of a role, or the role.
+    /// Whether the target names this node of a non-server role, or that role.
     pub fn may_target(&self, node: &str, roster: &Roster) -> bool {
         match &self.target {
             Target::Nodes(NodeTarget::Named(names)) => names.iter().any(|name| name == node),
@@ -176,22 +176,22 @@ impl PlannedFault {
         }
     }
 
-    /// Whether somebody must know who leads before it can strike.
+    /// Whether resolving the target requires a known leader.
     pub fn needs_leader(&self, roster: &Roster) -> bool {
-        questions(&self.target, &self.params, roster).leader
+        required_roles(&self.target, &self.params, roster).leader
     }
 
-    /// Whether it strikes only where a client holds a lock.
+    /// Whether resolving the target requires a lock holder.
     pub fn needs_holder(&self, roster: &Roster) -> bool {
-        questions(&self.target, &self.params, roster).holder
+        required_roles(&self.target, &self.params, roster).holder
     }
 
-    /// Whether its target is where its trigger event occurred.
+    /// Whether the target is the nodes of the trigger event.
     pub fn needs_trigger(&self, roster: &Roster) -> bool {
-        questions(&self.target, &self.params, roster).trigger
+        required_roles(&self.target, &self.params, roster).trigger
     }
 
-    /// When it starts, in words: `at 2s`, `on a grant`.
+    /// Describes when the fault starts: `at 2s`, `on a grant`.
     pub fn start(&self) -> String {
         match &self.trigger {
             Some(trigger) => format!("on {}", trigger.on),
@@ -204,7 +204,7 @@ impl PlannedFault {
         self.fault.overhead(&self.params).as_nanos() as u64
     }
 
-    /// Whether it pauses, kills or cuts off a lock holder without a break.
+    /// Whether the fault pauses, kills or partitions a lock holder without interruption.
     pub fn silences_holder(&self) -> bool {
         self.effect().stops()
             && matches!(
@@ -236,7 +236,7 @@ impl PlannedFault {
             && links::clients_side(&self.params) != links::Side::Majority
     }
 
-    /// How long it silences somebody without a break, in nanoseconds.
+    /// How long the target is continuously unresponsive, in nanoseconds.
     pub(crate) fn silent_ns(&self) -> u64 {
         let mut for_ns = self.for_ns.unwrap_or(u64::MAX);
         if self.is_flapping() {
@@ -250,23 +250,27 @@ impl PlannedFault {
         matches!(self.target, Target::Links { flapping: true, .. })
     }
 
-    /// What it hits when these are its victims, and these the programs on them.
-    pub(crate) fn hit(&self, victims: &Victims, processes: Vec<(String, String)>) -> Hit {
-        let hit = match victims {
-            Victims::Links(links) => links.clone(),
-            Victims::Nodes(_) => Default::default(),
+    /// The fault's impact, given its resolved target and the processes on those nodes.
+    pub(crate) fn impact(
+        &self,
+        resolved: &ResolvedTarget,
+        processes: Vec<(String, String)>,
+    ) -> Impact {
+        let links = match resolved {
+            ResolvedTarget::Links(links) => links.clone(),
+            ResolvedTarget::Nodes(_) => Default::default(),
         };
         let period_ns =
             || [links::DOWN, links::UP].map(|param| self.params.duration_ns(param.name));
-        Hit {
+        Impact {
             effect: self.effect(),
             processes,
-            links: hit,
+            links,
             flaps_every_ns: self.is_flapping().then(|| period_ns().iter().sum()),
         }
     }
 
-    fn overlaps(&self, at_ns: u64) -> bool {
+    fn is_active_at(&self, at_ns: u64) -> bool {
         let ends = self
             .for_ns
             .map_or(u64::MAX, |for_ns| self.at_ns.saturating_add(for_ns));
@@ -274,7 +278,7 @@ impl PlannedFault {
     }
 }
 
-/// A whole plan: its faults in the order in which they strike.
+/// A validated plan, with its faults ordered by start time.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub(crate) roster: Roster,
@@ -284,12 +288,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Puts faults together. Where targets leave a choice, `seed` decides it when they strike. With
-    /// `max_harmed` no more servers are ever harmed at once: faults that would exceed it later are
+    /// Builds a plan. `seed` makes the random choices in resolving targets. With `max_harmed`, at
+    /// most that many servers are affected at once: faults that would exceed it at run time are
     /// postponed.
     ///
     /// # Errors
-    /// [`Error::Budget`] if the plan exceeds `max_harmed` whatever its targets will turn out to be.
+    /// [`Error::Budget`] if the plan exceeds `max_harmed` however its targets resolve.
     pub fn new(
         roster: Roster,
         seed: u64,
@@ -309,18 +313,17 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Its faults, in the order in which they strike.
+    /// The faults, ordered by start time.
     pub fn faults(&self) -> &[PlannedFault] {
         &self.faults
     }
 
-    /// Its faults with their numbers, which begin with 1.
+    /// The faults with their ids, which start at 1.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (u64, &PlannedFault)> {
         (1..).zip(&self.faults)
     }
 
-    /// What a person should know about this plan before it is run: it is allowed, and may show
-    /// nothing.
+    /// Warnings about a valid plan whose faults may be too short to test anything.
     pub fn notes(&self, timing: &Timing) -> Vec<String> {
         if self.faults.is_empty() {
             return vec!["the plan has no fault".to_owned()];
@@ -331,7 +334,7 @@ impl Plan {
             .map(PlannedFault::silent_ns)
             .max()
             .unwrap_or_default();
-        let missed = timing.named().filter(|&(_, ns)| longest <= ns);
+        let missed = timing.described_timeouts().filter(|&(_, ns)| longest <= ns);
         let note = |(what, ns)| {
             let (longest, ns) = (format_ns(longest), format_ns(ns));
             format!("no fault outlasts {ns}, {what}: the longest outage is {longest}")
@@ -353,32 +356,32 @@ impl Plan {
         };
         for (id, planned) in self.numbered() {
             let faults = format!("fault {id} ({} {})", planned.fault.name(), planned.target());
-            refuse(faults, self.harms_at_least(planned))?;
+            refuse(faults, self.min_harmed(planned))?;
         }
-        for (_, striking) in self.numbered() {
+        for (_, starting) in self.numbered() {
             let known = self
                 .numbered()
-                .filter(|(_, other)| other.overlaps(striking.at_ns));
-            let known: Vec<(u64, Hit)> = known
-                .filter_map(|(id, other)| Some((id, self.known_hit(other)?)))
+                .filter(|(_, other)| other.is_active_at(starting.at_ns));
+            let known: Vec<(u64, Impact)> = known
+                .filter_map(|(id, other)| Some((id, self.static_impact(other)?)))
                 .collect();
-            let harmed = harmed_by(&self.roster, known.iter().map(|(_, hit)| hit));
+            let harmed = count_harmed_by(&self.roster, known.iter().map(|(_, impact)| impact));
             let ids: Vec<String> = known.iter().map(|(id, _)| id.to_string()).collect();
             refuse(format!("faults {} together", ids.join(", ")), harmed)?;
         }
         Ok(())
     }
 
-    /// How many servers a fault harms in the mildest case.
-    fn harms_at_least(&self, planned: &PlannedFault) -> usize {
+    /// The minimum number of servers that a fault affects, over all possible leaders.
+    fn min_harmed(&self, planned: &PlannedFault) -> usize {
         let leaders = self.roster.servers.iter();
-        let hits = leaders.filter_map(|leader| self.hit_if(planned, leader));
-        let harmed = hits.map(|hit| harmed_by(&self.roster, [&hit]));
+        let impacts = leaders.filter_map(|leader| self.impact_with_leader(planned, leader));
+        let harmed = impacts.map(|impact| count_harmed_by(&self.roster, [&impact]));
         harmed.min().unwrap_or_default()
     }
 
-    /// What a fault hits if that does not depend on anything but names.
-    fn known_hit(&self, planned: &PlannedFault) -> Option<Hit> {
+    /// A fault's impact, if its target consists only of node names or `all`.
+    fn static_impact(&self, planned: &PlannedFault) -> Option<Impact> {
         let named = |nodes: &NodeTarget| matches!(nodes, NodeTarget::Named(_) | NodeTarget::All);
         let known = match &planned.target {
             Target::Nodes(nodes) => named(nodes),
@@ -391,17 +394,19 @@ impl Plan {
             },
         };
         let server = self.roster.servers.first()?;
-        known.then(|| self.hit_if(planned, server)).flatten()
+        known
+            .then(|| self.impact_with_leader(planned, server))
+            .flatten()
     }
 
-    /// What a fault hits if this server leads and the first client holds the lock.
-    fn hit_if(&self, planned: &PlannedFault, leader: &str) -> Option<Hit> {
+    /// A fault's impact if this server is the leader and the first client holds the lock.
+    fn impact_with_leader(&self, planned: &PlannedFault, leader: &str) -> Option<Impact> {
         let group = ConsensusGroup {
             leader: Some(leader.to_owned()),
             replicas: self.roster.servers.clone(),
         };
-        let groups = questions(&planned.target, &planned.params, &self.roster).groups;
-        let now = Situation {
+        let groups = required_roles(&planned.target, &planned.params, &self.roster).groups;
+        let now = ClusterState {
             groups: groups
                 .into_iter()
                 .map(|name| (name, group.clone()))
@@ -412,9 +417,9 @@ impl Plan {
         };
         let mut dice = Seed::new(self.seed).dice("budget");
         let (target, params) = (&planned.target, &planned.params);
-        let victims = resolve(target, params, &self.roster, &now, &mut dice).ok()?;
-        let processes = match &victims {
-            Victims::Nodes(nodes) => nodes
+        let resolved = resolve(target, params, &self.roster, &now, &mut dice).ok()?;
+        let processes = match &resolved {
+            ResolvedTarget::Nodes(nodes) => nodes
                 .iter()
                 .take(if planned.fault.is_gradual() {
                     1
@@ -423,9 +428,9 @@ impl Plan {
                 })
                 .map(|node| (node.clone(), String::new()))
                 .collect(),
-            Victims::Links(_) => Vec::new(),
+            ResolvedTarget::Links(_) => Vec::new(),
         };
-        Some(planned.hit(&victims, processes))
+        Some(planned.impact(&resolved, processes))
     }
 }
 
@@ -444,7 +449,7 @@ mod tests {
         }
     }
 
-    fn raw(fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
+    fn raw_fault(fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
         let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         RawFault {
             at: "1s".to_owned(),
@@ -469,36 +474,37 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_written_is_filled_in() {
+    fn omitted_fields_get_defaults() {
         let timing = Timing {
             ttl_ns: Some(3_000_000_000),
             election_timeout_ns: Some(1),
             ..Timing::default()
         };
         let planned =
-            PlannedFault::resolve(raw("freeze", "", "", json!({})), &roster(3), &timing).unwrap();
+            PlannedFault::resolve(raw_fault("freeze", "", "", json!({})), &roster(3), &timing)
+                .unwrap();
         assert_eq!(
             (planned.at_ns, planned.for_ns),
             (1_000_000_000, Some(6_000_000_000))
         );
         assert_eq!(planned.target(), "leader");
-        let stays = resolve(raw("kill", "all", "", json!({ "restart": false }))).unwrap();
+        let stays = resolve(raw_fault("kill", "all", "", json!({ "restart": false }))).unwrap();
         assert_eq!(stays.for_ns, None);
     }
 
     #[test]
-    fn what_is_written_back_is_read_as_the_same() {
+    fn a_planned_fault_round_trips_through_raw() {
         for raw in [
-            raw("freeze", "holder", "1234567us", json!({ "process": "db" })),
-            raw("kill", "one", "", json!({ "restart": false })),
-            raw(
+            raw_fault("freeze", "holder", "1234567us", json!({ "process": "db" })),
+            raw_fault("kill", "one", "", json!({ "restart": false })),
+            raw_fault(
                 "cut",
                 "flapping halves",
                 "9s",
                 json!({ "down": "3s", "clients": "with-minority" }),
             ),
-            raw("cut", "n1>n2,n3-c1", "end", json!({})),
-            raw(
+            raw_fault("cut", "n1>n2,n3-c1", "end", json!({})),
+            raw_fault(
                 "lossy",
                 "isolate",
                 "2s",
@@ -513,70 +519,76 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_faults_get_specific_errors() {
         for (raw, says) in [
             (
-                raw("freez", "", "", json!({})),
+                raw_fault("freez", "", "", json!({})),
                 "unknown fault `freez`; did you mean `freeze`?",
             ),
-            (raw("cut", "halfs", "", json!({})), "did you mean `halves`?"),
             (
-                raw("freeze", "n1>n2", "", json!({})),
+                raw_fault("cut", "halfs", "", json!({})),
+                "did you mean `halves`?",
+            ),
+            (
+                raw_fault("freeze", "n1>n2", "", json!({})),
                 "for freeze: expected nodes",
             ),
             (
-                raw("slow", "flapping", "", json!({})),
+                raw_fault("slow", "flapping", "", json!({})),
                 "only `cut` supports flapping",
             ),
-            (raw("cut", "", "4", json!({})), "the unit is missing"),
-            (raw("cut", "", "0s", json!({})), "lasts 0s"),
+            (raw_fault("cut", "", "4", json!({})), "the unit is missing"),
+            (raw_fault("cut", "", "0s", json!({})), "lasts 0s"),
             (
-                raw("cut", "", "", json!({ "dwn": "1s" })),
+                raw_fault("cut", "", "", json!({ "dwn": "1s" })),
                 "did you mean `down`?",
             ),
-            (raw("cut", "", "", json!({ "up": "1ms" })), "from \"100ms\""),
             (
-                raw("cut", "halves", "", json!({ "node": "n1" })),
+                raw_fault("cut", "", "", json!({ "up": "1ms" })),
+                "from \"100ms\"",
+            ),
+            (
+                raw_fault("cut", "halves", "", json!({ "node": "n1" })),
                 "`node` does not apply",
             ),
             (
-                raw("cut", "isolate", "", json!({ "node": "c1" })),
+                raw_fault("cut", "isolate", "", json!({ "node": "c1" })),
                 "`node` must be a single server",
             ),
             (
-                raw("cut", "isolate", "", json!({ "node": "al" })),
+                raw_fault("cut", "isolate", "", json!({ "node": "al" })),
                 "did you mean `all`?",
             ),
             (
-                raw("cut", "isolate", "", json!({ "direction": "from" })),
+                raw_fault("cut", "isolate", "", json!({ "direction": "from" })),
                 "`direction` does not apply",
             ),
             (
-                raw("cut", "bridge", "", json!({ "clients": "with-minority" })),
+                raw_fault("cut", "bridge", "", json!({ "clients": "with-minority" })),
                 "requires a two-sided partition",
             ),
             (
-                raw("kill", "", "2s", json!({ "restart": false })),
+                raw_fault("kill", "", "2s", json!({ "restart": false })),
                 "lasts until the run ends",
             ),
             (
-                raw("clock", "", "", json!({ "offset": "1ms" })),
+                raw_fault("clock", "", "", json!({ "offset": "1ms" })),
                 "`offset`: expected a duration from \"10ms\"",
             ),
             (
-                raw("clock", "", "", json!({ "every": "1ms" })),
+                raw_fault("clock", "", "", json!({ "every": "1ms" })),
                 "`every` must be at least 50ms, or 0s",
             ),
             (
-                raw("slow", "", "", json!({ "delay": "1ms" })),
+                raw_fault("slow", "", "", json!({ "delay": "1ms" })),
                 "from \"20ms\"",
             ),
             (
-                raw("slow", "", "", json!({ "delay": "20ms", "jitter": "1ms" })),
+                raw_fault("slow", "", "", json!({ "delay": "20ms", "jitter": "1ms" })),
                 "cannot be verified",
             ),
             (
-                raw("lossy", "", "", json!({ "loss": 0.001 })),
+                raw_fault("lossy", "", "", json!({ "loss": 0.001 })),
                 "cannot be verified",
             ),
         ] {
@@ -591,11 +603,15 @@ mod tests {
     fn a_plan_that_must_exceed_the_budget_is_refused() {
         let freeze = |target: &str, at: &str, lasts: &str| RawFault {
             at: at.to_owned(),
-            ..raw("freeze", target, lasts, json!({}))
+            ..raw_fault("freeze", target, lasts, json!({}))
         };
         for (raws, max, harmed) in [
             (vec![freeze("majority", "1s", "2s")], 2, 3),
-            (vec![raw("cut", "majority-ring", "2s", json!({}))], 2, 3),
+            (
+                vec![raw_fault("cut", "majority-ring", "2s", json!({}))],
+                2,
+                3,
+            ),
             (
                 vec![freeze("n1", "1s", "5s"), freeze("n2", "2s", "1s")],
                 1,
@@ -604,7 +620,7 @@ mod tests {
             (
                 vec![
                     freeze("n1,n2", "1s", "end"),
-                    raw("cut", "n3-n4", "", json!({})),
+                    raw_fault("cut", "n3-n4", "", json!({})),
                 ],
                 2,
                 3,
@@ -620,12 +636,16 @@ mod tests {
             assert_eq!(*counted, harmed, "{error}");
         }
         for raws in [
-            // One after the other, or on the same server, or on whom only the run will tell.
+            // Sequential faults, faults on the same server, and targets that resolve only at run
+            // time.
             vec![freeze("n1", "1s", "1s"), freeze("n2", "2s", "1s")],
-            vec![freeze("n1", "1s", "5s"), raw("cut", "n1-n2", "", json!({}))],
+            vec![
+                freeze("n1", "1s", "5s"),
+                raw_fault("cut", "n1-n2", "", json!({})),
+            ],
             vec![freeze("leader", "1s", "5s"), freeze("one", "2s", "1s")],
             vec![
-                raw("cut", "isolate", "", json!({})),
+                raw_fault("cut", "isolate", "", json!({})),
                 freeze("holder", "1s", "5s"),
             ],
         ] {
@@ -634,14 +654,14 @@ mod tests {
     }
 
     #[test]
-    fn plans_that_outlast_nothing_are_noted() {
+    fn faults_shorter_than_the_timeouts_get_a_warning() {
         let timing = Timing {
             ttl_ns: Some(3_000_000_000),
             election_timeout_ns: Some(1_000_000_000),
             ..Timing::default()
         };
         let notes = |fault, target, lasts| {
-            plan(vec![raw(fault, target, lasts, json!({}))], 3, None)
+            plan(vec![raw_fault(fault, target, lasts, json!({}))], 3, None)
                 .unwrap()
                 .notes(&timing)
         };

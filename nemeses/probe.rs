@@ -24,14 +24,14 @@ use crate::installed::{Installed, LinkSnapshot};
 
 type Link = (String, String);
 
-/// How many datagrams go along each link.
+/// The number of datagrams sent on each link.
 const PROBES: u32 = 3;
-/// How often a look is taken again because the matrix changed meanwhile.
-const LOOKS_MAX: usize = 5;
-/// How long datagrams are waited for.
-const PATIENCE: Duration = Duration::from_millis(1500);
-/// How long after sending it is first looked, and again.
-const PERIOD: Duration = Duration::from_millis(3);
+/// The maximum number of probing rounds if the link matrix keeps changing.
+const ROUNDS_MAX: usize = 5;
+/// How long to wait for datagrams.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The interval between checks for arrivals.
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
 /// The probe results for one link.
 #[derive(Debug, Clone)]
@@ -44,104 +44,112 @@ struct ProbeCounts {
 
 impl ProbeCounts {
     fn facts(&self) -> Value {
-        let (link, sent) = (name(&self.link), self.sent);
+        let (link, sent) = (link_name(&self.link), self.sent);
         json!({ "link": link, "sent": sent, "received": self.received, "dropped": self.dropped })
     }
 }
 
-fn count(links: usize, what: &str) -> String {
+fn pluralize(links: usize, what: &str) -> String {
     let plural = if links == 1 { "" } else { "s" };
     format!("{links} {what}{plural}")
 }
 
-fn name((from, to): &Link) -> String {
+fn link_name((from, to): &Link) -> String {
     format!("{from}>{to}")
 }
 
 /// The link state that probing must verify.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ExpectedState {
-    /// Nothing passes.
+    /// All frames are dropped.
     Cut,
     /// Frames are lost with this probability.
     Lossy(f64),
-    /// Frames need at least about this long.
+    /// Frames are delayed by at least about this long.
     Slow(Duration),
     /// Bursts of frames show this symptom.
     Shows(Symptom),
     /// Bursts show no trace of the fault. Links that another fault affects are left out.
     Unaffected,
-    /// Frames pass again. Links that another fault still harms are left out.
+    /// Frames pass again. Links that another fault still affects are skipped.
     Healed,
 }
 
-/// Looks for evidence for a claim about the links and ports of a fault with this policy.
-pub(crate) async fn prove(
+/// Probes the links and ports of a fault with this policy for the expected state.
+pub(crate) async fn verify_state(
     installed: &Installed,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
-    claimed: ExpectedState,
+    expected: ExpectedState,
 ) -> Proof {
     if policy.ports == Ports::ALL {
-        return prove_port(installed, links, policy, None, claimed).await;
+        return verify_port(installed, links, policy, None, expected).await;
     }
-    let labelled = |port: Option<u16>, claimed| async move {
+    let labelled = |port: Option<u16>, expected| async move {
         let label = port.map_or("other ports".to_owned(), |port| format!("port {port}"));
-        let label = |seen: Evidence| {
+        let label = |observed: Evidence| {
             Evidence::new(
-                format!("{label}: {}", seen.says),
-                json!({ "port": port, "probes": seen.facts }),
+                format!("{label}: {}", observed.says),
+                json!({ "port": port, "probes": observed.facts }),
             )
         };
-        let proof = prove_port(installed, links, policy, port, claimed).await;
+        let proof = verify_port(installed, links, policy, port, expected).await;
         proof.map(label).map_err(label)
     };
     let ports = policy
         .ports
         .listed()
-        .map(|port| labelled(Some(port), claimed));
+        .map(|port| labelled(Some(port), expected));
     let ports: Vec<_> = ports.collect();
-    let mut seen = Vec::new();
+    let mut observed = Vec::new();
     if policy.delay.is_zero() {
         // The ports of a link share its drop counter and its bandwidth.
         for port in ports {
-            seen.push(port.await?);
+            observed.push(port.await?);
         }
     } else {
-        seen = try_join_all(ports).await?;
+        observed = try_join_all(ports).await?;
     }
-    if !matches!(claimed, ExpectedState::Healed | ExpectedState::Unaffected) {
-        seen.push(labelled(None, ExpectedState::Unaffected).await?);
+    if !matches!(expected, ExpectedState::Healed | ExpectedState::Unaffected) {
+        observed.push(labelled(None, ExpectedState::Unaffected).await?);
     }
-    let (says, facts): (Vec<_>, Vec<_>) =
-        seen.into_iter().map(|seen| (seen.says, seen.facts)).unzip();
+    let (says, facts): (Vec<_>, Vec<_>) = observed
+        .into_iter()
+        .map(|observed| (observed.says, observed.facts))
+        .unzip();
     Ok(Evidence::new(says.join("; "), json!({ "ports": facts })))
 }
 
-async fn prove_port(
+async fn verify_port(
     installed: &Installed,
     links: &BTreeSet<Link>,
     policy: &LinkPolicy,
     port: Option<u16>,
-    claimed: ExpectedState,
+    expected: ExpectedState,
 ) -> Proof {
-    let unseen = |error: Error| Evidence::says(format!("cannot probe the links: {error}"));
-    for _ in 0..LOOKS_MAX {
-        let merged = installed.merged(port).await.map_err(unseen)?;
-        let proof = match claimed {
-            ExpectedState::Cut => look_cut(installed, links, &merged).await,
-            ExpectedState::Lossy(loss) => look_lossy(installed, links, &merged, loss).await,
-            ExpectedState::Slow(least) => look_slow(installed, links, &merged, least).await,
+    let probe_error = |error: Error| Evidence::says(format!("cannot probe the links: {error}"));
+    for _ in 0..ROUNDS_MAX {
+        let merged = installed.merged(port).await.map_err(probe_error)?;
+        let proof = match expected {
+            ExpectedState::Cut => probe_cut(installed, links, &merged).await,
+            ExpectedState::Lossy(loss) => probe_lossy(installed, links, &merged, loss).await,
+            ExpectedState::Slow(least) => probe_slow(installed, links, &merged, least).await,
             ExpectedState::Shows(symptom) => {
-                bursts::look_affected(installed, links, &merged, symptom).await
+                bursts::probe_symptom(installed, links, &merged, symptom).await
             }
             ExpectedState::Unaffected => {
-                bursts::look_unaffected(installed, links, &merged, policy).await
+                bursts::probe_unaffected(installed, links, &merged, policy).await
             }
-            ExpectedState::Healed => look_healed(installed, links, &merged).await,
+            ExpectedState::Healed => probe_healed(installed, links, &merged).await,
         };
-        let proof = proof.map_err(unseen)?;
-        if installed.merged(port).await.map_err(unseen)?.generation == merged.generation {
+        let proof = proof.map_err(probe_error)?;
+        if installed
+            .merged(port)
+            .await
+            .map_err(probe_error)?
+            .generation
+            == merged.generation
+        {
             return proof;
         }
     }
@@ -150,20 +158,21 @@ async fn prove_port(
     ))
 }
 
-async fn look_cut(
+async fn probe_cut(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
 ) -> Result<Proof, Error> {
-    let control = control(merged, links);
+    let control = control_link(merged, links);
     let watched: Vec<Link> = links.iter().chain(&control).cloned().collect();
-    let enough = |seen: &[ProbeCounts]| {
-        let (cut, control) = seen.split_at(links.len());
-        cut.iter().all(|seen| seen.dropped >= u64::from(PROBES))
-            && control.iter().all(|seen| seen.received > 0)
+    let enough = |observed: &[ProbeCounts]| {
+        let (cut, control) = observed.split_at(links.len());
+        cut.iter()
+            .all(|observed| observed.dropped >= u64::from(PROBES))
+            && control.iter().all(|observed| observed.received > 0)
     };
-    let seen = send_and_count(installed, merged.port, &watched, PROBES, enough).await?;
-    let (cut, control) = seen.split_at(links.len());
+    let observed = send_and_count(installed, merged.port, &watched, PROBES, enough).await?;
+    let (cut, control) = observed.split_at(links.len());
     Ok(check_cut(cut, control.first()))
 }
 
@@ -172,41 +181,44 @@ fn check_cut(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {
         "links": cut.iter().map(ProbeCounts::facts).collect::<Vec<_>>(),
         "control": control.map(ProbeCounts::facts),
     });
-    if let Some(seen) = cut.iter().find(|seen| seen.received > 0) {
-        let (link, received, sent) = (name(&seen.link), seen.received, seen.sent);
+    if let Some(observed) = cut.iter().find(|observed| observed.received > 0) {
+        let (link, received, sent) = (link_name(&observed.link), observed.received, observed.sent);
         return Err(Evidence::new(
             format!("{received} of {sent} probes still passed {link}"),
             facts,
         ));
     }
-    if let Some(seen) = cut.iter().find(|seen| seen.dropped < u64::from(seen.sent)) {
-        let (link, dropped, sent) = (name(&seen.link), seen.dropped, seen.sent);
+    if let Some(observed) = cut
+        .iter()
+        .find(|observed| observed.dropped < u64::from(observed.sent))
+    {
+        let (link, dropped, sent) = (link_name(&observed.link), observed.dropped, observed.sent);
         let says = format!("the network dropped {dropped} frames on {link}, after {sent} probes");
         return Err(Evidence::new(says, facts));
     }
     let control = match control {
         None => "no control link was available".to_owned(),
-        Some(seen) if seen.received > 0 => {
+        Some(observed) if observed.received > 0 => {
             format!(
                 "{} of {} passed {}",
-                seen.received,
-                seen.sent,
-                name(&seen.link)
+                observed.received,
+                observed.sent,
+                link_name(&observed.link)
             )
         }
-        Some(seen) => {
-            let link = name(&seen.link);
+        Some(observed) => {
+            let link = link_name(&observed.link);
             let says = format!("no probe passed the control link {link}, which is not cut");
             return Err(Evidence::new(says, facts));
         }
     };
     let sent = cut.len() * PROBES as usize;
-    let links = count(cut.len(), "cut link");
+    let links = pluralize(cut.len(), "cut link");
     let says = format!("0 of {sent} probes passed {links}; {control}");
     Ok(Evidence::new(says, facts))
 }
 
-async fn look_lossy(
+async fn probe_lossy(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -215,33 +227,34 @@ async fn look_lossy(
     // With so many probes the chance that none is lost is below 1 in 10^8.
     let count = (20.0 / loss.max(0.01)).ceil() as u32;
     let open = open_links(merged, links);
-    let enough = |seen: &[ProbeCounts]| {
-        seen.iter()
-            .all(|seen| seen.received + seen.dropped >= u64::from(count))
+    let enough = |observed: &[ProbeCounts]| {
+        observed
+            .iter()
+            .all(|observed| observed.received + observed.dropped >= u64::from(count))
     };
-    let seen = send_and_count(installed, merged.port, &open, count, enough).await?;
-    let facts = json!({ "links": seen.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
+    let observed = send_and_count(installed, merged.port, &open, count, enough).await?;
+    let facts = json!({ "links": observed.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
     // The drop counter alone is not enough: it includes what other faults drop on other ports.
-    let is_lossless = |seen: &&ProbeCounts| {
-        let policy = merged.matrix.get(&seen.link.0, &seen.link.1);
+    let is_lossless = |observed: &&ProbeCounts| {
+        let policy = merged.matrix.get(&observed.link.0, &observed.link.1);
         let duplicates = policy.is_ok_and(|policy| policy.duplicate > 0.0);
-        seen.dropped == 0 || (seen.received >= u64::from(count) && !duplicates)
+        observed.dropped == 0 || (observed.received >= u64::from(count) && !duplicates)
     };
-    if let Some(seen) = seen.iter().find(is_lossless) {
+    if let Some(observed) = observed.iter().find(is_lossless) {
         let says = format!(
             "none of {} probes was lost on {}",
-            seen.sent,
-            name(&seen.link)
+            observed.sent,
+            link_name(&observed.link)
         );
         return Ok(Err(Evidence::new(says, facts)));
     }
-    let received: u64 = seen.iter().map(|seen| seen.received).sum();
-    let sent = u64::from(count) * seen.len() as u64;
+    let received: u64 = observed.iter().map(|observed| observed.received).sum();
+    let sent = u64::from(count) * observed.len() as u64;
     let says = format!("{received} of {sent} probes passed");
-    Ok(where_open(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
 }
 
-async fn look_slow(
+async fn probe_slow(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -255,16 +268,22 @@ async fn look_slow(
         .map(|policy| policy.delay + policy.jitter + policy.reorder_delay)
         .max()
         .unwrap_or_default();
-    let lags = open
-        .iter()
-        .map(|link| lag(installed, merged.port, link, least / 2, longest + PATIENCE));
+    let lags = open.iter().map(|link| {
+        measure_delay(
+            installed,
+            merged.port,
+            link,
+            least / 2,
+            longest + ARRIVAL_TIMEOUT,
+        )
+    });
     let lags = try_join_all(lags).await?;
     let facts = open.iter().zip(&lags).map(|(link, lag)| {
-        json!({ "link": name(link), "took_ms_min": lag.map(|lag| lag.as_secs_f64() * 1e3) })
+        json!({ "link": link_name(link), "took_ms_min": lag.map(|lag| lag.as_secs_f64() * 1e3) })
     });
     let facts = json!({ "links": facts.collect::<Vec<_>>() });
     for (link, lag) in open.iter().zip(&lags) {
-        let link = name(link);
+        let link = link_name(link);
         let says = match lag {
             None => format!("no probe passed {link}"),
             Some(lag) if *lag < least / 2 => {
@@ -282,10 +301,10 @@ async fn look_slow(
         .unwrap_or_default()
         .as_millis();
     let says = format!("probes took more than {fastest} ms");
-    Ok(where_open(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
 }
 
-async fn look_healed(
+async fn probe_healed(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
@@ -295,15 +314,19 @@ async fn look_healed(
         .filter(|link| is_clear(merged, link))
         .cloned()
         .collect();
-    let enough = |seen: &[ProbeCounts]| seen.iter().all(|seen| seen.received > 0);
-    let seen = send_and_count(installed, merged.port, &clear, PROBES, enough).await?;
-    let facts = json!({ "links": seen.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
-    if let Some(seen) = seen.iter().find(|seen| seen.received == 0) {
-        let says = format!("0 of {} probes passed {}", seen.sent, name(&seen.link));
+    let enough = |observed: &[ProbeCounts]| observed.iter().all(|observed| observed.received > 0);
+    let observed = send_and_count(installed, merged.port, &clear, PROBES, enough).await?;
+    let facts = json!({ "links": observed.iter().map(ProbeCounts::facts).collect::<Vec<_>>() });
+    if let Some(observed) = observed.iter().find(|observed| observed.received == 0) {
+        let says = format!(
+            "0 of {} probes passed {}",
+            observed.sent,
+            link_name(&observed.link)
+        );
         return Ok(Err(Evidence::new(says, facts)));
     }
-    let received: u64 = seen.iter().map(|seen| seen.received).sum();
-    let sent = seen.len() * PROBES as usize;
+    let received: u64 = observed.iter().map(|observed| observed.received).sum();
+    let sent = observed.len() * PROBES as usize;
     let mut says = format!("{received} of {sent} probes pass again");
     if clear.len() < links.len() {
         let others = links.len() - clear.len();
@@ -312,15 +335,15 @@ async fn look_healed(
     Ok(Ok(Evidence::new(says, facts)))
 }
 
-/// Links that are not cut by another fault, so that something can be seen on them.
+/// The links that no other fault cuts, on which probes can therefore arrive.
 fn open_links(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
     let open = |(from, to): &&Link| merged.matrix.get(from, to).is_ok_and(|policy| !policy.drop);
     links.iter().filter(open).cloned().collect()
 }
 
-/// What was seen, and on how many links nothing could be seen because another fault cuts them. If
-/// these are all, nothing speaks for the claim.
-fn where_open(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
+/// Appends to a summary how many links could not be probed because another fault cuts them. Fails
+/// if that is all of them.
+fn note_masked_links(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
     match (open, links - open) {
         (0, _) => Err(Evidence::says(
             "other faults cut all its links at the same time".to_owned(),
@@ -337,8 +360,9 @@ fn is_clear(merged: &LinkSnapshot, (from, to): &Link) -> bool {
         .is_ok_and(|policy| *policy == LinkPolicy::CLEAR)
 }
 
-/// A clear link, if possible one that shares both its ends or its receiver with a cut one.
-fn control(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
+/// A control link without faults, preferably the reverse of a cut link or one with the same
+/// receiver.
+fn control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
     let names = merged.matrix.names();
     let (from, to) = cut.first()?;
     let all = names
@@ -347,7 +371,7 @@ fn control(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
     let clear = all.filter(|link| link.0 != link.1 && is_clear(merged, link));
     clear.max_by_key(|link| {
         let back = link.0 == *to && link.1 == *from;
-        // Of links that serve equally well the first is taken, so that evidence is steady.
+        // Break ties by name, so that the evidence is deterministic.
         (
             back,
             link.1 == *to,
@@ -376,7 +400,8 @@ async fn send(
     installed.access.send_burst(from, to, burst).await
 }
 
-/// Sends probes on all links at once and counts until enough was seen or patience ends.
+/// Sends probes on all links at once, and counts them until `enough` is satisfied or the timeout
+/// expires.
 async fn send_and_count(
     installed: &Installed,
     port: Option<u16>,
@@ -406,15 +431,15 @@ async fn send_and_count(
             .map(|(link, &nonce)| send(installed, port, link, nonce, count)),
     );
     sent.await.into_iter().collect::<Result<Vec<()>, Error>>()?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + ARRIVAL_TIMEOUT;
     loop {
-        sleep(PERIOD).await;
+        sleep(POLL_INTERVAL).await;
         let drops = access.drops().await?;
         let received = probed
             .clone()
             .map(|((_, to), &nonce)| access.probes_received(to, nonce));
         let received = try_join_all(received).await?;
-        let seen: Vec<ProbeCounts> = links
+        let observed: Vec<ProbeCounts> = links
             .iter()
             .zip(&ends)
             .zip(received)
@@ -425,30 +450,30 @@ async fn send_and_count(
                 dropped: drops.at(from, to) - before.at(from, to),
             })
             .collect();
-        if enough(&seen) || Instant::now() >= deadline {
-            return Ok(seen);
+        if enough(&observed) || Instant::now() >= deadline {
+            return Ok(observed);
         }
     }
 }
 
-/// How often datagrams are sent to see one of them on its way. On a busy machine a look takes so
-/// long that the next one finds what was missing, and tells little of when it came.
-const LAG_TRIES: usize = 6;
+/// The attempts to observe a datagram in flight. On a busy host, polls are so far apart that one
+/// attempt gives a poor lower bound on the delay.
+const DELAY_TRIES: usize = 6;
 /// Datagrams in each try: another fault may cause packet loss on the same link.
-const LAG_PROBES: u32 = 16;
+const DELAY_PROBES: u32 = 16;
 
-/// The time that a datagram needs at least: until the last look that did not find it. `None` if it
-/// does not arrive. It is tried again until one was seen to need as long as is wanted.
-async fn lag(
+/// A lower bound on a link's delay: the time of the last poll before a probe arrived. Retries until
+/// the bound reaches `wanted`. `None` if no probe arrives.
+async fn measure_delay(
     installed: &Installed,
     port: Option<u16>,
     link: &Link,
     wanted: Duration,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
     let mut longest = None;
-    for _ in 0..LAG_TRIES {
-        longest = longest.max(lag_once(installed, port, link, patience).await?);
+    for _ in 0..DELAY_TRIES {
+        longest = longest.max(measure_delay_once(installed, port, link, timeout).await?);
         if longest.is_none_or(|longest| longest >= wanted) {
             break;
         }
@@ -456,23 +481,23 @@ async fn lag(
     Ok(longest)
 }
 
-async fn lag_once(
+async fn measure_delay_once(
     installed: &Installed,
     port: Option<u16>,
     link: &Link,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
     let nonce = installed.nonce();
-    send(installed, port, link, nonce, LAG_PROBES).await?;
+    send(installed, port, link, nonce, DELAY_PROBES).await?;
     let sent = Instant::now();
     let mut missing = Duration::ZERO;
-    while sent.elapsed() < patience {
-        let asked = sent.elapsed();
+    while sent.elapsed() < timeout {
+        let polled_at = sent.elapsed();
         if installed.access.probes_received(&link.1, nonce).await? > 0 {
             return Ok(Some(missing));
         }
-        missing = asked;
-        sleep(PERIOD).await;
+        missing = polled_at;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(None)
 }

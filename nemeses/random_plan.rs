@@ -30,44 +30,44 @@ pub const FAULTS_BEFORE_V3: &[&str] = &[
     "machine-clock",
 ];
 
-/// What the dice may choose from.
+/// The faults, time range and limits of a random plan.
 #[derive(Debug, Clone)]
 pub struct Choices {
-    /// The faults, each with its targets; those that this cluster can never match are left out. No
-    /// targets stand for the usual ones of the fault.
+    /// The faults, each with its targets. An empty list means [`Fault::random_targets`]. Targets
+    /// that this cluster can never match are skipped.
     pub faults: Vec<(&'static dyn Fault, Vec<String>)>,
     /// Whether clients hold locks, so that `holder` is one of the usual targets.
     pub holders: bool,
-    /// No fault strikes before, in nanoseconds since the run began.
+    /// The earliest start of a fault, in nanoseconds since the run began.
     pub from_ns: u64,
-    /// Every fault has ended by then, in nanoseconds since the run began.
+    /// The latest end of a fault, in nanoseconds since the run began.
     pub until_ns: u64,
-    /// How long the cluster is left in peace between faults, on average, in nanoseconds. By default
-    /// the longer of lease and election timeout, so that it can recover.
+    /// The mean time between faults, in nanoseconds. The default is the longer of lease and
+    /// election timeout, so that the cluster can recover.
     pub quiet_ns: Option<u64>,
-    /// How many servers may be harmed at once.
+    /// The maximum number of servers affected at once.
     pub max_harmed: Option<usize>,
 }
 
 /// Draws a plan with version 1 of the generator, whose faults may block each other.
 ///
 /// # Errors
-/// [`Error::Spec`] or [`Error::Target`] for a target that cannot be read,
-/// [`Error::NothingToDraw`] if no fault is left to choose from or there is no time for one.
+/// [`Error::Spec`] or [`Error::Target`] for an invalid target, [`Error::NothingToDraw`] if no fault
+/// applies or there is no time for one.
 pub fn random(
     seed: u64,
     choices: &Choices,
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = options(seed, choices, roster, timing)?;
+    let options = valid_choices(seed, choices, roster, timing)?;
     let mut dice = Seed::new(seed).dice("plan");
     let quiet_ns = choices.quiet_ns.unwrap_or_else(|| timing.longest_ns());
     let mut faults: Vec<RawFault> = Vec::new();
     let mut at_ns = choices.from_ns;
-    // The end of the fault that ends last so far.
+    // The latest end of any fault so far.
     let mut busy_ns = at_ns;
-    // The ends of those that cut links and of those that impair them.
+    // The latest ends of partitions and of link impairments.
     let (mut cut_ns, mut impaired_ns) = (0, 0);
     let silencing: Vec<Choice> = options
         .iter()
@@ -83,8 +83,8 @@ pub fn random(
         let Some(choice) = dice.pick(from) else {
             break;
         };
-        let for_ns = duration(&mut dice, timing, faults.is_empty());
-        // On a link that is cut nobody can see that it is slow or lossy, too.
+        let for_ns = draw_duration(&mut dice, timing, faults.is_empty());
+        // Latency and packet loss cannot be verified on a link that is also cut.
         let hidden_ns = match choice.effect {
             Effect::Impaired(_) => cut_ns.max(impaired_ns),
             Effect::Cut => impaired_ns,
@@ -102,9 +102,9 @@ pub fn random(
             Effect::Cut => cut_ns = cut_ns.max(ends_ns),
             _ => {}
         }
-        faults.push(choice.at(at_ns, for_ns));
+        faults.push(choice.to_raw(at_ns, for_ns));
         busy_ns = busy_ns.max(ends_ns);
-        // One fault in four is joined by another before it ends.
+        // One fault in four overlaps the next.
         at_ns = match dice.below(4) {
             0 => at_ns + for_ns / 2,
             _ => busy_ns + dice.between(quiet_ns / 2, quiet_ns + quiet_ns / 2),
@@ -131,7 +131,7 @@ pub fn random_v2(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<RawFault>, Error> {
-    let options = options(seed, choices, roster, timing)?;
+    let options = valid_choices(seed, choices, roster, timing)?;
     let mut silencing = options.clone();
     silencing.retain(|choice| choice.silences);
     let mut dice = Seed::new(seed).dice("plan/2");
@@ -157,7 +157,7 @@ pub fn random_v2(
             &options
         };
         let Some(choice) = dice.pick(from) else { break };
-        let mut for_ns = duration(&mut dice, timing, is_first);
+        let mut for_ns = draw_duration(&mut dice, timing, is_first);
         if let Some(ttl_ns) = timing
             .ttl_ns
             .filter(|&ttl_ns| choice.needs_holder && for_ns > ttl_ns)
@@ -166,7 +166,7 @@ pub fn random_v2(
             for_ns = for_ns.max(2 * ttl_ns);
         }
         let overlaps = dice.below(2) == 0 && choices.max_harmed.is_none();
-        let joined = alone.filter(|(active, _)| overlaps && choice.can_join(active));
+        let joined = alone.filter(|(active, _)| overlaps && choice.can_overlap(active));
         let at_ns = match joined {
             Some((_, midpoint_ns)) => midpoint_ns,
             None if is_first => busy_ns,
@@ -177,7 +177,7 @@ pub fn random_v2(
         } else if at_ns + for_ns > until_ns {
             break;
         }
-        faults.push(choice.at(at_ns, for_ns));
+        faults.push(choice.to_raw(at_ns, for_ns));
         busy_ns = busy_ns.max(at_ns + for_ns);
         alone = joined.is_none().then_some((choice, at_ns + for_ns / 2));
     }
@@ -199,7 +199,7 @@ pub fn random_v3(
     roster: &Roster,
     timing: &Timing,
 ) -> Result<Vec<PlannedFault>, Error> {
-    let options = options(seed, choices, roster, timing)?;
+    let options = valid_choices(seed, choices, roster, timing)?;
     let kinds: Vec<&[Choice]> = options
         .chunk_by(|a, b| a.fault.name() == b.fault.name())
         .collect();
@@ -236,7 +236,7 @@ pub fn random_v3(
         let Some(&choice) = dice.pick(&targets) else {
             break;
         };
-        let mut for_ns = duration(&mut dice, timing, is_first);
+        let mut for_ns = draw_duration(&mut dice, timing, is_first);
         if let Some(every_ns) = every_ns.filter(|_| !is_first) {
             for_ns = for_ns.min(every_ns * 2 / 3);
         }
@@ -253,7 +253,7 @@ pub fn random_v3(
                 && !choice.fault.requirements().contains(&Requirement::Servers)
         };
         let joined = alone.filter(|(active, _)| {
-            overlaps && choice.can_join(active) && is_quick(choice) && is_quick(active)
+            overlaps && choice.can_overlap(active) && is_quick(choice) && is_quick(active)
         });
         let at_ns = match (joined, every_ns) {
             _ if is_first => busy_ns,
@@ -267,7 +267,7 @@ pub fn random_v3(
         if is_first {
             for_ns = for_ns.min(until_ns - at_ns);
         }
-        let mut raw = choice.at(at_ns, for_ns);
+        let mut raw = choice.to_raw(at_ns, for_ns);
         if choice.fault.damages_data() {
             raw.target.clone_from(&damaged);
         }
@@ -309,38 +309,38 @@ pub fn random_v3(
     Ok(faults)
 }
 
-/// A fault with a target that can be drawn.
+/// A fault and target that a random plan can draw.
 #[derive(Clone)]
 struct Choice {
     fault: &'static dyn Fault,
     target: String,
     effect: Effect,
-    /// Whether it can silence somebody for longer than the system waits.
+    /// Whether it can make its target unresponsive for longer than the system's timeouts.
     silences: bool,
     needs_leader: bool,
     needs_holder: bool,
 }
 
 impl Choice {
-    fn at(&self, at_ns: u64, for_ns: u64) -> RawFault {
+    fn to_raw(&self, at_ns: u64, for_ns: u64) -> RawFault {
         RawFault {
-            at: milliseconds(at_ns),
+            at: format_ms(at_ns),
             fault: self.fault.name().to_owned(),
             target: Some(self.target.clone()),
-            lasts: Some(milliseconds(for_ns)),
+            lasts: Some(format_ms(for_ns)),
             ..RawFault::default()
         }
     }
 
     /// Whether it can begin while `active` lasts, with both taking effect.
-    fn can_join(&self, active: &Choice) -> bool {
+    fn can_overlap(&self, active: &Choice) -> bool {
         let needs_servers = self.needs_leader || self.needs_holder || active.needs_holder;
         !needs_servers && self.effect.hits_programs() != active.effect.hits_programs()
     }
 }
 
-/// Every fault with every target that makes sense for this cluster and its budget.
-fn options(
+/// Every combination of fault and target that is valid for this cluster and its budget.
+fn valid_choices(
     seed: u64,
     choices: &Choices,
     roster: &Roster,
@@ -375,7 +375,7 @@ fn options(
                     effect: planned.effect(),
                     needs_leader: planned.needs_leader(roster),
                     needs_holder: planned.needs_holder(roster),
-                    // A wrong clock only seems to silence somebody.
+                    // Clock skew only makes its target appear unresponsive.
                     silences: planned.effect().stops() && planned.silent_ns() > timing.longest_ns(),
                 }),
                 Err(Error::MatchesNothing { .. } | Error::Budget { .. }) => {}
@@ -391,7 +391,7 @@ fn options(
     }
 }
 
-fn duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
+fn draw_duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     let longest = timing.longest_ns();
     let election = timing.election_timeout_ns.unwrap_or(longest);
     let ttl = timing.ttl_ns.unwrap_or(longest);
@@ -403,7 +403,7 @@ fn duration(dice: &mut Dice, timing: &Timing, first: bool) -> u64 {
     }
 }
 
-fn milliseconds(ns: u64) -> String {
+fn format_ms(ns: u64) -> String {
     format!("{}ms", (ns / 1_000_000).max(1))
 }
 
@@ -439,7 +439,7 @@ mod tests {
         }
     }
 
-    fn lines(faults: &[RawFault]) -> Vec<String> {
+    fn format_faults(faults: &[RawFault]) -> Vec<String> {
         let text = |part: &Option<String>| part.clone().unwrap_or_default();
         let line = |raw: &RawFault| {
             format!(
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_a_plan_for_ever() {
+    fn a_seed_gives_a_pinned_plan() {
         let names = ["freeze", "kill", "cut", "slow", "lossy"];
         let choices = Choices {
             faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
@@ -462,7 +462,7 @@ mod tests {
         };
         let faults = random(7, &choices, &roster(3), &TIMING).unwrap();
         assert_eq!(
-            lines(&faults),
+            format_faults(&faults),
             [
                 "5000ms cut partial 5234ms",
                 "12400ms cut halves 1645ms",
@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn every_plan_can_be_run_ends_in_time_and_outlasts_what_the_system_waits_for() {
+    fn every_plan_is_valid_ends_in_time_and_outlasts_the_timeouts() {
         for seed in 0..50 {
             for (servers, max_harmed) in [(1, None), (3, Some(1)), (5, Some(2)), (5, None)] {
                 let (choices, roster) = (choices(90, max_harmed), roster(servers));
@@ -507,13 +507,13 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_can_be_drawn_the_reason_is_given() {
+    fn an_impossible_plan_fails_with_a_reason() {
         let error = random(7, &choices(6, None), &roster(3), &TIMING).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
         let error = random(7, &choices(60, Some(0)), &roster(1), &TIMING);
-        // Only the client is left to be frozen or cut.
+        // With a budget of 0, only the client can be paused or partitioned.
         assert!(
-            lines(&error.unwrap())
+            format_faults(&error.unwrap())
                 .iter()
                 .all(|line| line.contains("holder"))
         );

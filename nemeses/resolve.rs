@@ -12,21 +12,20 @@ use crate::links::{Side, clients_side, direction_is_from, shape_node};
 use crate::shapes::{self, Cut};
 use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target};
 
-/// What is known about the cluster at one moment.
+/// The leaders, lock holder and trigger nodes at injection time.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Situation {
+pub(crate) struct ClusterState {
     pub(crate) leader: Option<String>,
     pub(crate) holder: Option<String>,
     pub(crate) groups: BTreeMap<String, ConsensusGroup>,
     pub(crate) trigger: Vec<String>,
 }
 
-/// What a fault hits.
+/// The nodes or links that a target resolved to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Victims {
-    /// These nodes.
+pub(crate) enum ResolvedTarget {
     Nodes(Vec<String>),
-    /// These directed links, from one node to another.
+    /// Directed links, as (from, to).
     Links(BTreeSet<(String, String)>),
 }
 
@@ -42,9 +41,9 @@ pub(crate) struct RequiredRoles {
     pub(crate) groups: Vec<String>,
 }
 
-/// What to ask before [`resolve`]: asking takes time while servers are harmed, and a fault that
-/// names its victims is not to wait for it.
-pub(crate) fn questions(target: &Target, params: &Params, roster: &Roster) -> RequiredRoles {
+/// The roles to look up before [`resolve`]. Lookups are slow while servers are unhealthy, so a
+/// fault that names its nodes must not wait for them.
+pub(crate) fn required_roles(target: &Target, params: &Params, roster: &Roster) -> RequiredRoles {
     let nodes: Vec<NodeTarget> = match target {
         Target::Nodes(nodes) => vec![nodes.clone()],
         Target::Links { links, .. } => match links {
@@ -53,7 +52,7 @@ pub(crate) fn questions(target: &Target, params: &Params, roster: &Roster) -> Re
                 .iter()
                 .flat_map(|between| [between.from.clone(), between.to.clone()])
                 .collect(),
-            LinkTarget::Shape(shape) => turns_around(*shape, params, roster).into_iter().collect(),
+            LinkTarget::Shape(shape) => central_node(*shape, params, roster).into_iter().collect(),
         },
     };
     let groups = nodes.iter().filter_map(|node| match node {
@@ -72,8 +71,8 @@ pub(crate) fn questions(target: &Target, params: &Params, roster: &Roster) -> Re
     }
 }
 
-/// The server that has a part of its own in a shape.
-fn turns_around(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTarget> {
+/// The central server of a shape, if it has one.
+fn central_node(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTarget> {
     let given = shape_node(params, roster);
     match shape {
         Shape::Halves | Shape::MajorityRing => None,
@@ -85,26 +84,26 @@ fn turns_around(shape: Shape, params: &Params, roster: &Roster) -> Option<NodeTa
     }
 }
 
-/// Finds the victims of a target.
+/// Resolves a target to nodes or links.
 pub(crate) fn resolve(
     target: &Target,
     params: &Params,
     roster: &Roster,
-    now: &Situation,
+    now: &ClusterState,
     dice: &mut Dice,
-) -> Result<Victims, ResolveError> {
+) -> Result<ResolvedTarget, ResolveError> {
     let mut resolver = Resolver { roster, now, dice };
     match target {
-        Target::Nodes(nodes) => resolver.nodes(nodes, &[]).map(Victims::Nodes),
+        Target::Nodes(nodes) => resolver.nodes(nodes, &[]).map(ResolvedTarget::Nodes),
         Target::Links { links, .. } => {
             let links = match links {
-                LinkTarget::Between(list) => resolver.between(list)?,
-                LinkTarget::Apart(nodes) => resolver.apart(nodes, params)?,
-                LinkTarget::Shape(shape) => resolver.shape(*shape, params)?,
+                LinkTarget::Between(list) => resolver.links_between(list)?,
+                LinkTarget::Apart(nodes) => resolver.isolating_links(nodes, params)?,
+                LinkTarget::Shape(shape) => resolver.shape_links(*shape, params)?,
             };
             match links.is_empty() {
                 true => Err("the target selects no links".to_owned()),
-                false => Ok(Victims::Links(links)),
+                false => Ok(ResolvedTarget::Links(links)),
             }
         }
     }
@@ -112,7 +111,7 @@ pub(crate) fn resolve(
 
 struct Resolver<'a> {
     roster: &'a Roster,
-    now: &'a Situation,
+    now: &'a ClusterState,
     dice: &'a mut Dice,
 }
 
@@ -145,7 +144,7 @@ impl Resolver<'_> {
         Ok((leader, &group.replicas))
     }
 
-    /// The nodes of a target, none of them among `taken`.
+    /// The nodes of a target, excluding `taken`.
     fn nodes(
         &mut self,
         target: &NodeTarget,
@@ -200,7 +199,7 @@ impl Resolver<'_> {
         let mut chosen = self.dice.shuffled(&from);
         chosen.retain(|name| !taken.contains(name));
         chosen.truncate(count);
-        // In the order of the cluster, so that what is recorded does not depend on the dice.
+        // Sort in cluster order, so that the recorded target does not depend on the shuffle.
         chosen.sort_by_key(|name| servers.iter().position(|server| server == name));
         match chosen.is_empty() {
             true => Err(format!(
@@ -211,7 +210,10 @@ impl Resolver<'_> {
         }
     }
 
-    fn between(&mut self, list: &[Between]) -> Result<BTreeSet<(String, String)>, ResolveError> {
+    fn links_between(
+        &mut self,
+        list: &[Between],
+    ) -> Result<BTreeSet<(String, String)>, ResolveError> {
         let mut links = BTreeSet::new();
         for Between {
             from,
@@ -219,7 +221,7 @@ impl Resolver<'_> {
             both_ways,
         } in list
         {
-            // The end with the narrower meaning is found first: of `one-leader` the leader.
+            // Resolve the more specific end first: in `one-leader`, the leader.
             let (a, b) = match (from, to) {
                 (
                     NodeTarget::Named(_)
@@ -252,7 +254,7 @@ impl Resolver<'_> {
         Ok(links)
     }
 
-    fn apart(
+    fn isolating_links(
         &mut self,
         nodes: &NodeTarget,
         params: &Params,
@@ -265,9 +267,9 @@ impl Resolver<'_> {
             .filter(|&server| !group.contains(server));
         let rest: Vec<String> = rest.cloned().collect();
         let mut links = BTreeSet::new();
-        both_ways(&mut links, &group, &rest);
+        insert_both_directions(&mut links, &group, &rest);
         let others = self.roster.role_nodes().map(|(node, _)| node.clone());
-        both_ways(
+        insert_both_directions(
             &mut links,
             &group,
             &others
@@ -278,43 +280,43 @@ impl Resolver<'_> {
         let (mut resources, mut clients) = (group.clone(), self.roster.clients.clone());
         resources.retain(|name| self.roster.others.contains(name));
         clients.retain(|name| !group.contains(name));
-        both_ways(&mut links, &resources, &clients);
+        insert_both_directions(&mut links, &resources, &clients);
         if group.iter().all(|name| self.roster.is_server(name)) {
             let mut sides = [group, rest];
             sides.sort_by_key(Vec::len);
-            self.put_clients(&mut links, &sides, params);
+            self.restrict_clients_to_side(&mut links, &sides, params);
         }
         Ok(links)
     }
 
-    fn shape(
+    fn shape_links(
         &mut self,
         shape: Shape,
         params: &Params,
     ) -> Result<BTreeSet<(String, String)>, ResolveError> {
-        let first = turns_around(shape, params, self.roster);
-        let order = self.order(first.as_ref())?;
+        let first = central_node(shape, params, self.roster);
+        let order = self.shuffled_servers(first.as_ref())?;
         let Cut { links, sides } = match shape {
             Shape::Halves => shapes::halves(&order),
             Shape::Isolate => shapes::isolate(&order),
             Shape::MajorityRing => shapes::majority_ring(&order),
             Shape::Bridge => shapes::bridge(&order),
             Shape::Partial => shapes::partial(&order),
-            Shape::OneWay if direction_is_from(params) => shapes::mute(&order),
-            Shape::OneWay => shapes::deaf(&order),
+            Shape::OneWay if direction_is_from(params) => shapes::one_way_from(&order),
+            Shape::OneWay => shapes::one_way_to(&order),
             Shape::LeaderMinority => shapes::minority(&order),
         };
         let name = |at: usize| self.roster.servers[at].clone();
         let mut links = links.into_iter().map(|(a, b)| (name(a), name(b))).collect();
         if let Some(sides) = sides {
             let sides = sides.map(|side| side.into_iter().map(name).collect());
-            self.put_clients(&mut links, &sides, params);
+            self.restrict_clients_to_side(&mut links, &sides, params);
         }
         Ok(links)
     }
 
     /// The servers in a random order, by index, with a given one at the front.
-    fn order(&mut self, first: Option<&NodeTarget>) -> Result<Vec<usize>, ResolveError> {
+    fn shuffled_servers(&mut self, first: Option<&NodeTarget>) -> Result<Vec<usize>, ResolveError> {
         let first = first
             .map(|target| self.nodes(target, &[]))
             .transpose()?
@@ -325,7 +327,7 @@ impl Resolver<'_> {
         Ok(order)
     }
 
-    fn put_clients(
+    fn restrict_clients_to_side(
         &self,
         links: &mut BTreeSet<(String, String)>,
         [small, large]: &[Vec<String>; 2],
@@ -333,13 +335,13 @@ impl Resolver<'_> {
     ) {
         match clients_side(params) {
             Side::Both => {}
-            Side::Minority => both_ways(links, &self.roster.clients, large),
-            Side::Majority => both_ways(links, &self.roster.clients, small),
+            Side::Minority => insert_both_directions(links, &self.roster.clients, large),
+            Side::Majority => insert_both_directions(links, &self.roster.clients, small),
         }
     }
 }
 
-fn both_ways(links: &mut BTreeSet<(String, String)>, a: &[String], b: &[String]) {
+fn insert_both_directions(links: &mut BTreeSet<(String, String)>, a: &[String], b: &[String]) {
     for x in a {
         for y in b.iter().filter(|&y| y != x) {
             links.insert((x.clone(), y.clone()));
@@ -348,8 +350,8 @@ fn both_ways(links: &mut BTreeSet<(String, String)>, a: &[String], b: &[String])
     }
 }
 
-/// The links as a target: `n1-n2,n3>n1`.
-pub(crate) fn link_list(links: &BTreeSet<(String, String)>) -> String {
+/// Formats links as a target: `n1-n2,n3>n1`.
+pub(crate) fn format_links(links: &BTreeSet<(String, String)>) -> String {
     let mut text = Vec::new();
     for (a, b) in links {
         let back = links.contains(&(b.clone(), a.clone()));
@@ -362,11 +364,11 @@ pub(crate) fn link_list(links: &BTreeSet<(String, String)>) -> String {
     text.join(",")
 }
 
-impl fmt::Display for Victims {
+impl fmt::Display for ResolvedTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Victims::Nodes(nodes) => f.write_str(&nodes.join(",")),
-            Victims::Links(links) => f.write_str(&link_list(links)),
+            ResolvedTarget::Nodes(nodes) => f.write_str(&nodes.join(",")),
+            ResolvedTarget::Links(links) => f.write_str(&format_links(links)),
         }
     }
 }
@@ -380,7 +382,7 @@ mod tests {
     use super::*;
     use crate::faults::{declared, find};
 
-    fn asked(fault: &str, target: &str, params: Value) -> (bool, bool) {
+    fn needs_leader_and_holder(fault: &str, target: &str, params: Value) -> (bool, bool) {
         let servers = (1..=3).map(|at| format!("n{at}")).collect();
         let roster = Roster {
             servers,
@@ -391,7 +393,7 @@ mod tests {
         let given: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
         let params = Params::resolve(&declared(fault), given).unwrap();
         let target = Target::parse(target, fault.target_kind(), fault.name(), &roster).unwrap();
-        let RequiredRoles { leader, holder, .. } = questions(&target, &params, &roster);
+        let RequiredRoles { leader, holder, .. } = required_roles(&target, &params, &roster);
         (leader, holder)
     }
 
@@ -405,10 +407,10 @@ mod tests {
             leader: Some("n2".to_owned()),
             replicas: vec!["n2".to_owned(), "n4".to_owned()],
         };
-        let now = Situation {
+        let now = ClusterState {
             leader: Some("n1".to_owned()),
             groups: [("range-1".to_owned(), group)].into(),
-            ..Situation::default()
+            ..ClusterState::default()
         };
         for (fault, text, expected) in [
             ("kill", "leader of range-1", "n2"),
@@ -428,17 +430,17 @@ mod tests {
             let mut dice = random::Seed::new(1).dice("test");
             let found = resolve(&target, &params, &roster, &now, &mut dice);
             assert_eq!(
-                found.map_or_else(|why| why, |victims| victims.to_string()),
+                found.map_or_else(|why| why, |resolved| resolved.to_string()),
                 expected
             );
         }
     }
 
     #[test]
-    fn only_what_a_target_depends_on_is_asked() {
+    fn only_the_roles_that_a_target_needs_are_looked_up() {
         for target in ["n1", "one", "minority", "all", "clients"] {
             assert_eq!(
-                asked("freeze", target, json!({})),
+                needs_leader_and_holder("freeze", target, json!({})),
                 (false, false),
                 "{target}"
             );
@@ -451,7 +453,11 @@ mod tests {
             "flapping n1>n2",
             "n1,n2",
         ] {
-            assert_eq!(asked("cut", target, json!({})), (false, false), "{target}");
+            assert_eq!(
+                needs_leader_and_holder("cut", target, json!({})),
+                (false, false),
+                "{target}"
+            );
         }
         for target in [
             "isolate",
@@ -461,13 +467,23 @@ mod tests {
             "n1-leader",
             "follower",
         ] {
-            assert_eq!(asked("cut", target, json!({})), (true, false), "{target}");
+            assert_eq!(
+                needs_leader_and_holder("cut", target, json!({})),
+                (true, false),
+                "{target}"
+            );
         }
         assert_eq!(
-            asked("cut", "isolate", json!({ "node": "n2" })),
+            needs_leader_and_holder("cut", "isolate", json!({ "node": "n2" })),
             (false, false)
         );
-        assert_eq!(asked("cut", "holder>leader", json!({})), (true, true));
-        assert_eq!(asked("kill", "holder", json!({})), (false, true));
+        assert_eq!(
+            needs_leader_and_holder("cut", "holder>leader", json!({})),
+            (true, true)
+        );
+        assert_eq!(
+            needs_leader_and_holder("kill", "holder", json!({})),
+            (false, true)
+        );
     }
 }

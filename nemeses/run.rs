@@ -16,21 +16,21 @@ use crate::effect::Effect;
 use crate::event::{NemesisEvent, Phase};
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{Installed, Unhealed};
-use crate::ledger::{Entry, FaultOutcome, Ledger, Step, checked};
+use crate::ledger::{Entry, FaultOutcome, Ledger, Step, split_proof};
 
-/// Tells the time of a run: nanoseconds since it began.
+/// Returns the nanoseconds since the run began.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Receives the events for the history, as they happen.
 pub type OnEvent = Box<dyn Fn(&NemesisEvent) + Send + Sync>;
 
-/// What all strikes of a run share.
+/// The state shared by all injections of a run.
 pub(crate) struct Run {
     pub(crate) installed: Installed,
     clock: Clock,
     stop: watch::Receiver<bool>,
     active: Mutex<ActiveFaults>,
-    /// Told whenever a fault has ended.
+    /// Notified whenever a fault begins, ends or releases its targets.
     pub(crate) ended: Notify,
     /// The nodes that membership faults are using. It is locked during each change, because
     /// systems allow only one at a time.
@@ -39,13 +39,13 @@ pub(crate) struct Run {
     on_event: OnEvent,
 }
 
-/// The ledger, and what is known of each fault of the plan.
+/// The ledger, and the state of each planned fault.
 pub(crate) struct Records {
     pub(crate) ledger: Ledger,
     pub(crate) faults: Vec<Record>,
 }
 
-/// What is known of one fault so far.
+/// The current state of one planned fault.
 pub(crate) struct Record {
     name: &'static str,
     effect: Effect,
@@ -54,16 +54,16 @@ pub(crate) struct Record {
     pub(crate) open: bool,
     /// When its installation began.
     pub(crate) since_ns: Option<u64>,
-    /// Why it was not seen to be gone although its undoing succeeded.
+    /// Why healing could not be verified.
     pub(crate) remains: Option<String>,
     /// Whether the system under test is at fault if it `remains`.
     pub(crate) blames_system: bool,
-    /// Whether nothing more will come of it.
+    /// Whether the fault's task has finished.
     pub(crate) over: bool,
 }
 
 impl Record {
-    /// A fault of the plan whose time has not come.
+    /// The record of a fault that is not due yet.
     pub(crate) fn new(id: u64, name: &'static str, effect: Effect, target: String) -> Record {
         let outcome = FaultOutcome {
             id,
@@ -108,7 +108,7 @@ impl Record {
 }
 
 impl Records {
-    /// Whether another fault that is allowed to affect the servers is under way.
+    /// Whether another fault that may disturb the servers is in progress.
     pub(crate) fn has_other_than(&self, id: u64) -> bool {
         let mut others = self.faults.iter().filter(|record| record.outcome.id != id);
         others.any(|record| {
@@ -116,8 +116,8 @@ impl Records {
         })
     }
 
-    /// What is known of a fault; numbers begin with 1.
-    pub(crate) fn of(&mut self, id: u64) -> &mut Record {
+    /// The record of a fault; ids start at 1.
+    pub(crate) fn get_mut(&mut self, id: u64) -> &mut Record {
         &mut self.faults[id as usize - 1]
     }
 }
@@ -149,7 +149,7 @@ impl Run {
         (self.clock)()
     }
 
-    /// Waits until a moment, for `None` until the run is stopped. Returns whether it was stopped.
+    /// Waits until `at_ns`, or for `None` until the run is stopped. Returns whether it was stopped.
     pub(crate) async fn wait_until(&self, at_ns: Option<u64>) -> bool {
         let mut stop = self.stop.clone();
         let until = async {
@@ -165,27 +165,28 @@ impl Run {
         };
         tokio::select! {
             biased;
-            // The sender lives as long as the nemesis; were it gone, the run would be over too.
+            // The sender lives as long as the nemesis, so a closed channel also means that the run
+            // is over.
             _ = stop.wait_for(|&stopped| stopped) => true,
             () = until => false,
         }
     }
 
-    /// Takes one step, within its time, and records it. Returns whether it succeeded.
+    /// Runs one step with a timeout, and records it. Returns whether it succeeded.
     pub(crate) async fn step(
         &self,
         id: u64,
         step: Step,
         limit: Duration,
-        doing: impl Future<Output = Proof>,
+        future: impl Future<Output = Proof>,
     ) -> bool {
-        let proof = timeout(limit, doing)
+        let proof = timeout(limit, future)
             .await
             .unwrap_or_else(|_| Err(Evidence::says(format!("timed out after {limit:?}"))));
         self.write(Some(id), step, &proof);
-        let (ok, evidence) = checked(&proof);
-        // The outcome tells what convinced, or the first thing that spoke against it.
-        self.note(id, |outcome| match step {
+        let (ok, evidence) = split_proof(&proof);
+        // The outcome keeps the verification evidence, or the first failure.
+        self.update_outcome(id, |outcome| match step {
             Step::Installed => outcome.evidence.clone_from(&evidence.says),
             Step::Verified => outcome.evidence.clone_from(&evidence.says),
             Step::Held if !ok && outcome.landed => outcome.evidence.clone_from(&evidence.says),
@@ -197,12 +198,12 @@ impl Run {
         ok
     }
 
-    /// Writes a step to the ledger: of one fault, or of all of them.
+    /// Writes a step to the ledger; `id` is `None` for the final cleanup.
     pub(crate) fn write(&self, id: Option<u64>, step: Step, proof: &Proof) {
         let t = self.now();
-        let (ok, evidence) = checked(proof);
+        let (ok, evidence) = split_proof(proof);
         let mut records = self.records();
-        let outcome = id.map(|id| records.of(id).outcome.clone());
+        let outcome = id.map(|id| records.get_mut(id).outcome.clone());
         let entry = Entry {
             t,
             id,
@@ -233,20 +234,20 @@ impl Run {
     fn report(&self, id: u64, phase: Phase, majority: bool) {
         let event = {
             let mut records = self.records();
-            let record = records.of(id);
+            let record = records.get_mut(id);
             record.open = phase == Phase::Begin;
             record.event(phase, majority)
         };
         (self.on_event)(&event);
     }
 
-    pub(crate) fn note(&self, id: u64, change: impl FnOnce(&mut FaultOutcome)) {
-        change(&mut self.records().of(id).outcome);
+    pub(crate) fn update_outcome(&self, id: u64, change: impl FnOnce(&mut FaultOutcome)) {
+        change(&mut self.records().get_mut(id).outcome);
     }
 
-    /// Marks as healed what nothing speaks against, and returns the faults whose end was not
-    /// reported yet.
-    pub(crate) fn close(&self) -> Vec<u64> {
+    /// Marks faults without a healing failure as healed, and returns those whose `end` event was
+    /// not reported yet.
+    pub(crate) fn close_records(&self) -> Vec<u64> {
         let now = self.now();
         let mut open = Vec::new();
         for record in &mut self.records().faults {
@@ -259,8 +260,8 @@ impl Run {
         open
     }
 
-    /// Faults that the harness undid, and did not see to be gone.
-    pub(crate) fn remains(&self) -> Vec<Unhealed> {
+    /// The faults that the harness undid but could not verify as healed.
+    pub(crate) fn unverified_heals(&self) -> Vec<Unhealed> {
         let records = self.records();
         let ours = records.faults.iter().filter(|record| !record.blames_system);
         let remains = ours.filter_map(|record| {

@@ -17,13 +17,13 @@ use crate::target::TargetKind;
 /// The declaration of a user-defined fault.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScriptedFault {
-    /// Its name.
+    /// The fault's name.
     pub name: String,
-    /// Its default target, which random plans use too.
+    /// The default target, which random plans also use.
     pub target: String,
-    /// Its declared effect.
+    /// The declared effect.
     pub effect: Effect,
-    /// Its parameters with their defaults.
+    /// The parameters with their defaults.
     pub defaults: Params,
 }
 
@@ -42,7 +42,7 @@ impl ScriptedFault {
             params: declared
                 .defaults
                 .iter()
-                .map(param)
+                .map(infer_param)
                 .collect::<Vec<_>>()
                 .leak(),
             targets: vec![declared.target.as_str()].leak(),
@@ -53,7 +53,7 @@ impl ScriptedFault {
 }
 
 /// A parameter has the type of its default.
-fn param((name, default): (&'static str, &'static Value)) -> Param {
+fn infer_param((name, default): (&'static str, &'static Value)) -> Param {
     let text = default.as_str().unwrap_or_default();
     let kind = match (default.as_bool(), default.as_u64()) {
         (Some(default), _) => ParamKind::Bool(default),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 /// Directed links from one server to another.
 pub(crate) type Links = BTreeSet<(usize, usize)>;
 
-/// The links of a shape, and its two sides where it has two.
+/// The links that a shape cuts, and the two sides of the partition if it has sides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cut {
     pub(crate) links: Links,
@@ -16,28 +16,28 @@ pub(crate) struct Cut {
     pub(crate) sides: Option<[Vec<usize>; 2]>,
 }
 
-/// The smaller half of the order, cut from the rest.
+/// Partitions the first half of the servers, rounded down, from the rest.
 pub(crate) fn halves(order: &[usize]) -> Cut {
-    apart_at(order, order.len() / 2)
+    partition_at(order, order.len() / 2)
 }
 
-/// The largest minority of the order, cut from the rest.
+/// Partitions the largest minority, taken from the front of `order`, from the rest.
 pub(crate) fn minority(order: &[usize]) -> Cut {
-    apart_at(order, order.len().saturating_sub(1) / 2)
+    partition_at(order, order.len().saturating_sub(1) / 2)
 }
 
-/// The first of the order, cut from all others.
+/// Partitions the first server from all others.
 pub(crate) fn isolate(order: &[usize]) -> Cut {
-    apart_at(order, 1)
+    partition_at(order, 1)
 }
 
-fn apart_at(order: &[usize], at: usize) -> Cut {
+fn partition_at(order: &[usize], at: usize) -> Cut {
     let (first, rest) = order.split_at(at.min(order.len()));
-    apart(first, rest)
+    partition(first, rest)
 }
 
-/// Two groups that cannot reach each other.
-pub(crate) fn apart(a: &[usize], b: &[usize]) -> Cut {
+/// Partitions two groups from each other.
+pub(crate) fn partition(a: &[usize], b: &[usize]) -> Cut {
     let mut links = Links::new();
     for &x in a {
         for &y in b.iter().filter(|&&y| y != x) {
@@ -52,18 +52,17 @@ pub(crate) fn apart(a: &[usize], b: &[usize]) -> Cut {
     }
 }
 
-/// The first of the order reaches everybody; the others are two halves that do not reach each
-/// other.
+/// Partitions the servers into two halves, except the first server, which reaches both.
 pub(crate) fn bridge(order: &[usize]) -> Cut {
     let rest = order.get(1..).unwrap_or_default();
     let (a, b) = rest.split_at(rest.len() / 2);
     Cut {
-        links: apart(a, b).links,
+        links: partition(a, b).links,
         sides: None,
     }
 }
 
-/// The first and the second of the order cannot reach each other; both reach the others.
+/// Cuts both directions between the first two servers.
 pub(crate) fn partial(order: &[usize]) -> Cut {
     let links = match order {
         [a, b, ..] => Links::from([(*a, *b), (*b, *a)]),
@@ -72,8 +71,8 @@ pub(crate) fn partial(order: &[usize]) -> Cut {
     Cut { links, sides: None }
 }
 
-/// Nothing from the others reaches the first of the order; the way back is clear.
-pub(crate) fn deaf(order: &[usize]) -> Cut {
+/// Cuts all links to the first server; the reverse direction works.
+pub(crate) fn one_way_to(order: &[usize]) -> Cut {
     let links = order
         .iter()
         .skip(1)
@@ -82,8 +81,8 @@ pub(crate) fn deaf(order: &[usize]) -> Cut {
     Cut { links, sides: None }
 }
 
-/// Nothing from the first of the order reaches the others; the way back is clear.
-pub(crate) fn mute(order: &[usize]) -> Cut {
+/// Cuts all links from the first server; the reverse direction works.
+pub(crate) fn one_way_from(order: &[usize]) -> Cut {
     let links = order
         .iter()
         .skip(1)
@@ -95,7 +94,7 @@ pub(crate) fn mute(order: &[usize]) -> Cut {
 /// Every server reaches a majority, itself included, and no two reach the same one.
 ///
 /// In a ring each server keeps its nearest neighbours on both sides, as many as make a majority.
-/// Three servers in a ring would all reach each other, so they stand in a line:
+/// Three servers in a ring would all reach each other, so they form a line:
 ///
 /// ```text
 ///   1 - 2 - 3        five servers: each reaches       three servers: 1 - 2 - 3,
@@ -127,35 +126,35 @@ mod tests {
 
     use super::*;
 
-    fn reached(cut: &Cut, n: usize, from: usize) -> BTreeSet<usize> {
+    fn reachable_from(cut: &Cut, n: usize, from: usize) -> BTreeSet<usize> {
         (0..n)
             .filter(|&to| !cut.links.contains(&(from, to)))
             .collect()
     }
 
-    fn two_way(cut: &Cut) -> bool {
+    fn is_symmetric(cut: &Cut) -> bool {
         cut.links.iter().all(|&(a, b)| cut.links.contains(&(b, a)))
     }
 
-    /// An order of 3 to 9 servers.
-    fn orders() -> impl Strategy<Value = Vec<usize>> {
+    /// Random permutations of 3 to 9 servers.
+    fn server_permutations() -> impl Strategy<Value = Vec<usize>> {
         (3_usize..=9).prop_flat_map(|n| Just((0..n).collect::<Vec<_>>()).prop_shuffle())
     }
 
-    fn parts(cut: &Cut, n: usize) -> usize {
+    fn count_distinct_views(cut: &Cut, n: usize) -> usize {
         (0..n)
-            .map(|from| reached(cut, n, from))
+            .map(|from| reachable_from(cut, n, from))
             .collect::<BTreeSet<_>>()
             .len()
     }
 
     proptest! {
         #[test]
-        fn no_shape_cuts_a_server_from_itself_or_names_a_stranger(order in orders()) {
+        fn shapes_cut_only_links_between_distinct_known_servers(order in server_permutations()) {
             let n = order.len();
             for cut in [
                 halves(&order), minority(&order), isolate(&order), bridge(&order),
-                partial(&order), deaf(&order), mute(&order), majority_ring(&order),
+                partial(&order), one_way_to(&order), one_way_from(&order), majority_ring(&order),
             ] {
                 prop_assert!(!cut.links.is_empty());
                 prop_assert!(cut.links.iter().all(|&(a, b)| a != b && a < n && b < n));
@@ -163,18 +162,18 @@ mod tests {
         }
 
         #[test]
-        fn halves_are_two_groups_of_nearly_the_same_size(order in orders()) {
+        fn halves_are_two_groups_of_nearly_the_same_size(order in server_permutations()) {
             let (n, cut) = (order.len(), halves(&order));
             let [small, large] = cut.sides.clone().unwrap();
             prop_assert!(large.len() - small.len() <= 1);
             prop_assert_eq!(small.len() + large.len(), n);
-            prop_assert!(two_way(&cut));
-            prop_assert_eq!(parts(&cut, n), 2);
+            prop_assert!(is_symmetric(&cut));
+            prop_assert_eq!(count_distinct_views(&cut, n), 2);
             prop_assert_eq!(cut.links.len(), 2 * small.len() * large.len());
         }
 
         #[test]
-        fn a_minority_leaves_a_majority_and_has_the_first_in_it(order in orders()) {
+        fn minority_contains_the_first_server_and_leaves_a_majority(order in server_permutations()) {
             let cut = minority(&order);
             let [small, large] = cut.sides.unwrap();
             prop_assert!(small.contains(&order[0]));
@@ -183,64 +182,64 @@ mod tests {
         }
 
         #[test]
-        fn the_isolated_one_is_alone_and_the_others_are_whole(order in orders()) {
+        fn isolate_leaves_the_other_servers_connected(order in server_permutations()) {
             let (n, cut) = (order.len(), isolate(&order));
-            prop_assert_eq!(reached(&cut, n, order[0]), BTreeSet::from([order[0]]));
+            prop_assert_eq!(reachable_from(&cut, n, order[0]), BTreeSet::from([order[0]]));
             for &other in &order[1..] {
-                prop_assert_eq!(reached(&cut, n, other).len(), n - 1);
+                prop_assert_eq!(reachable_from(&cut, n, other).len(), n - 1);
             }
         }
 
         #[test]
-        fn only_the_bridge_reaches_both_halves(order in orders()) {
+        fn only_the_bridge_reaches_both_halves(order in server_permutations()) {
             let (n, cut) = (order.len(), bridge(&order));
-            prop_assert_eq!(reached(&cut, n, order[0]).len(), n);
+            prop_assert_eq!(reachable_from(&cut, n, order[0]).len(), n);
             for &other in &order[1..] {
-                let seen = reached(&cut, n, other).len();
+                let seen = reachable_from(&cut, n, other).len();
                 prop_assert!(seen < n && seen >= 2);
             }
-            prop_assert!(two_way(&cut));
+            prop_assert!(is_symmetric(&cut));
         }
 
         #[test]
-        fn in_a_majority_ring_all_see_majorities_and_no_two_the_same(order in orders()) {
+        fn majority_ring_gives_each_server_a_distinct_majority(order in server_permutations()) {
             let (n, cut) = (order.len(), majority_ring(&order));
-            prop_assert!(two_way(&cut));
-            prop_assert_eq!(parts(&cut, n), n);
+            prop_assert!(is_symmetric(&cut));
+            prop_assert_eq!(count_distinct_views(&cut, n), n);
             for at in 0..n {
-                prop_assert!(reached(&cut, n, at).len() > n / 2);
+                prop_assert!(reachable_from(&cut, n, at).len() > n / 2);
             }
         }
 
         #[test]
-        fn one_way_shapes_leave_the_way_back(order in orders()) {
+        fn one_way_shapes_keep_the_reverse_direction(order in server_permutations()) {
             let n = order.len();
-            for cut in [deaf(&order), mute(&order)] {
+            for cut in [one_way_to(&order), one_way_from(&order)] {
                 prop_assert_eq!(cut.links.len(), n - 1);
                 prop_assert!(cut.links.iter().all(|&(a, b)| !cut.links.contains(&(b, a))));
             }
-            prop_assert_eq!(reached(&deaf(&order), n, order[0]).len(), n);
-            prop_assert_eq!(reached(&mute(&order), n, order[0]).len(), 1);
+            prop_assert_eq!(reachable_from(&one_way_to(&order), n, order[0]).len(), n);
+            prop_assert_eq!(reachable_from(&one_way_from(&order), n, order[0]).len(), 1);
         }
 
         #[test]
-        fn partial_is_one_link_and_both_ends_reach_the_others(order in orders()) {
+        fn partial_is_one_link_and_both_ends_reach_the_others(order in server_permutations()) {
             let (n, cut) = (order.len(), partial(&order));
             prop_assert_eq!(cut.links.len(), 2);
-            prop_assert!(two_way(&cut));
+            prop_assert!(is_symmetric(&cut));
             for at in 0..n {
                 let lost = usize::from(at == order[0] || at == order[1]);
-                prop_assert_eq!(reached(&cut, n, at).len(), n - lost);
+                prop_assert_eq!(reachable_from(&cut, n, at).len(), n - lost);
             }
         }
     }
 
     #[test]
-    fn the_ring_of_five_is_the_known_one() {
+    fn in_a_ring_of_five_each_server_reaches_its_two_neighbours() {
         let cut = majority_ring(&[0, 1, 2, 3, 4]);
         for at in 0..5 {
             let neighbours = BTreeSet::from([(at + 4) % 5, at, (at + 1) % 5]);
-            assert_eq!(reached(&cut, 5, at), neighbours);
+            assert_eq!(reachable_from(&cut, 5, at), neighbours);
         }
     }
 }

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use params::Params;
 
 use crate::access::Targets;
-use crate::active_faults::Hit;
+use crate::active_faults::Impact;
 use crate::deployment::Deployment;
 use crate::evidence::Proof;
 use crate::installed::Installed;
 use crate::ledger::Step;
 use crate::run::Run;
 
-/// A fault that strikes.
+/// The context of one fault injection.
 #[derive(Clone)]
 pub struct Strike {
     pub(crate) id: u64,
     pub(crate) params: Params,
-    pub(crate) hit: Hit,
+    pub(crate) impact: Impact,
     pub(crate) flapping: bool,
     pub(crate) run: Arc<Run>,
     pub(crate) targets: Arc<dyn Targets>,
@@ -35,23 +35,23 @@ impl Strike {
         &self.params
     }
 
-    /// The programs to hit, by node and name; none for faults of links.
+    /// The target processes, as (node, name); empty for link faults.
     pub(crate) fn processes(&self) -> &[(String, String)] {
-        &self.hit.processes
+        &self.impact.processes
     }
 
-    /// The nodes with programs to hit, each once.
+    /// The distinct nodes of the target processes.
     pub(crate) fn nodes(&self) -> BTreeSet<&str> {
-        let nodes = self.hit.processes.iter();
+        let nodes = self.impact.processes.iter();
         nodes.map(|(node, _)| node.as_str()).collect()
     }
 
-    /// The directed links to hit, from one node to another; none for faults of programs.
+    /// The target links, as (from, to); empty for process faults.
     pub(crate) fn links(&self) -> &BTreeSet<(String, String)> {
-        &self.hit.links
+        &self.impact.links
     }
 
-    /// Whether the links are to come and go.
+    /// Whether the target links flap.
     pub(crate) fn flapping(&self) -> bool {
         self.flapping
     }
@@ -79,7 +79,7 @@ impl Strike {
 
     /// Records that the system under test, not the harness, is at fault if healing fails.
     pub(crate) fn blame_system(&self) {
-        self.run.records().of(self.id).blames_system = true;
+        self.run.records().get_mut(self.id).blames_system = true;
     }
 
     /// Records that the target nodes lose synced data.
@@ -96,13 +96,13 @@ impl Strike {
     pub(crate) async fn claim(&self, node: &str) -> Strike {
         let mut narrowed = self.clone();
         let services = self.targets.processes(node).into_iter();
-        narrowed.hit.processes = services.map(|service| (node.to_owned(), service)).collect();
+        narrowed.impact.processes = services.map(|service| (node.to_owned(), service)).collect();
         loop {
             let changed = self.run.ended.notified();
             if self
                 .run
                 .active()
-                .begin(self.id, narrowed.hit.clone())
+                .begin(self.id, narrowed.impact.clone())
                 .is_ok()
             {
                 return narrowed;
@@ -116,11 +116,12 @@ impl Strike {
         self.run.active().shared.insert(self.id);
     }
 
-    /// Ends [`Strike::share`], and leaves the processes that other faults have taken to them.
+    /// Reverses [`Strike::share`], and gives up the processes that other faults have claimed
+    /// meanwhile.
     pub(crate) fn unshare(&mut self) {
         let mut active = self.run.active();
         active.shared.remove(&self.id);
-        self.hit
+        self.impact
             .processes
             .retain(|process| !active.is_taken(process, self.id));
     }
@@ -134,13 +135,12 @@ impl Strike {
         self.run.now()
     }
 
-    /// Waits until a moment of the run, or until the run is stopped, which is what `None` waits
-    /// for. Returns whether the run was stopped.
+    /// Waits until `at_ns`, or for `None` until the run is stopped. Returns whether it was stopped.
     pub(crate) async fn wait_until(&self, at_ns: Option<u64>) -> bool {
         self.run.wait_until(at_ns).await
     }
 
-    /// Writes a step of this strike to the ledger.
+    /// Writes a step of this injection to the ledger.
     pub(crate) fn record(&self, step: Step, proof: &Proof) {
         self.run.write(Some(self.id), step, proof);
     }

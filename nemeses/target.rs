@@ -16,7 +16,7 @@ use std::fmt;
 
 use crate::error::Error;
 
-/// Which nodes.
+/// A selector of nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NodeTarget {
     Leader,
@@ -38,14 +38,14 @@ pub(crate) enum NodeTarget {
     FollowerOf(String),
 }
 
-/// Which links.
+/// A selector of links.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum LinkTarget {
-    /// Links between two groups of nodes each.
+    /// The links between pairs of node selectors.
     Between(Vec<Between>),
-    /// These nodes are cut from the rest.
+    /// The links between these nodes and all others.
     Apart(NodeTarget),
-    /// A shape among the servers.
+    /// A named partition of the servers.
     Shape(Shape),
 }
 
@@ -69,25 +69,25 @@ pub(crate) enum Shape {
     LeaderMinority,
 }
 
-/// What a fault is aimed at.
+/// The parsed target of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
     Nodes(NodeTarget),
     Links { links: LinkTarget, flapping: bool },
 }
 
-/// What kind of target a fault takes.
+/// The kind of target that a fault accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TargetKind {
     /// Nodes.
     Nodes,
-    /// Links between nodes, which do not come and go.
+    /// Links between nodes, without flapping.
     Links,
-    /// Links, also flapping ones.
+    /// Links, optionally flapping.
     FlappingLinks,
 }
 
-/// The nodes of a cluster by what they are for, known before the run.
+/// The nodes of a cluster by role, as known before the run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
     /// The server nodes.
@@ -105,7 +105,7 @@ impl Roster {
         all.map(String::as_str)
     }
 
-    /// The system's nodes beside its servers, each with its role.
+    /// The nodes of the system's non-server roles, each with its role.
     pub(crate) fn role_nodes(&self) -> impl Iterator<Item = (&String, &str)> {
         let nodes = self.others.iter().filter(|node| *node != "vault");
         nodes.map(|node| (node, node.trim_end_matches(|c: char| c.is_ascii_digit())))
@@ -141,7 +141,7 @@ static ROLES: [(&str, NodeTarget); 9] = [
     ("trigger", NodeTarget::Trigger),
 ];
 
-/// Each shape with its name and what it does, for the parser and the documentation.
+/// Each shape with its name and description, for the parser and the documentation.
 pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
     (
         "halves",
@@ -156,7 +156,7 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
     (
         "majority-ring",
         Shape::MajorityRing,
-        "every server reaches a majority, and no two the same one",
+        "every server reaches a different majority",
     ),
     (
         "bridge",
@@ -182,13 +182,13 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
     ),
 ];
 
-/// Each word for nodes and what it means, for the documentation.
+/// Each node selector with its description, for the documentation.
 pub(crate) static ROLE_DOCS: [(&str, &str); 13] = [
     (
         "leader",
         "the leader according to most servers at injection time",
     ),
-    ("follower", "a server that does not lead"),
+    ("follower", "a server other than the leader"),
     (
         "`leader of s1`, `follower of s1`",
         "the same within the [consensus group](systems.md#consensus-groups) `s1`",
@@ -217,12 +217,11 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 13] = [
     ("`n1`, `n1,n3`", "nodes by name"),
 ];
 
-/// The word before a link target that makes it come and go.
+/// The prefix that makes a link target intermittent.
 const FLAPPING: &str = "flapping";
 
 impl Target {
-    /// Reads a target for a fault that takes this kind, and checks it against the nodes that there
-    /// are.
+    /// Parses a target of this kind, and validates it against the roster.
     pub(crate) fn parse(
         text: &str,
         kind: TargetKind,
@@ -253,26 +252,28 @@ impl Target {
             }
             (target, _) => target,
         };
-        target.needs(roster).map_err(|why| Error::MatchesNothing {
-            target: text.to_owned(),
-            why,
-        })?;
+        target
+            .check_can_match(roster)
+            .map_err(|why| Error::MatchesNothing {
+                target: text.to_owned(),
+                why,
+            })?;
         Ok(target)
     }
 
-    /// Whether the nodes that there are suffice for this target ever to match something.
-    fn needs(&self, roster: &Roster) -> Result<(), String> {
+    /// Checks that the cluster has enough nodes for this target to ever match.
+    fn check_can_match(&self, roster: &Roster) -> Result<(), String> {
         match self {
-            Target::Nodes(nodes) => nodes.needs(roster),
+            Target::Nodes(nodes) => nodes.check_can_match(roster),
             Target::Links {
                 links: LinkTarget::Shape(shape),
                 ..
-            } => shape.needs(roster),
+            } => shape.check_can_match(roster),
             Target::Links {
                 links: LinkTarget::Apart(nodes),
                 ..
             } => {
-                nodes.needs(roster)?;
+                nodes.check_can_match(roster)?;
                 if roster.role_nodes().next().is_some() {
                     return Ok(());
                 }
@@ -280,7 +281,7 @@ impl Target {
                     return Err("there is no other server to partition these nodes from".to_owned());
                 }
                 match nodes.are_servers(roster) {
-                    true => enough_servers(roster, 2),
+                    true => require_servers(roster, 2),
                     false => Ok(()),
                 }
             }
@@ -288,8 +289,8 @@ impl Target {
                 links: LinkTarget::Between(list),
                 ..
             } => list.iter().try_for_each(|between| {
-                between.from.needs(roster)?;
-                between.to.needs(roster)?;
+                between.from.check_can_match(roster)?;
+                between.to.check_can_match(roster)?;
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
                     NodeTarget::OfRole(..) if between.from.is_single() => Ok(()),
@@ -302,14 +303,14 @@ impl Target {
 }
 
 impl NodeTarget {
-    /// One node's target: a role or a name.
+    /// Parses a node selector: a role or node names.
     pub(crate) fn parse(text: &str, roster: &Roster) -> Result<NodeTarget, Error> {
         Parser { text, roster }
             .nodes(text)
-            .ok_or_else(|| Parser { text, roster }.unknown(text))
+            .ok_or_else(|| Parser { text, roster }.unknown_target_error(text))
     }
 
-    /// Whether it can only ever mean one node.
+    /// Whether the selector always resolves to a single node.
     pub(crate) fn is_single(&self) -> bool {
         match self {
             NodeTarget::Leader
@@ -327,7 +328,7 @@ impl NodeTarget {
         }
     }
 
-    /// Whether it means servers only.
+    /// Whether the selector resolves only to servers.
     pub(crate) fn are_servers(&self, roster: &Roster) -> bool {
         match self {
             NodeTarget::Holder | NodeTarget::Clients | NodeTarget::OfRole(..) => false,
@@ -336,19 +337,19 @@ impl NodeTarget {
         }
     }
 
-    fn needs(&self, roster: &Roster) -> Result<(), String> {
+    fn check_can_match(&self, roster: &Roster) -> Result<(), String> {
         match self {
             NodeTarget::Leader
             | NodeTarget::LeaderOf(_)
             | NodeTarget::One
             | NodeTarget::Majority
-            | NodeTarget::All => enough_servers(roster, 1),
-            NodeTarget::Follower | NodeTarget::FollowerOf(_) => enough_servers(roster, 2),
-            NodeTarget::Minority => enough_servers(roster, 3),
-            NodeTarget::OfRole(part, role) => part.needs(&roster.of_role(role)),
+            | NodeTarget::All => require_servers(roster, 1),
+            NodeTarget::Follower | NodeTarget::FollowerOf(_) => require_servers(roster, 2),
+            NodeTarget::Minority => require_servers(roster, 3),
+            NodeTarget::OfRole(part, role) => part.check_can_match(&roster.of_role(role)),
             // Without clients, the holders are the replicas of an observed application.
             NodeTarget::Holder if roster.clients.is_empty() && roster.others.is_empty() => {
-                enough_servers(roster, 2)
+                require_servers(roster, 2)
             }
             NodeTarget::Clients if roster.clients.is_empty() => {
                 Err("there are no client nodes".to_owned())
@@ -362,18 +363,18 @@ impl NodeTarget {
 }
 
 impl Shape {
-    fn needs(self, roster: &Roster) -> Result<(), String> {
+    fn check_can_match(self, roster: &Roster) -> Result<(), String> {
         match self {
             Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => {
-                enough_servers(roster, 2)
+                require_servers(roster, 2)
             }
             Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority => {
-                enough_servers(roster, 3)
+                require_servers(roster, 3)
             }
         }
     }
 
-    /// Whether the servers fall into two sides that clients can be put on.
+    /// Whether the shape splits the servers into two sides, to which clients can be restricted.
     pub(crate) fn has_sides(self) -> bool {
         match self {
             Shape::Halves | Shape::Isolate | Shape::LeaderMinority => true,
@@ -381,8 +382,8 @@ impl Shape {
         }
     }
 
-    /// Whether one server has a part of its own in it, and which one can be chosen.
-    pub(crate) fn turns_around_a_node(self) -> bool {
+    /// Whether the shape has a central server that the parameter `node` can select.
+    pub(crate) fn has_central_node(self) -> bool {
         match self {
             Shape::Isolate | Shape::Bridge | Shape::Partial | Shape::OneWay => true,
             Shape::Halves | Shape::MajorityRing | Shape::LeaderMinority => false,
@@ -399,7 +400,7 @@ impl Shape {
     }
 }
 
-fn enough_servers(roster: &Roster, least: usize) -> Result<(), String> {
+fn require_servers(roster: &Roster, least: usize) -> Result<(), String> {
     match roster.servers.len() {
         have if have < least => Err(format!("expected at least {least} servers, found {have}")),
         _ => Ok(()),
@@ -419,7 +420,9 @@ impl Parser<'_> {
         {
             let links = match rest.trim() {
                 "" => LinkTarget::Shape(Shape::Partial),
-                rest => self.links(rest).ok_or_else(|| self.unknown(rest))?,
+                rest => self
+                    .links(rest)
+                    .ok_or_else(|| self.unknown_target_error(rest))?,
             };
             return Ok(Target::Links {
                 links,
@@ -429,7 +432,9 @@ impl Parser<'_> {
         if let Some(nodes) = self.nodes(text) {
             return Ok(Target::Nodes(nodes));
         }
-        let links = self.links(text).ok_or_else(|| self.unknown(text))?;
+        let links = self
+            .links(text)
+            .ok_or_else(|| self.unknown_target_error(text))?;
         Ok(Target::Links {
             links,
             flapping: false,
@@ -445,26 +450,27 @@ impl Parser<'_> {
         let known = names.iter().all(|name| self.roster.knows(name));
         (known && distinct)
             .then_some(NodeTarget::Named(names))
-            .or_else(|| self.of_role(text))
-            .or_else(|| self.of_group(text))
+            .or_else(|| self.role_target(text))
+            .or_else(|| self.group_target(text))
     }
 
-    /// Groups are unknown before the run, so any word is accepted unless it is a role or ends a link.
-    fn of_group(&self, text: &str) -> Option<NodeTarget> {
+    /// Parses `leader of GROUP` or `follower of GROUP`. Groups are unknown before the run, so any
+    /// word is accepted unless it is a role or ends a link.
+    fn group_target(&self, text: &str) -> Option<NodeTarget> {
         let (word, group) = text.split_once(" of ")?;
         let is_word = !group.is_empty() && !group.contains([' ', ',', '>']);
         let is_link = group
             .match_indices('-')
             .any(|(at, _)| self.nodes(&group[at + 1..]).is_some());
         match word {
-            _ if !is_word || is_link || self.of_role(group).is_some() => None,
+            _ if !is_word || is_link || self.role_target(group).is_some() => None,
             "leader" => Some(NodeTarget::LeaderOf(group.to_owned())),
             "follower" => Some(NodeTarget::FollowerOf(group.to_owned())),
             _ => None,
         }
     }
 
-    fn of_role(&self, text: &str) -> Option<NodeTarget> {
+    fn role_target(&self, text: &str) -> Option<NodeTarget> {
         use NodeTarget::{All, Majority, Minority, One};
         let (word, role) = text.split_once(" of ").unwrap_or(("all", text));
         let part = [One, Minority, Majority, All]
@@ -483,13 +489,13 @@ impl Parser<'_> {
         }
         let list: Option<Vec<Between>> = text
             .split(',')
-            .map(|part| self.between(part.trim()))
+            .map(|part| self.link_pair(part.trim()))
             .collect();
         list.map(LinkTarget::Between)
     }
 
-    /// A name may hold a `-` itself, so that every place where the text could be divided is tried.
-    fn between(&self, text: &str) -> Option<Between> {
+    /// Parses `a>b` or `a-b`. Names may contain `-`, so every possible split is tried.
+    fn link_pair(&self, text: &str) -> Option<Between> {
         text.match_indices(['>', '-']).find_map(|(at, sign)| {
             let from = self.nodes(text[..at].trim())?;
             let to = self.nodes(text[at + 1..].trim())?;
@@ -501,7 +507,7 @@ impl Parser<'_> {
         })
     }
 
-    fn unknown(&self, part: &str) -> Error {
+    fn unknown_target_error(&self, part: &str) -> Error {
         let words = ROLES.iter().map(|(word, _)| *word);
         let shapes = SHAPES.iter().map(|(name, ..)| *name);
         let all = words
@@ -518,20 +524,19 @@ impl Parser<'_> {
         all.dedup();
         let known = |piece: &str| piece == "of" || all.contains(&piece);
         let suggest = |piece: &str| params::closest(piece, all.iter().copied());
-        // In a link or a list the part that nobody knows is the one to report. Names may hold a
-        // `-`, so that the text is divided there last.
+        // In a link or a list, report the unknown part. Names may contain `-`, so split there last.
         let coarse = part.split(['>', ',', ' ']);
         let fine = part.split(['>', '-', ',', ' ']);
         let pieces = std::iter::once(part)
             .chain(coarse)
             .chain(fine)
             .map(str::trim);
-        let strangers: Vec<&str> = pieces
+        let unknown_words: Vec<&str> = pieces
             .filter(|piece| !piece.is_empty() && !known(piece))
             .collect();
-        let probable = strangers.iter().find(|piece| suggest(piece).is_some());
-        let culprit = *probable.or(strangers.get(1)).unwrap_or(&part);
-        // Of a text in which every word is known, none is to be suggested.
+        let probable = unknown_words.iter().find(|piece| suggest(piece).is_some());
+        let culprit = *probable.or(unknown_words.get(1)).unwrap_or(&part);
+        // If every word is known, do not suggest the reported word itself.
         let others = all.iter().copied().filter(|&name| name != culprit);
         params::Error::unknown("target", culprit, others).into()
     }
@@ -611,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_written_the_same() {
+    fn targets_round_trip_through_display() {
         for text in [
             "leader", "holder", "n1", "n1,n3", "c-2", "all", "clients", "vault",
         ] {
@@ -641,7 +646,7 @@ mod tests {
     }
 
     #[test]
-    fn flapping_alone_is_the_partial_cut() {
+    fn flapping_defaults_to_the_partial_shape() {
         let target = parse("flapping", TargetKind::FlappingLinks).unwrap();
         assert_eq!(target.to_string(), "flapping partial");
     }
@@ -680,15 +685,15 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_match_is_told_apart_from_what_is_unknown() {
-        let lonely = Roster {
+    fn an_unmatchable_target_is_not_reported_as_unknown() {
+        let single_server = Roster {
             servers: vec!["n1".to_owned()],
             ..Roster::default()
         };
         for text in [
             "follower", "minority", "holder", "clients", "halves", "bridge", "n1", "all",
         ] {
-            let error = Target::parse(text, TargetKind::Links, "cut", &lonely).unwrap_err();
+            let error = Target::parse(text, TargetKind::Links, "cut", &single_server).unwrap_err();
             assert!(
                 matches!(error, Error::MatchesNothing { .. }),
                 "{text}: {error}"

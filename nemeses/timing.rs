@@ -1,28 +1,28 @@
 //! A system's failure detection timeouts. Fault durations and link limits are relative to them.
 
-/// How long a system waits before it gives somebody up. Durations of faults are measured by it.
+/// A system's failure detection timeouts, from which fault durations are derived.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timing {
     /// How long a lease, lock or session lives without renewal, in nanoseconds.
     pub ttl_ns: Option<u64>,
-    /// How long followers wait for a leader at the longest, in nanoseconds.
+    /// The maximum election timeout, in nanoseconds.
     pub election_timeout_ns: Option<u64>,
-    /// How long they wait at least.
+    /// The minimum election timeout, in nanoseconds.
     pub election_timeout_ns_min: Option<u64>,
-    /// How long clients wait for an answer, in nanoseconds.
+    /// The clients' operation timeout, in nanoseconds.
     pub op_timeout_ns: Option<u64>,
 }
 
 impl Timing {
-    /// The longest of them; 5 s if none is known.
+    /// The longer of the lease TTL and the election timeout; 5 s if neither is known.
     pub fn longest_ns(&self) -> u64 {
         self.ttl_ns
             .max(self.election_timeout_ns)
             .unwrap_or(5_000_000_000)
     }
 
-    /// Those that a fault must outlast to be noticed, and what happens then.
-    pub(crate) fn named(&self) -> impl Iterator<Item = (&'static str, u64)> {
+    /// The timeouts that a fault must outlast to be noticed, each with a description.
+    pub(crate) fn described_timeouts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let all = [
             ("after which a lease has expired", self.ttl_ns),
             (

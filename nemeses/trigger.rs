@@ -23,7 +23,7 @@ pub enum TriggerEvent {
 }
 
 impl TriggerEvent {
-    /// The name of the fault that it is about.
+    /// The name of the fault that the event refers to, if any.
     pub fn fault(&self) -> Option<&str> {
         match self {
             TriggerEvent::Start(name) | TriggerEvent::End(name) => Some(name),
@@ -44,7 +44,7 @@ impl fmt::Display for TriggerEvent {
     }
 }
 
-/// What starts a planned fault, once its `at` has passed.
+/// The event that starts a planned fault, once its `at` has passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trigger {
     /// The event.

@@ -127,12 +127,12 @@ After healing, the balances are read through every server. See [transactions](tr
             Some(op(TRANSFER).value(transfer))
         });
         ops.rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).applied())
+            .map(Route::new(params, setup).mapper())
             .boxed()
     }
 
     fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::everywhere(&[op(READ)], setup))
+        Some(final_reads::on_all_servers(&[op(READ)], setup))
     }
 }
 

@@ -1,5 +1,5 @@
-//! The requests with which `schism client-test` tries a client on one healthy server, and the
-//! replies that it expects. Each workload declares its own; the command only executes them.
+//! The requests with which `schism client-test` tests a client on one healthy server, and the
+//! expected replies. Each workload declares its own; the command only executes them.
 
 pub(crate) mod leases;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 /// The client checks of a workload.
 #[non_exhaustive]
 pub struct ClientChecks {
-    /// Executed in order.
+    /// The steps, executed in order.
     pub steps: Vec<Step>,
     /// A request that changes the system, distinct for each number. It is sent to a server that
     /// cannot reply, where it must not succeed, and after recovery, where it must.
@@ -20,8 +20,9 @@ pub struct ClientChecks {
     pub update_prepares: bool,
     /// A function that returns the number of the latest update to its key.
     pub read_back: Option<&'static str>,
-    /// A workload whose client may have all functions of this one, with other meanings. For a client
-    /// that supports both, failed steps show only that it was not written for this one.
+    /// Another workload whose client may have all functions of this one, with different semantics.
+    /// For a client that supports both, failed steps show only that it was not written for this
+    /// one.
     pub resembles: Option<&'static str>,
 }
 
@@ -77,13 +78,13 @@ pub fn call(f: &'static str, value: impl Into<Value>) -> Request {
 }
 
 impl Request {
-    /// The same by another thread.
+    /// Sets the client thread.
     #[must_use]
     pub fn by(self, thread: u64) -> Request {
         Request { thread, ..self }
     }
 
-    /// The same for another key.
+    /// Sets the key.
     #[must_use]
     pub fn key(self, key: impl Into<String>) -> Request {
         let key = key.into();
@@ -133,7 +134,7 @@ pub type Judge = Box<dyn Fn(&Value, &Results) -> Result<(), String>>;
 pub struct Step {
     /// The row's label, by which later steps find its result.
     pub what: &'static str,
-    /// What is sent.
+    /// The request to send.
     pub request: Request,
     /// Derives the request's argument from earlier results.
     pub argument: Option<fn(&Results) -> Value>,
@@ -172,9 +173,10 @@ impl Step {
 pub enum Repeat {
     /// The first reply counts.
     Never,
-    /// For a few seconds. The lists that it returns are joined, and judged as one.
+    /// For a few seconds. The returned lists are concatenated and checked as one.
     Collecting,
-    /// Until a lease must have expired. It is skipped for a client that renews in the background.
+    /// Until a lease must have expired. The step is skipped for a client that renews in the
+    /// background.
     UntilExpiry {
         /// The step that was granted the lease.
         grant: &'static str,
@@ -191,7 +193,7 @@ pub struct Results {
 }
 
 impl Results {
-    /// Before the first step of a workload.
+    /// Creates the empty results of a workload.
     pub fn new(workload: &'static str) -> Results {
         Results {
             workload,

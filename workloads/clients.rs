@@ -25,7 +25,7 @@ pub(crate) const PROCESSES: Param = Param {
     about: "logical processes on each client node; a suite raises the default so that every server has enough",
 };
 
-/// The route of clients that each belong to a server.
+/// `route`, defaulting to one fixed server per thread.
 pub(crate) const ROUTE_FIXED: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["fixed", "any"]),
@@ -34,7 +34,7 @@ pub(crate) const ROUTE_FIXED: Param = Param {
             requests); `any`: the client chooses and may follow the leader",
 };
 
-/// The route of clients that look for a server that answers.
+/// `route`, defaulting to any server of the client's choice.
 pub(crate) const ROUTE_ANY: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["any", "fixed"]),
@@ -43,7 +43,7 @@ pub(crate) const ROUTE_ANY: Param = Param {
             i mod n only",
 };
 
-/// Where clients run, by the parameters [`CLIENTS`] and [`PROCESSES`].
+/// The client placement given by the parameters [`CLIENTS`] and [`PROCESSES`].
 pub(crate) fn placement(params: &Params) -> Placement {
     Placement {
         client_nodes: count(params, CLIENTS.name),
@@ -66,15 +66,15 @@ pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     })
 }
 
-/// A whole number that counts things in memory.
+/// An integer parameter as a `usize`.
 pub(crate) fn count(params: &Params, name: &'static str) -> usize {
     usize::try_from(params.int(name)).unwrap_or(usize::MAX)
 }
 
-/// Which server a thread asks: the parameter `route`.
+/// Maps threads to servers according to the parameter `route`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Route {
-    /// The number of servers, if each thread has one.
+    /// The number of servers, if each thread uses a fixed one.
     fixed: Option<usize>,
 }
 
@@ -90,8 +90,8 @@ impl Route {
         self.fixed.map(|servers| thread % servers)
     }
 
-    /// The change that sends an operation to the server of its thread.
-    pub(crate) fn applied(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
+    /// A function that routes each invocation to the server of its thread.
+    pub(crate) fn mapper(self) -> impl Fn(Invocation) -> Invocation + Clone + Send + 'static {
         move |op| Invocation {
             server: self.server(op.thread),
             ..op

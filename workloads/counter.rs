@@ -17,8 +17,8 @@ pub(crate) struct Counter;
 const ADD: &str = "add";
 const READ: &str = "read";
 
-/// No addition is larger.
-const LARGEST: u64 = 9;
+/// The largest increment.
+const INCREMENT_MAX: u64 = 9;
 
 const PARAMS: &[Param] = &[
     CLIENTS,
@@ -55,7 +55,7 @@ impl Workload for Counter {
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `add` | n, from 1 to 9 | n |
-| `read` | null | the sum of what was added |
+| `read` | null | the sum of all increments |
 
 After healing, the counter is read, with up to twenty attempts, and then through every server.
 "
@@ -113,17 +113,17 @@ After healing, the counter is read, with up to twenty attempts, and then through
         let ops = from_fn(move |_| {
             Some(match random.chance(read_ratio) {
                 true => op(READ),
-                false => op(ADD).value(1 + random.below(LARGEST)),
+                false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
             })
         });
-        let ops = ops.map(Route::new(params, setup).applied());
+        let ops = ops.map(Route::new(params, setup).mapper());
         keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
             .rate(params.int("rate"), seed)
             .boxed()
     }
 
     fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::everywhere(&[op(READ)], setup))
+        Some(final_reads::on_all_servers(&[op(READ)], setup))
     }
 }
 
@@ -133,7 +133,7 @@ mod tests {
     use crate::simulate::{perfect, simulate};
 
     #[test]
-    fn additions_are_small_and_reads_have_their_share() {
+    fn increments_are_bounded_and_reads_follow_the_ratio() {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup {
             servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
@@ -148,6 +148,6 @@ mod tests {
         assert!(reads.len().abs_diff(total * 3 / 10) < 150);
         let added = |op: &&crate::simulate::Event| op.value.as_u64().unwrap();
         assert_eq!(adds.iter().map(added).min(), Some(1));
-        assert_eq!(adds.iter().map(added).max(), Some(LARGEST));
+        assert_eq!(adds.iter().map(added).max(), Some(INCREMENT_MAX));
     }
 }

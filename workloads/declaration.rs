@@ -1,5 +1,5 @@
-//! What a workload tells the rest of schism about itself, so that the controller, the verdict
-//! policy and the test tools know no workload by name.
+//! The declaration of a workload, which lets the controller, the verdict policy and the test tools
+//! work without knowing any workload by name.
 
 use history::{Access, History, Keys, Operation, Operations};
 use params::Params;
@@ -12,7 +12,7 @@ type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Declaration {
-    /// Its functions and units of progress. A run records them in its history.
+    /// The functions and units of progress. A run records them in its history.
     pub operations: Operations,
     /// Whether it reads from the servers while faults are active. A suite then gives each server
     /// a thread that stays free for reads.
@@ -23,9 +23,9 @@ pub struct Declaration {
     pub min_ok: Option<u64>,
     /// The parameters that change the load but not what the system must guarantee.
     pub tunable: Vec<&'static str>,
-    /// Makes the reads of a server that is about to be removed, from the workload's parameters and
-    /// the history so far. They run on one thread beside the workload, and all go to that server.
-    /// They end when it has everything that the history acknowledges, or refuses them.
+    /// Builds the reads of a server that is about to be removed, from the workload's parameters and
+    /// the history so far. They run on one thread concurrently with the workload, and all go to
+    /// that server. They end when it returns every acknowledged write, or rejects them.
     pub member_reads: Option<MemberReads>,
 }
 
@@ -33,13 +33,13 @@ impl Declaration {
     /// Adds functions that succeed throughout a run of a healthy system.
     #[must_use]
     pub fn steady(self, access: Access, functions: &[&str]) -> Declaration {
-        self.with(Operation::steady(access), functions)
+        self.with_functions(Operation::steady(access), functions)
     }
 
-    /// Adds functions that a healthy run may go without for a long time.
+    /// Adds functions that may be absent for long periods of a healthy run.
     #[must_use]
     pub fn occasional(self, access: Access, functions: &[&str]) -> Declaration {
-        self.with(Operation::occasional(access), functions)
+        self.with_functions(Operation::occasional(access), functions)
     }
 
     /// Makes each key a unit of progress.
@@ -49,8 +49,8 @@ impl Declaration {
         self
     }
 
-    /// Says that it reads from the servers while faults are active, if `ratio` of its operations
-    /// is more than none.
+    /// Declares that the workload reads from the servers during faults, if the read `ratio` is
+    /// above zero.
     #[must_use]
     pub fn reading(mut self, ratio: f64) -> Declaration {
         self.reads_servers = ratio > 0.0;
@@ -64,7 +64,7 @@ impl Declaration {
         self
     }
 
-    /// Says that requests may wait this long for a healthy system.
+    /// Declares how long a healthy system may take to reply.
     #[must_use]
     pub fn waiting_up_to(mut self, ns: u64) -> Declaration {
         self.op_timeout_min_ns = ns;
@@ -78,15 +78,15 @@ impl Declaration {
         self
     }
 
-    fn with(mut self, operation: Operation, functions: &[&str]) -> Declaration {
+    fn with_functions(mut self, operation: Operation, functions: &[&str]) -> Declaration {
         let named = functions.iter().map(|&name| (name.to_owned(), operation));
         self.operations.functions.extend(named);
         self
     }
 }
 
-/// The functions that every workload of lease holders has. Its own are added to them.
-pub(crate) fn of_holders() -> Declaration {
+/// The declaration shared by all lease workloads, which each of them extends.
+pub(crate) fn lease_declaration() -> Declaration {
     Declaration::default()
         .occasional(Access::Write, &["acquire", "renew", "release"])
         .occasional(Access::Resource, &["get"])

@@ -72,6 +72,6 @@ pub(crate) fn assert_golden(path: &str, text: &str) {
     let committed = std::fs::read_to_string(&full).unwrap_or_default();
     assert!(
         committed == text,
-        "{path} is out of date; if the change is meant, run SCHISM_BLESS=1 cargo test -p workloads"
+        "{path} is out of date; if the change is intended, run SCHISM_BLESS=1 cargo test -p workloads"
     );
 }

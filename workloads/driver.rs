@@ -6,7 +6,7 @@
 
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 
-/// A generator together with its threads.
+/// Polls a generator and tracks which client threads are busy.
 #[derive(Debug, Clone)]
 pub struct Driver {
     generator: Box<dyn Generator>,
@@ -15,21 +15,21 @@ pub struct Driver {
     open: usize,
 }
 
-/// What to do next.
+/// The next action for the caller of a [`Driver`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Step {
-    /// Invoke this now. Its thread counts as busy from here on.
+    /// Invoke this operation now. Its thread is busy until the completion.
     Invoke(Invocation),
-    /// Ask again after the next event, and at this time (nanoseconds since the run began) at the
-    /// latest. [`u64::MAX`] where only an event can bring something new; if then no operation is
-    /// open either, nothing ever will.
+    /// Poll again after the next event, or at this time (nanoseconds since the run began) at the
+    /// latest. [`u64::MAX`] means only after an event; if no operation is open either, the
+    /// generator is stuck.
     Wait(u64),
-    /// Nothing ever again; operations may still be open.
+    /// The generator is exhausted; operations may still be open.
     Done,
 }
 
 impl Driver {
-    /// A generator at its beginning, with this many client threads.
+    /// Creates a driver with `threads` free client threads.
     pub fn new(generator: Box<dyn Generator>, threads: usize) -> Driver {
         Driver {
             generator,
@@ -39,15 +39,15 @@ impl Driver {
         }
     }
 
-    /// The next step, at the time `now` in nanoseconds since the run began. Times that go back
-    /// are taken as the latest so far.
+    /// The next step at time `now`, in nanoseconds since the run began. A time earlier than a
+    /// previous one is treated as that previous time.
     ///
     /// # Panics
-    /// If the generator wants a thread that is busy: that is a mistake of the generator.
+    /// If the generator assigns an operation to a busy thread, which is a bug in the generator.
     pub fn step(&mut self, now: u64) -> Step {
         self.context.time = self.context.time.max(now);
         if self.open == self.threads && self.threads > 0 {
-            // Whatever is said now could not be done before one of them is free.
+            // No operation can be invoked until a thread is free.
             return Step::Wait(u64::MAX);
         }
         match self.generator.next(&self.context) {
@@ -60,7 +60,7 @@ impl Driver {
         }
     }
 
-    /// Reports an event: a completion, or something unasked. A completion frees its thread.
+    /// Reports a completion or an unsolicited event. A completion frees its thread.
     pub fn report(&mut self, update: &Update<'_>) {
         if update.outcome.is_completion() {
             let was_free = self.context.free.contains(update.thread);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "had no open operation")]
-    fn a_completion_without_an_operation_is_a_mistake() {
+    fn a_completion_without_an_open_operation_panics() {
         Driver::new(op("a").boxed(), 1).report(&completion(0, Outcome::Ok));
     }
 }

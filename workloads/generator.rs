@@ -6,9 +6,8 @@
 //! [`simulate`](crate::simulate) run it without a cluster.
 //!
 //! The primitives are [`op`] (one operation), [`from_fn`], [`sleep`] and [`each_ok`]. The methods
-//! of [`Generator`] and the functions of this module combine them; each combinator has its own
-//! file. Names and semantics follow Jepsen where it has an equivalent. A stateful workload
-//! implements the trait: see `register.rs`.
+//! of [`Generator`] and the functions of this module combine them. Names and semantics follow
+//! Jepsen where it has an equivalent. A stateful workload implements the trait: see `register.rs`.
 //!
 //! Polling has no observable effect. Until an operation is accepted, the generator may be polled
 //! again, at another time or with other threads free, and may then propose a different one. This
@@ -33,7 +32,7 @@ mod sleep;
 
 use std::fmt::Debug;
 
-/// A set of threads. It keeps its storage, so that filling it again allocates nothing.
+/// A set of threads. It keeps its storage, so refilling it does not allocate.
 pub use fixedbitset::FixedBitSet as Threads;
 use serde_json::Value;
 
@@ -54,11 +53,11 @@ pub use sleep::{Sleep, sleep};
 
 use crate::random::Seed;
 
-/// An operation that a generator wants done.
+/// An operation that a generator proposes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Invocation {
-    /// The client thread that is to do it. After an indeterminate operation the thread goes on
-    /// as another process; generators speak of threads only.
+    /// The client thread that executes it. After an indeterminate operation the thread continues as
+    /// a new process; generators deal only with threads.
     pub thread: usize,
     /// The function.
     pub f: &'static str,
@@ -66,64 +65,64 @@ pub struct Invocation {
     pub key: Value,
     /// The argument.
     pub value: Value,
-    /// The server (an index into the servers' list) that is to be asked; `None` leaves it to the
-    /// client.
+    /// The index of the server to send it to; `None` lets the client choose.
     pub server: Option<usize>,
 }
 
-/// What a generator says when it is asked.
+/// The result of polling a generator.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Next {
-    /// Do this at its time.
+    /// An operation to invoke at a given time.
     Op {
-        /// When, in nanoseconds since the run began; never before the time of the context.
+        /// The invocation time, in nanoseconds since the run began; never before the context's
+        /// time.
         at: u64,
-        /// What to do, on a thread that is free.
+        /// The operation, on a free thread.
         op: Invocation,
     },
-    /// Nothing now.
+    /// No operation is available yet.
     Pending {
-        /// Ask again after the next event, and at this time at the latest. [`u64::MAX`] where
-        /// only an event can bring something new.
+        /// Poll again after the next event, or at this time at the latest. [`u64::MAX`] means only
+        /// after an event.
         until: u64,
     },
-    /// Nothing ever again.
+    /// The generator is exhausted.
     Done,
 }
 
 impl Next {
-    /// Nothing before the next event.
+    /// No operation is available before the next event.
     pub const PENDING: Next = Next::Pending { until: u64::MAX };
 }
 
-/// How an operation ended, as a generator sees it.
+/// The type of an event: an invocation, a completion or an unsolicited event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was just invoked.
+    /// The operation was just invoked.
     Invoked,
-    /// It happened.
+    /// The operation succeeded.
     Ok,
-    /// It did not happen.
+    /// The operation did not take effect.
     Fail,
-    /// It may have happened.
+    /// The operation may have taken effect.
     Info,
-    /// Nobody asked for it: a lock was lost, a watch event came. `value` says what.
+    /// An unsolicited event, such as a lost lock or a watch event, described by `value`.
     Unasked,
 }
 
 impl Outcome {
-    /// Whether it ends an operation, so that its thread is free again.
+    /// Whether the event completes an operation and so frees its thread.
     pub fn is_completion(self) -> bool {
         matches!(self, Outcome::Ok | Outcome::Fail | Outcome::Info)
     }
 }
 
-/// An event as a generator sees it.
+/// An event that is reported to a generator.
 #[derive(Debug, Clone, Copy)]
 pub struct Update<'a> {
-    /// When, in nanoseconds since the run began.
+    /// The event's time, in nanoseconds since the run began.
     pub time: u64,
-    /// On which thread.
+    /// The client thread.
     pub thread: usize,
     /// The function.
     pub f: &'a str,
@@ -131,27 +130,27 @@ pub struct Update<'a> {
     pub key: &'a Value,
     /// Argument of an invocation, result of a completion.
     pub value: &'a Value,
-    /// The reason of a failure.
+    /// The error of a failed operation.
     pub error: Option<&'a str>,
-    /// How it went.
+    /// The event's type.
     pub outcome: Outcome,
 }
 
-/// What a generator may look at when it is asked.
+/// The time and thread state with which a generator is polled.
 #[derive(Debug, Clone)]
 pub struct Context {
     /// Nanoseconds since the run began.
     pub time: u64,
     /// The threads that have no open operation.
     pub free: Threads,
-    /// The threads that the generator may use at all. They stay the same for its whole life.
+    /// All threads that the generator may use. They never change during its lifetime.
     pub all: Threads,
-    /// The thread that did the last operation, so that threads can take turns.
+    /// The thread of the last invocation, for round-robin assignment.
     pub last: usize,
 }
 
 impl Context {
-    /// The beginning: `threads` threads, all free.
+    /// The initial context, with `threads` free threads.
     pub fn new(threads: usize) -> Context {
         let all: Threads = (0..threads).collect();
         Context {
@@ -162,39 +161,39 @@ impl Context {
         }
     }
 
-    /// The free thread whose turn it is: the next one above the last, or the lowest of all.
+    /// The next free thread in round-robin order.
     pub fn some_free(&self) -> Option<usize> {
         let mut free = self.free.ones();
         free.find(|&thread| thread > self.last)
             .or_else(|| self.free.minimum())
     }
 
-    /// Makes this the same context as `whole`, but with the threads in `threads` only.
-    fn restrict(&mut self, whole: &Context, threads: &Threads) {
-        self.time = whole.time;
-        self.last = whole.last;
-        self.free.clone_from(&whole.free);
+    /// Sets this context to a copy of `outer` that is restricted to `threads`.
+    fn restrict(&mut self, outer: &Context, threads: &Threads) {
+        self.time = outer.time;
+        self.last = outer.last;
+        self.free.clone_from(&outer.free);
         self.free.intersect_with(threads);
-        self.all.clone_from(&whole.all);
+        self.all.clone_from(&outer.all);
         self.all.intersect_with(threads);
     }
 }
 
-/// A value that says what to do next.
+/// A source of operations for client threads.
 pub trait Generator: BoxedClone + Debug + Send {
-    /// The next operation, given the time and the free threads. Nothing is done yet: the caller
-    /// may ask again, and what was said before is then void.
+    /// Proposes the next operation, given the time and the free threads. The caller may poll again,
+    /// which discards the previous proposal.
     fn next(&mut self, context: &Context) -> Next;
 
-    /// The operation that [`Generator::next`] said last is being done. Called only if it said
-    /// one, and once.
+    /// Commits to the operation that [`Generator::next`] proposed last. Called at most once per
+    /// proposal.
     fn accept(&mut self);
 
-    /// Learns of an event: first the invocation of an accepted operation, then its completion;
-    /// events of other generators' operations may be seen too.
+    /// Receives an event: first the invocation of an accepted operation, then its completion.
+    /// Events of other generators' operations may arrive too.
     fn update(&mut self, update: &Update<'_>);
 
-    /// The same generator behind a pointer.
+    /// Boxes this generator.
     fn boxed(self) -> Box<dyn Generator>
     where
         Self: Sized + 'static,
@@ -202,7 +201,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         Box::new(self)
     }
 
-    /// At most `count` operations.
+    /// Stops after `count` operations.
     fn limit(self, count: u64) -> Limit<Self>
     where
         Self: Sized,
@@ -210,7 +209,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         Limit::new(self, count)
     }
 
-    /// Only the first operation.
+    /// Stops after the first operation.
     fn once(self) -> Limit<Self>
     where
         Self: Sized,
@@ -218,7 +217,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         self.limit(1)
     }
 
-    /// Operations that begin less than `ns` nanoseconds after this generator was first asked.
+    /// Stops `ns` nanoseconds after this generator was first polled.
     fn time_limit(self, ns: u64) -> TimeLimit<Self>
     where
         Self: Sized,
@@ -226,7 +225,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         TimeLimit::new(self, ns)
     }
 
-    /// Operations exactly `ns` nanoseconds apart, on all threads together.
+    /// Spaces operations exactly `ns` nanoseconds apart, across all threads.
     fn delay(self, ns: u64) -> Paced<Self>
     where
         Self: Sized,
@@ -234,8 +233,8 @@ pub trait Generator: BoxedClone + Debug + Send {
         Paced::fixed(self, ns)
     }
 
-    /// Operations about `ns` nanoseconds apart, on all threads together: each gap from 0 to
-    /// twice that is as likely.
+    /// Spaces operations `ns` nanoseconds apart on average, across all threads. Gaps are uniform
+    /// between 0 and twice `ns`.
     fn stagger(self, ns: u64, seed: Seed) -> Paced<Self>
     where
         Self: Sized,
@@ -243,8 +242,8 @@ pub trait Generator: BoxedClone + Debug + Send {
         Paced::uniform(self, ns, seed)
     }
 
-    /// Operations at random, independent times, `per_second` of them a second on all threads
-    /// together: what many users who do not know of each other do. With 0 it holds nothing back.
+    /// Schedules operations as a Poisson process with `per_second` operations per second across all
+    /// threads, like many independent users. 0 is unlimited.
     fn rate(self, per_second: u64, seed: Seed) -> Paced<Self>
     where
         Self: Sized,
@@ -256,7 +255,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         )
     }
 
-    /// The next operation of this generator as it is now, again and again.
+    /// Repeats this generator's next operation indefinitely.
     fn repeat(self) -> Repeat<Self>
     where
         Self: Sized,
@@ -264,8 +263,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         Repeat::new(self)
     }
 
-    /// This generator from its beginning, whenever it is done. Each round is the same, also in
-    /// what is random in it.
+    /// Restarts this generator whenever it is exhausted. Each round makes the same random choices.
     fn cycle(self) -> Cycle<Self>
     where
         Self: Sized + Clone,
@@ -273,7 +271,8 @@ pub trait Generator: BoxedClone + Debug + Send {
         Cycle::new(self)
     }
 
-    /// Operations as `change` makes them. It may be called several times for one operation.
+    /// Transforms each operation with `change`, which may be called several times for one
+    /// operation.
     fn map<F>(self, change: F) -> Map<Self, F>
     where
         Self: Sized,
@@ -282,8 +281,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         Map::new(self, change)
     }
 
-    /// Operations on these threads only; this generator sees no other threads and no events of
-    /// others.
+    /// Restricts this generator to these threads and their events.
     fn on_threads(self, threads: Threads) -> OnThreads<Self>
     where
         Self: Sized,
@@ -291,7 +289,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         OnThreads::new(self, threads)
     }
 
-    /// A copy of this generator for each thread. Done when all are.
+    /// Runs a copy of this generator on each thread, until all copies are exhausted.
     fn each_thread(self) -> EachThread<Self>
     where
         Self: Sized + Clone + 'static,
@@ -299,7 +297,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         EachThread::new(self)
     }
 
-    /// This generator once all its threads are free.
+    /// Starts this generator once all its threads are free.
     fn synchronize(self) -> Synchronized<Self>
     where
         Self: Sized,
@@ -307,7 +305,7 @@ pub trait Generator: BoxedClone + Debug + Send {
         Synchronized::new(self)
     }
 
-    /// This generator; then, when all threads are free, `other`.
+    /// Runs this generator, waits until all threads are free, then runs `other`.
     fn then(self, other: impl Generator + Clone + 'static) -> Sequence
     where
         Self: Sized + 'static,
@@ -316,9 +314,9 @@ pub trait Generator: BoxedClone + Debug + Send {
     }
 }
 
-/// What makes boxed generators cloneable. Every generator that is [`Clone`] has it.
+/// Makes boxed generators cloneable. Implemented for every generator that is [`Clone`].
 pub trait BoxedClone {
-    /// A copy with the same future.
+    /// Clones the generator, including its state, into a box.
     fn boxed_clone(&self) -> Box<dyn Generator>;
 }
 

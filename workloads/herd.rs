@@ -1,4 +1,4 @@
-//! `herd`: candidates queue for a leadership, and sleep until a watch wakes them.
+//! `herd`: candidates queue for leadership, and block until their watch fires.
 
 use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
@@ -40,7 +40,7 @@ const PARAMS: &[Param] = &[
     Param {
         name: "watch",
         kind: ParamKind::Choice(&["predecessor", "leader"]),
-        about: "whose entry a waiting candidate watches",
+        about: "the queue entry that a waiting candidate watches",
     },
     Param {
         name: "writes-per-hold",
@@ -67,7 +67,7 @@ impl Workload for Herd {
     }
 
     fn about(&self) -> &'static str {
-        "100 candidates queue for a leadership and watch the leader or their predecessor; counts \
+        "100 candidates queue for leadership and watch the leader or their predecessor; counts \
          the wake-ups per failover."
     }
 
@@ -103,7 +103,7 @@ The [client protocol](client-protocol.md#election-queues) specifies both functio
     }
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::of_holders()
+        let declaration = declaration::lease_declaration()
             .steady(Access::Resource, &["put"])
             .occasional(Access::Read, &[WAIT])
             .tunable(&["processes", "writes-per-hold"]);

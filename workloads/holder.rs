@@ -16,15 +16,15 @@ use crate::random::{Random, Seed};
 use crate::{Generator, Setup, Vault};
 pub(crate) use settings::{PARAMS, validate};
 
-/// The function of an unsolicited update by which the runner tells a holder that a fault is about
-/// to hit it. The holder then keeps its lock for two leases, so that the fault tests something.
+/// The function name of the unsolicited update that notifies a holder of an imminent fault. The
+/// holder then keeps its lock for two leases, so that the fault tests something.
 pub const TARGETED: &str = "targeted";
 
-/// The function of an unsolicited update by which the runner reports that a thread's client process
-/// has exited. A holder then forgets its lock.
+/// The function name of the unsolicited update that reports the exit of a thread's client process.
+/// A holder then forgets its lock.
 pub const CLIENT_EXITED: &str = "client-exited";
 
-/// What a reader of the histories must know.
+/// The operations and rules of a holder, for the reference page.
 pub(crate) const DETAILS: &str = "\
 Each thread belongs to one key (thread i to key i mod `keys`) and repeats: `acquire` until it is
 ok, with a pause of about `backoff` between tries; then `put`s to the protected resource of the
@@ -33,7 +33,7 @@ same name, occasionally a `get` instead, and a `renew` every `renew-every`; afte
 
 | f | value of the invocation | value when ok |
 |---|---|---|
-| `acquire` | `{\"ttl_ms\"}` | `{\"token\"}`, or null from a lock without fencing tokens; `fail` `held` if another has it |
+| `acquire` | `{\"ttl_ms\"}` | `{\"token\"}`, or null from a lock without fencing tokens; `fail` `held` if another client holds it |
 | `renew` | `{\"ttl_ms\",\"token\"}` | |
 | `put` | `{\"v\",\"token\"}`, v is unique | |
 | `get` | null | `{\"v\",\"token\"}`, the latest write |
@@ -76,7 +76,7 @@ pub(crate) const FUNCTIONS: &[(&str, Meaning)] = &[
     ("get", Meaning::Read),
 ];
 
-/// What goes into the history's header and to the clients.
+/// The parameters for the history header and the clients.
 pub(crate) fn header_params(params: &Params) -> Map<String, Value> {
     let header = json!({
         "ttl_ms": params.duration_ms("ttl"),
@@ -87,13 +87,13 @@ pub(crate) fn header_params(params: &Params) -> Map<String, Value> {
         "required": ["acquire", "put"],
     });
     let Value::Object(header) = header else {
-        unreachable!("it is written as an object");
+        unreachable!("the literal is an object");
     };
     header
 }
 
-/// What can be checked. `loss-notice` only where the holder itself promises to notice: a naive
-/// one does not, and a fenced one leaves it to the resource.
+/// The applicable checkers. `loss-notice` applies only to a `deadline` holder: a naive one does not
+/// detect a lost lease, and a fenced one leaves that to the resource.
 pub(crate) fn checkers(params: &Params) -> Vec<&'static str> {
     let mut checkers = vec![
         "stale-writes",
@@ -109,14 +109,14 @@ pub(crate) fn checkers(params: &Params) -> Vec<&'static str> {
     checkers
 }
 
-/// The protected resource.
+/// The configuration of the protected resource.
 pub(crate) fn vault(params: &Params) -> Vault {
     Vault {
         fencing: params.text("holder") == "fenced",
     }
 }
 
-/// A last look at every resource.
+/// Reads every key of the protected resource at the end of the run.
 pub(crate) fn final_reads(params: &Params, prefix: &str) -> EachOk {
     let gets = (0..count(params, "keys")).map(|key| op("get").key(format!("{prefix}{key}")));
     each_ok(gets, 10, 500_000_000)
@@ -135,7 +135,7 @@ pub(crate) fn recovery_probe(params: &Params, prefix: &str) -> EachOk {
 /// All holders of a run.
 #[derive(Debug, Clone)]
 pub(crate) struct Holders {
-    plan: Plan,
+    config: Settings,
     holders: Vec<Holder>,
     /// When each key was last released.
     released: Vec<u64>,
@@ -146,9 +146,9 @@ pub(crate) struct Holders {
     proposed: usize,
 }
 
-/// What all holders do alike; times in nanoseconds.
+/// The settings shared by all holders; times are in nanoseconds.
 #[derive(Debug, Clone)]
-struct Plan {
+struct Settings {
     route: Route,
     ttl_ms: u64,
     writes_per_hold: u64,
@@ -164,17 +164,17 @@ struct Holder {
     key: Value,
     random: Random,
     state: State,
-    /// What it is doing, and since when.
+    /// The open operation and its invocation time.
     open: Option<(Action, u64)>,
 }
 
 #[derive(Debug, Clone)]
 enum State {
-    /// Acquires at a time; looks at the resource before, if `look`.
-    Idle { at: u64, look: bool },
-    /// Believes that it holds.
+    /// Acquires the lock at time `at`, after a `get` if `reads_next`.
+    Idle { at: u64, reads_next: bool },
+    /// Believes that it holds the lock.
     Holding(Hold),
-    /// Has stopped working at a time, and has yet to release the lock with this token.
+    /// Stopped writing at time `at`, and has yet to release the lock with this token.
     Unlocking { at: u64, token: Value },
 }
 
@@ -183,14 +183,14 @@ struct Hold {
     token: Value,
     writes_left: u64,
     write_at: u64,
-    /// Whether it reads where it would write.
-    look: bool,
+    /// Whether the next request to the resource is a `get` instead of a `put`.
+    reads_next: bool,
     renew_at: u64,
-    /// How much earlier than that it may be.
+    /// How long before `renew_at` the renewal may be sent.
     renew_slack: u64,
-    /// The lease as it was granted.
+    /// The granted lease duration.
     ttl: u64,
-    /// It does not release before this time.
+    /// The earliest time of a voluntary release.
     keep_until: u64,
 }
 
@@ -204,7 +204,7 @@ enum Action {
 }
 
 impl Action {
-    fn f(self) -> &'static str {
+    fn function_name(self) -> &'static str {
         match self {
             Action::Acquire => "acquire",
             Action::Renew => "renew",
@@ -215,7 +215,7 @@ impl Action {
     }
 }
 
-/// Whether the error of a failed operation tells a holder that it has lost its lock.
+/// Whether the error of a failed operation means that the holder has lost its lock.
 pub fn is_loss(error: &str) -> bool {
     matches!(
         error.split(':').next(),
@@ -223,10 +223,10 @@ pub fn is_loss(error: &str) -> bool {
     )
 }
 
-/// Whether an `acquire` that is ok was granted, as [`history::is_grant`] says it: with a fencing
-/// token or without one.
-pub fn is_grant(answer: &Value) -> bool {
-    *answer != Value::Bool(false)
+/// Whether the result of a successful `acquire` is a grant, with or without a fencing token, as in
+/// [`history::is_grant`].
+pub fn is_grant(result: &Value) -> bool {
+    *result != Value::Bool(false)
 }
 
 /// Whether an `acquire` was refused because another client has the lock.
@@ -236,13 +236,13 @@ pub(crate) fn is_held(update: &Update<'_>) -> bool {
 }
 
 impl Holders {
-    /// Holders for all threads, of keys named `prefix` and a number.
+    /// Creates a holder for each thread. Keys are named `prefix` followed by a number.
     pub(crate) fn new(params: &Params, setup: &Setup, prefix: &str) -> Holders {
         let renew_every = match params.duration_ns("renew-every") {
             0 => params.duration_ns("ttl") / 3,
             every => every,
         };
-        let plan = Plan {
+        let config = Settings {
             route: Route::new(params, setup),
             ttl_ms: params.duration_ms("ttl"),
             writes_per_hold: params.int("writes-per-hold"),
@@ -259,8 +259,8 @@ impl Holders {
             Holder {
                 key: Value::from(format!("{prefix}{}", thread % keys)),
                 state: State::Idle {
-                    at: random.below(plan.backoff),
-                    look: false,
+                    at: random.below(config.backoff),
+                    reads_next: false,
                 },
                 random,
                 open: None,
@@ -270,7 +270,7 @@ impl Holders {
             holders: holders.collect(),
             released: vec![0; keys],
             stalled_writes: 0,
-            plan,
+            config,
             next_value: 1,
             proposed: 0,
         }
@@ -285,7 +285,7 @@ impl Holders {
         }
     }
 
-    /// Decides after an operation whether a hold ends earlier or later than its writes say.
+    /// Shortens or extends a hold after an operation, for stalls, faults and handovers.
     fn adjust_hold(&mut self, action: Action, since: u64, update: &Update<'_>) {
         let key = update.thread % self.released.len();
         let released = &mut self.released[key];
@@ -302,7 +302,7 @@ impl Holders {
                     holder.unlock(update.time);
                 } else if update.time < hold.keep_until {
                     hold.writes_left = hold.writes_left.max(1);
-                } else if self.plan.handovers.iter().any(is_due) {
+                } else if self.config.handovers.iter().any(is_due) {
                     hold.writes_left = 0;
                 }
             }
@@ -318,18 +318,18 @@ impl Holders {
             State::Idle { .. } => Value::Null,
         };
         let (value, server) = match action {
-            Action::Acquire => (json!({"ttl_ms": self.plan.ttl_ms}), true),
-            Action::Renew => (json!({"ttl_ms": self.plan.ttl_ms, "token": token}), true),
+            Action::Acquire => (json!({"ttl_ms": self.config.ttl_ms}), true),
+            Action::Renew => (json!({"ttl_ms": self.config.ttl_ms, "token": token}), true),
             Action::Release => (json!({"token": token}), true),
             Action::Put => (json!({"v": self.next_value, "token": token}), false),
             Action::Get => (Value::Null, false),
         };
         Invocation {
             thread,
-            f: action.f(),
+            f: action.function_name(),
             key: holder.key.clone(),
             value,
-            server: self.plan.route.server(thread).filter(|_| server),
+            server: self.config.route.server(thread).filter(|_| server),
         }
     }
 }
@@ -338,7 +338,7 @@ impl Generator for Holders {
     fn next(&mut self, context: &Context) -> Next {
         let due = context.free.ones().filter_map(|thread| {
             let holder = self.holders.get(thread)?;
-            let (at, action) = holder.due();
+            let (at, action) = holder.next_action();
             Some((at.max(context.time), thread, action))
         });
         let Some((at, thread, action)) = due.min_by_key(|&(at, thread, _)| (at, thread)) else {
@@ -353,7 +353,7 @@ impl Generator for Holders {
 
     fn accept(&mut self) {
         let holder = &mut self.holders[self.proposed];
-        let (_, action) = holder.due();
+        let (_, action) = holder.next_action();
         holder.open = Some((action, 0));
         if action == Action::Put {
             self.next_value += 1;
@@ -370,7 +370,7 @@ impl Generator for Holders {
             }
             Outcome::Unasked if update.f == "lost" => {
                 for (thread, holder) in self.holders.iter_mut().enumerate() {
-                    if holder.is_told(thread, update) {
+                    if holder.matches_lost_event(thread, update) {
                         holder.unlock(update.time);
                     }
                 }
@@ -383,7 +383,7 @@ impl Generator for Holders {
             }
             Outcome::Unasked if update.f == CLIENT_EXITED => {
                 if let Some(holder) = self.holders.get_mut(update.thread) {
-                    holder.rest(update.time, &self.plan);
+                    holder.yield_to_others(update.time, &self.config);
                 }
             }
             Outcome::Unasked => {}
@@ -391,7 +391,7 @@ impl Generator for Holders {
                 if let Some(holder) = self.holders.get_mut(update.thread)
                     && let Some((action, since)) = holder.open.take()
                 {
-                    holder.completed(action, since, update, &self.plan);
+                    holder.on_completion(action, since, update, &self.config);
                     self.adjust_hold(action, since, update);
                 }
             }
@@ -400,27 +400,33 @@ impl Generator for Holders {
 }
 
 impl Holder {
-    /// What it does next, and when.
-    fn due(&self) -> (u64, Action) {
+    /// The time and kind of the holder's next operation.
+    fn next_action(&self) -> (u64, Action) {
         match &self.state {
-            State::Idle { at, look: true } => (*at, Action::Get),
-            State::Idle { at, look: false } => (*at, Action::Acquire),
+            State::Idle {
+                at,
+                reads_next: true,
+            } => (*at, Action::Get),
+            State::Idle {
+                at,
+                reads_next: false,
+            } => (*at, Action::Acquire),
             State::Unlocking { at, .. } => (*at, Action::Release),
             State::Holding(hold) if hold.writes_left == 0 => (hold.write_at, Action::Release),
-            // A little early rather than late. Between quick writes it thus follows the write
-            // before it at once, and a fault that begins while nothing is open meets a write.
+            // Renew slightly early. With frequent writes the renewal then follows a write
+            // immediately, so a fault that begins between operations is followed by a write.
             State::Holding(hold) if hold.renew_at <= hold.write_at => (
                 hold.renew_at.saturating_sub(hold.renew_slack),
                 Action::Renew,
             ),
-            State::Holding(hold) if hold.look => (hold.write_at, Action::Get),
+            State::Holding(hold) if hold.reads_next => (hold.write_at, Action::Get),
             State::Holding(hold) => (hold.write_at, Action::Put),
         }
     }
 
-    /// Whether an unasked `lost` speaks of what it holds. One client program can have several
-    /// holders; where the event names no token, it is about the thread that it came on.
-    fn is_told(&self, thread: usize, update: &Update<'_>) -> bool {
+    /// Whether an unsolicited `lost` refers to this holder's lease. One client program can have
+    /// several holders; an event without a token refers to the thread on which it arrived.
+    fn matches_lost_event(&self, thread: usize, update: &Update<'_>) -> bool {
         let State::Holding(hold) = &self.state else {
             return false;
         };
@@ -432,22 +438,30 @@ impl Holder {
         about && *update.key == self.key
     }
 
-    fn completed(&mut self, action: Action, since: u64, update: &Update<'_>, plan: &Plan) {
+    fn on_completion(
+        &mut self,
+        action: Action,
+        since: u64,
+        update: &Update<'_>,
+        config: &Settings,
+    ) {
         let now = update.time;
         match (action, update.outcome) {
-            (Action::Acquire, Outcome::Ok) if is_grant(update.value) => self.hold(update, plan),
-            (Action::Acquire, _) => self.back_off(now, plan),
-            // What was released or not is not believed to be held.
-            (Action::Release, _) => self.rest(now, plan),
-            _ => self.worked(action, since, update, plan),
+            (Action::Acquire, Outcome::Ok) if is_grant(update.value) => {
+                self.start_hold(update, config)
+            }
+            (Action::Acquire, _) => self.back_off(now, config),
+            // Any outcome of a release ends the hold.
+            (Action::Release, _) => self.yield_to_others(now, config),
+            _ => self.on_hold_completion(action, since, update, config),
         }
     }
 
-    fn hold(&mut self, update: &Update<'_>, plan: &Plan) {
+    fn start_hold(&mut self, update: &Update<'_>, config: &Settings) {
         let token = update.value.get("token").cloned().unwrap_or(Value::Null);
         let granted_ms = update.value.get("ttl_ms").and_then(Value::as_u64);
-        let mean = plan.writes_per_hold;
-        // Most holds are long, so that a fault finds a holder at work.
+        let mean = config.writes_per_hold;
+        // Most holds are long, so that a fault is likely to interrupt one.
         let writes_left = if self.random.chance(0.2) {
             1 + self.random.below(mean.div_ceil(10))
         } else {
@@ -457,24 +471,33 @@ impl Holder {
             token,
             writes_left,
             write_at: update.time,
-            look: false,
-            renew_at: update.time + plan.renew_every,
-            renew_slack: plan.renew_every / 10,
-            ttl: granted_ms.unwrap_or(plan.ttl_ms).saturating_mul(1_000_000),
+            reads_next: false,
+            renew_at: update.time + config.renew_every,
+            renew_slack: config.renew_every / 10,
+            ttl: granted_ms
+                .unwrap_or(config.ttl_ms)
+                .saturating_mul(1_000_000),
             keep_until: 0,
         });
     }
 
-    /// After `renew`, `put` or `get`.
-    fn worked(&mut self, action: Action, since: u64, update: &Update<'_>, plan: &Plan) {
+    /// Handles the completion of a `renew`, `put` or `get`.
+    fn on_hold_completion(
+        &mut self,
+        action: Action,
+        since: u64,
+        update: &Update<'_>,
+        config: &Settings,
+    ) {
         let now = update.time;
         let lost = update.outcome == Outcome::Fail
             && action != Action::Get
             && update.error.is_some_and(is_loss);
         let State::Holding(hold) = &mut self.state else {
-            // It learnt of its loss while this was open, or it only looked while it waited.
-            if let State::Idle { look, .. } = &mut self.state {
-                *look = false;
+            // The lease was lost while this operation was open, or it was a `get` by a waiting
+            // client.
+            if let State::Idle { reads_next, .. } = &mut self.state {
+                *reads_next = false;
             }
             return;
         };
@@ -483,25 +506,27 @@ impl Holder {
             return;
         }
         match action {
-            Action::Renew if update.outcome == Outcome::Fail => hold.renew_at = now + plan.backoff,
-            Action::Renew => hold.renew_at = now + plan.renew_every,
+            Action::Renew if update.outcome == Outcome::Fail => {
+                hold.renew_at = now + config.backoff
+            }
+            Action::Renew => hold.renew_at = now + config.renew_every,
             _ => {
                 if action == Action::Put && update.outcome == Outcome::Ok {
                     hold.writes_left -= 1;
                 }
-                hold.write_at = now.max(hold.write_at + plan.write_every);
-                hold.look = self.random.chance(plan.get_ratio);
-                let silent = now - since > plan.renew_every;
-                if silent && now >= hold.renew_at {
-                    hold.renew_at = now + plan.renew_every;
+                hold.write_at = now.max(hold.write_at + config.write_every);
+                hold.reads_next = self.random.chance(config.get_ratio);
+                let has_stalled = now - since > config.renew_every;
+                if has_stalled && now >= hold.renew_at {
+                    hold.renew_at = now + config.renew_every;
                 }
             }
         }
-        // Not answered, it goes on with what matters to it.
-        hold.look &= update.outcome != Outcome::Info;
+        // After an indeterminate operation, write next instead of reading.
+        hold.reads_next &= update.outcome != Outcome::Info;
     }
 
-    /// Stops working, and releases the lock next.
+    /// Stops writing, and schedules the release.
     fn unlock(&mut self, now: u64) {
         if let State::Holding(hold) = &mut self.state {
             let token = hold.token.take();
@@ -509,19 +534,19 @@ impl Holder {
         }
     }
 
-    /// Tries again soon, perhaps after a look at the resource.
-    fn back_off(&mut self, now: u64, plan: &Plan) {
+    /// Schedules another `acquire` after the backoff, possibly preceded by a `get`.
+    fn back_off(&mut self, now: u64, config: &Settings) {
         self.state = State::Idle {
-            at: now + plan.backoff / 2 + self.random.below(plan.backoff),
-            look: self.random.chance(plan.get_ratio),
+            at: now + config.backoff / 2 + self.random.below(config.backoff),
+            reads_next: self.random.chance(config.get_ratio),
         };
     }
 
-    /// Leaves the others a chance before it tries again.
-    fn rest(&mut self, now: u64, plan: &Plan) {
+    /// Schedules the next `acquire` late enough for other clients to get the lock.
+    fn yield_to_others(&mut self, now: u64, config: &Settings) {
         self.state = State::Idle {
-            at: now + 2 * plan.backoff + self.random.below(plan.backoff),
-            look: false,
+            at: now + 2 * config.backoff + self.random.below(config.backoff),
+            reads_next: false,
         };
     }
 }

@@ -97,12 +97,12 @@ After the faults are healed five more ids are generated, and five through every 
         op(GENERATE)
             .repeat()
             .rate(params.int("rate"), Seed::new(setup.seed).named("ids"))
-            .map(Route::new(params, setup).applied())
+            .map(Route::new(params, setup).mapper())
             .boxed()
     }
 
     fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::everywhere(&vec![op(GENERATE); 5], setup))
+        Some(final_reads::on_all_servers(&vec![op(GENERATE); 5], setup))
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use crate::simulate::{perfect, simulate};
 
     #[test]
-    fn ids_are_asked_for_at_their_rate() {
+    fn ids_are_requested_at_the_configured_rate() {
         let given = json!({"rate": 20, "route": "any"});
         let params = Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap();
         let setup = Setup {

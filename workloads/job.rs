@@ -26,7 +26,7 @@ const PARAMS: &[Param] = &[
             least: "10ms",
             most: "800ms",
         },
-        about: "the time between two firings; short, so that a fault on the holder can wait for one",
+        about: "the time between two firings; short, so that a fault on the holder can wait for the next firing",
     },
     Param {
         name: "unique",
@@ -50,7 +50,7 @@ fn holder_params(params: &Params) -> Params {
 }
 
 /// The key under which the resource records a firing.
-fn row(firing: u64) -> Value {
+fn firing_key(firing: u64) -> Value {
     format!("{KEY_PREFIX}0/{firing}").into()
 }
 
@@ -102,14 +102,14 @@ the same firing. With `catch-up = false`, firings are skipped until a dead holde
     }
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::of_holders()
+        let declaration = declaration::lease_declaration()
             .steady(Access::Resource, &["run"])
             .tunable(&["every"]);
         Some(declaration)
     }
 
     fn client_checks(&self) -> Option<ClientChecks> {
-        Some(leases::one_lock())
+        Some(leases::single_lock_checks())
     }
 
     fn params(&self) -> &'static [Param] {
@@ -137,7 +137,7 @@ the same firing. With `catch-up = false`, firings are skipped until a dead holde
     }
 
     fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok([op("get").key(row(0))], 10, 500_000_000).boxed())
+        Some(each_ok([op("get").key(firing_key(0))], 10, 500_000_000).boxed())
     }
 }
 
@@ -171,7 +171,7 @@ impl Schedulers {
 
     fn firing_at(&self, time: u64) -> u64 {
         match self.origin {
-            // Firing 0 is never skipped, because the final read looks for it.
+            // Firing 0 is never skipped, because the final read expects it.
             Some(origin) if !self.catches_up && self.pending > 0 => {
                 self.pending.max(time.saturating_sub(origin) / self.every)
             }
@@ -193,7 +193,9 @@ impl Generator for Schedulers {
         {
             match self.firings[op.thread] {
                 Some(firing) => (op.f, op.value) = ("run", firing.into()),
-                None => (op.f, op.key, op.value) = ("get", row(self.firing_at(*at)), Value::Null),
+                None => {
+                    (op.f, op.key, op.value) = ("get", firing_key(self.firing_at(*at)), Value::Null)
+                }
             }
         }
         next

@@ -68,7 +68,7 @@ pub static WORKLOADS: &[&dyn Workload] = &[
 /// The workload that has no clients, for systems that report their own operations.
 pub const OBSERVED: &str = "observed";
 
-/// The workload of a cell that names none: it only watches the leaders that servers report.
+/// The default workload of a cell: it only records the leaders that servers report.
 pub const STATUS: &str = "status";
 
 /// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
@@ -90,20 +90,19 @@ pub fn find(name: &str) -> Option<&'static dyn Workload> {
         .find(|workload| workload.name() == name)
 }
 
-/// What clients do, and what can be checked of it.
+/// The operations that clients perform, and the properties that their histories are checked for.
 pub trait Workload: Sync {
-    /// Its name, as users write it.
+    /// The name used in suites.
     fn name(&self) -> &'static str;
 
-    /// What it does and what it is for, in one or two sentences.
+    /// A description of its operations and purpose, in one or two sentences.
     fn about(&self) -> &'static str;
 
-    /// What a reader of its histories must know, as Markdown: which operations follow which, and
-    /// how they are to be read.
+    /// Its operations and how to interpret them in a history, as Markdown.
     fn details(&self) -> &'static str;
 
-    /// The functions that its operations call, and what each of them does: reports, pictures and
-    /// the nemesis know functions by their meaning only. A client must know them all.
+    /// The functions that its operations call, each with its meaning, which is all that reports,
+    /// charts and the nemesis use. A client must implement them all.
     fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)>;
 
     /// Which of its functions read and write, its units of progress, and what a suite may derive
@@ -112,15 +111,16 @@ pub trait Workload: Sync {
         None
     }
 
-    /// How `schism client-test` tries a client's functions. Every workload of [`driven`] has checks.
+    /// The steps with which `schism client-test` tests a client. Every workload of [`driven`] has
+    /// them.
     fn client_checks(&self) -> Option<client_checks::ClientChecks> {
         None
     }
 
-    /// The parameters that a spec may give it.
+    /// The parameters that a suite may set.
     fn params(&self) -> &'static [Param];
 
-    /// Whether the parameters make sense together.
+    /// Checks the constraints between the parameters.
     ///
     /// # Errors
     /// [`Error::Param`] that names the parameter to change.
@@ -129,25 +129,25 @@ pub trait Workload: Sync {
     /// The properties that its histories are checked for.
     fn checkers(&self, params: &Params) -> Vec<&'static str>;
 
-    /// Parameters of checkers and clients that follow from its own: they go into the history's
-    /// header and to the clients (`ttl_ms`, `holder`, ...).
+    /// The derived parameters for checkers and clients (`ttl_ms`, `holder`, ...), which are stored
+    /// in the history header.
     fn header_params(&self, params: &Params) -> Map<String, Value>;
 
-    /// How many client nodes it wants, and how many processes on each. A holder of a lock has a
-    /// node and a process of its own, so that it can be frozen alone.
+    /// The number of client nodes, and of logical processes on each. A lock holder has its own node
+    /// and process, so that it can be paused alone.
     fn placement(&self, params: &Params) -> Placement;
 
-    /// Whether it needs the protected resource (`conclave`'s vault) on a node of its own, and
-    /// whether that one checks fencing tokens.
+    /// The configuration of the protected resource (conclave's vault, on its own node), if the
+    /// workload needs one.
     fn vault(&self, params: &Params) -> Option<Vault> {
         let _ = params;
         None
     }
 
-    /// The operations of the run, until the time limit of the test ends it.
+    /// The main generator, which runs until the test's time limit.
     fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator>;
 
-    /// The operations after all faults were healed: final reads on every node.
+    /// The generator that runs after healing, typically final reads on every node.
     fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
         let _ = (params, setup);
         None
@@ -160,7 +160,7 @@ pub trait Workload: Sync {
     }
 }
 
-/// Where the clients of a workload run.
+/// The number of client nodes and processes of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placement {
     /// Client nodes `c1`, `c2`, ...; each runs one client program.
@@ -170,20 +170,20 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// How many client threads there are in all.
+    /// The total number of client threads.
     pub fn threads(&self) -> usize {
         self.client_nodes * self.processes_per_node
     }
 }
 
-/// The protected resource as a workload wants it.
+/// The configuration of the protected resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vault {
-    /// Whether it refuses tokens older than one that it has seen.
+    /// Whether the resource rejects tokens older than one that it has seen.
     pub fencing: bool,
 }
 
-/// What a generator may know when it is made.
+/// The run's servers, threads and seed, from which a generator is built.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// The server nodes by name.
@@ -194,15 +194,15 @@ pub struct Setup {
     pub seed: u64,
 }
 
-/// Why a workload cannot run as it was asked to.
+/// Why a workload's parameters are invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// A parameter that has the right form but makes no sense here.
+    /// A well-formed parameter value that violates a constraint.
     #[error("`{name}`: {reason}")]
     Param {
         /// The parameter to change.
         name: &'static str,
-        /// Why, and what would do.
+        /// The violated constraint.
         reason: String,
     },
 }
@@ -212,12 +212,10 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// Every file of this folder that implements a workload is in the list, and every name in
-    /// the list is the name of such a file.
     #[test]
-    fn the_list_is_the_folder() {
-        let folder = std::fs::read_dir(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let files: BTreeSet<String> = folder
+    fn the_registry_matches_the_workload_files() {
+        let directory = std::fs::read_dir(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let files: BTreeSet<String> = directory
             .map(|entry| entry.unwrap().path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
             .filter(|path| {
@@ -278,7 +276,7 @@ mod tests {
         }
     }
 
-    /// What a seed means must not change, or old plans could not be run again.
+    /// A seed must keep producing the same operations, or old plans could not be replayed.
     #[test]
     fn the_traces_are_pinned() {
         for workload in driven() {
@@ -302,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_is_the_same_run_and_another_is_another() {
+    fn the_seed_determines_the_trace() {
         for workload in driven() {
             let params = Params::resolve(workload.params(), []).unwrap();
             let run = |seed| {

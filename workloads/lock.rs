@@ -1,4 +1,4 @@
-//! `lock`: clients take a lock with a lease and write to what it protects. See `holder.rs`.
+//! `lock`: clients acquire a leased lock and write to the protected resource. See `holder.rs`.
 
 use history::{Access, Meaning};
 use params::{Param, Params};
@@ -33,14 +33,14 @@ impl Workload for Lock {
     }
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::of_holders()
+        let declaration = declaration::lease_declaration()
             .steady(Access::Resource, &["put"])
             .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"]);
         Some(declaration)
     }
 
     fn client_checks(&self) -> Option<ClientChecks> {
-        Some(leases::one_lock())
+        Some(leases::single_lock_checks())
     }
 
     fn params(&self) -> &'static [Param] {

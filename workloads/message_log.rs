@@ -104,13 +104,13 @@ After healing, the message 0 is sent to each log, and all logs are read from the
         fn send(message: u64) -> Request {
             call(SEND, json!([[SEND, "log0", message]]))
         }
-        fn sent(results: &Results) -> [Value; 2] {
+        fn sent_messages(results: &Results) -> [Value; 2] {
             [("send", 7), ("send again", 8)].map(|(step, v)| json!([results.of(step)[0][2][0], v]))
         }
         // A poll may return only the first of the remaining messages.
         let polled_from = |first: usize| {
             move |polled: &Value, results: &Results| {
-                let sent = sent(results);
+                let sent = sent_messages(results);
                 let batches = [&sent[first..], &sent[first..=first]];
                 one_of(
                     polled,
@@ -126,7 +126,7 @@ After healing, the message 0 is sent to each log, and all logs are read from the
             poll().check("poll from the start", polled_from(0)),
             poll()
                 .check("poll from an offset", polled_from(1))
-                .with_argument(|results| json!([[POLL, "log0", sent(results)[1][0]]])),
+                .with_argument(|results| json!([[POLL, "log0", sent_messages(results)[1][0]]])),
         ];
         Some(ClientChecks::new(steps, send).preparing_updates())
     }
@@ -166,7 +166,7 @@ After healing, the message 0 is sent to each log, and all logs are read from the
         };
         traffic
             .rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).applied())
+            .map(Route::new(params, setup).mapper())
             .boxed()
     }
 
@@ -174,13 +174,14 @@ After healing, the message 0 is sent to each log, and all logs are read from the
         let markers = (0..params.int("logs")).map(|log| send(log, END_MARKER));
         let start = [
             each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
-            Replay::anywhere(params).boxed(),
+            Replay::on_any_server(params).boxed(),
         ];
         let servers: Vec<usize> = (0..setup.servers.len()).collect();
         let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
             let threads = servers.iter().enumerate();
-            any(threads.map(|(thread, &server)| Replay::through(server, thread, params).boxed()))
-                .boxed()
+            any(threads
+                .map(|(thread, &server)| Replay::on_server_thread(server, thread, params).boxed()))
+            .boxed()
         });
         Some(phases(start.into_iter().chain(replicas)).boxed())
     }
@@ -194,7 +195,7 @@ fn send(log: u64, message: u64) -> Op {
     op(SEND).value(json!([[SEND, log_name(log), message]]))
 }
 
-/// The next offset that one consumer wants from each log.
+/// One consumer's next offset in each log.
 #[derive(Debug, Clone, Default)]
 struct Positions(BTreeMap<String, u64>);
 
@@ -205,7 +206,7 @@ impl Positions {
         op(POLL).value(json!([[POLL, name, offset]]))
     }
 
-    /// Moves past the messages of a successful poll, and returns them if that was a step forward.
+    /// Advances past the messages of a successful poll, and returns them if the position increased.
     fn advance<'a>(&mut self, update: &Update<'a>) -> Option<&'a [Value]> {
         let (name, messages) = update.value[0][1].as_object()?.iter().next()?;
         let messages = messages.as_array()?;
@@ -214,12 +215,12 @@ impl Positions {
     }
 }
 
-/// Sends and polls in equal shares.
+/// Generates sends and polls in equal proportions.
 #[derive(Debug, Clone)]
 struct Traffic {
     random: Random,
     logs: u64,
-    /// By thread.
+    /// The consumer positions of each thread.
     positions: Vec<Positions>,
     /// This and the following fields describe the next operation.
     log: u64,

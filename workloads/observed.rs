@@ -1,4 +1,4 @@
-//! `observed`: sends no requests. The history consists of what an application is seen to do.
+//! `observed`: sends no requests. The history consists of an application's observed operations.
 
 use history::Meaning;
 use params::{Param, Params};
@@ -20,7 +20,7 @@ impl Workload for Observed {
     }
 
     fn details(&self) -> &'static str {
-        "It is the workload of every system that has `[events]`, and has no clients. The reported operations decide which of \
+        "The workload of every system that has `[events]`; it has no clients. The reported operations decide which of \
          `stale-writes`, `mutual-exclusion` and `job-once` are asserted by default. See [applications](applications.md).\n"
     }
 

@@ -14,7 +14,7 @@ const ENQUEUE: &str = "enqueue";
 const DEQUEUE: &str = "dequeue";
 const DRAIN: &str = "drain";
 
-/// The share of dequeues. It is below half, so that a fault finds a backlog to lose.
+/// The fraction of dequeues. It is below half, so that a fault has a backlog to lose.
 const DEQUEUES: f64 = 0.4;
 
 const PARAMS: &[Param] = &[
@@ -139,7 +139,7 @@ Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. 
             Some(op(ENQUEUE).value(last))
         });
         ops.rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).applied())
+            .map(Route::new(params, setup).mapper())
             .boxed()
     }
 

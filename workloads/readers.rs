@@ -1,7 +1,7 @@
 //! Keeps one thread of each server free for reads.
 //!
-//! An isolated leader leaves writes waiting. If all its threads waited, nobody would read it, and
-//! its stale reads would go unseen.
+//! Writes to an isolated leader block. If all its threads were blocked, it would never be read, and
+//! its stale reads would go undetected.
 
 pub(crate) mod final_reads;
 
@@ -28,8 +28,8 @@ pub(crate) struct KeepReading<G, R> {
     writing_since: Vec<Option<u64>>,
 }
 
-/// Wraps routed operations of which only writes have an argument. `read` is the function that reads,
-/// or `None` if the workload is not to read.
+/// Wraps a routed generator in which only writes have an argument. `read` is the read function, or
+/// `None` if the workload must not read.
 pub(crate) fn keep_reading<G>(
     inner: G,
     read: Option<&'static str>,

@@ -105,7 +105,7 @@ check serializable reads too. The suite `consistency` has examples.
     }
 
     fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)> {
-        // The final reads are linearizable whatever the others are.
+        // The final reads are linearizable regardless of `read-kind`.
         let mut functions = vec![(READ, Meaning::Read), ("write", Meaning::Write)];
         if params.text("read-kind") != "linearizable" {
             functions.push((READ_SERIALIZABLE, Meaning::Read));
@@ -188,7 +188,7 @@ check serializable reads too. The suite `consistency` has examples.
         }
         let header = json!({ "reads": reads, "required": [READ, "write"] });
         let Value::Object(header) = header else {
-            unreachable!("it is written as an object");
+            unreachable!("the literal is an object");
         };
         header
     }
@@ -236,7 +236,7 @@ check serializable reads too. The suite `consistency` has examples.
     }
 }
 
-/// The operations, without their times.
+/// Generates the register operations, without pacing.
 #[derive(Debug, Clone)]
 struct Ops {
     random: Random,
@@ -248,7 +248,7 @@ struct Ops {
     next_value: u64,
     /// The value last seen on each key.
     seen: Vec<Option<u64>>,
-    /// What comes next, whoever does it.
+    /// The next operation, once drawn, for whichever thread is free.
     drawn: Option<PlannedOp>,
 }
 
@@ -263,7 +263,7 @@ enum ReadKind {
 #[derive(Debug, Clone, Copy)]
 struct PlannedOp {
     key: usize,
-    what: OpKind,
+    kind: OpKind,
 }
 
 /// A register operation and its argument.
@@ -277,7 +277,7 @@ enum OpKind {
 impl Ops {
     fn draw(&mut self) -> PlannedOp {
         let key = self.random.below(self.seen.len() as u64) as usize;
-        let what = if self.random.chance(self.read_ratio) {
+        let kind = if self.random.chance(self.read_ratio) {
             let serializable = match self.read_kind {
                 ReadKind::Linearizable => false,
                 ReadKind::Serializable => true,
@@ -302,7 +302,7 @@ impl Ops {
                 OpKind::Cas(value)
             }
         };
-        PlannedOp { key, what }
+        PlannedOp { key, kind }
     }
 }
 
@@ -316,7 +316,7 @@ impl Generator for Ops {
             None => self.draw(),
         };
         self.drawn = Some(drawn);
-        let (f, value) = match drawn.what {
+        let (f, value) = match drawn.kind {
             OpKind::Read(f) => (f, Value::Null),
             OpKind::Write(value) => ("write", Value::from(value)),
             OpKind::Cas(value) => match self.seen[drawn.key] {
@@ -380,7 +380,7 @@ mod tests {
         }
     }
 
-    fn run(given: Value) -> Trace {
+    fn simulate_register(given: Value) -> Trace {
         let generator = Register.generator(&params(given), &setup(6));
         simulate(generator, 6, 100 * S, perfect(1_000_000))
     }
@@ -390,8 +390,8 @@ mod tests {
     }
 
     #[test]
-    fn rate_ratios_and_routes_are_kept() {
-        let trace = run(json!({}));
+    fn operations_follow_the_rate_ratios_and_route() {
+        let trace = simulate_register(json!({}));
         let total = trace.invocations().count();
         assert!(total.abs_diff(10_000) < 300, "{total}");
         assert!(count(&trace, "read").abs_diff(total / 2) < 200);
@@ -407,13 +407,13 @@ mod tests {
             .collect();
         assert_eq!(keys, (0..5).collect());
 
-        let any = run(json!({"route": "any"}));
+        let any = simulate_register(json!({"route": "any"}));
         assert!(any.invocations().all(|event| event.server.is_none()));
     }
 
     #[test]
     fn unique_values_are_written_once_and_cas_expects_what_was_seen() {
-        let trace = run(json!({"read-ratio": 0.2, "cas-ratio": 0.4}));
+        let trace = simulate_register(json!({"read-ratio": 0.2, "cas-ratio": 0.4}));
         let mut written = BTreeSet::new();
         let mut seen: BTreeMap<u64, Value> = BTreeMap::new();
         for event in &trace.events {
@@ -435,8 +435,8 @@ mod tests {
     }
 
     #[test]
-    fn small_values_are_few() {
-        let trace = run(json!({"values": "small"}));
+    fn small_values_cover_a_fixed_range() {
+        let trace = simulate_register(json!({"values": "small"}));
         let values: BTreeSet<u64> = trace
             .invocations()
             .filter_map(|event| event.value.as_u64())
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn serializable_reads_have_a_name_of_their_own_and_may_be_checked() {
+    fn serializable_reads_use_their_own_function_and_may_be_checked() {
         for (kind, check, functions, reads) in [
             ("linearizable", "linearizable", vec!["read"], vec!["read"]),
             (
@@ -462,7 +462,7 @@ mod tests {
             ),
         ] {
             let given = json!({"read-kind": kind, "check-reads": check});
-            let trace = run(given.clone());
+            let trace = simulate_register(given.clone());
             for f in ["read", "read-serializable"] {
                 assert_eq!(count(&trace, f) > 0, functions.contains(&f), "{kind} {f}");
             }
@@ -475,10 +475,10 @@ mod tests {
 
     #[test]
     fn at_the_end_every_key_is_read_through_every_server() {
-        let mut asked = BTreeSet::new();
-        // No first try is answered.
+        let mut attempted = BTreeSet::new();
+        // Every first attempt is indeterminate.
         let model = move |_, op: &Invocation| {
-            let first = asked.insert((op.key.as_u64(), op.server));
+            let first = attempted.insert((op.key.as_u64(), op.server));
             let outcome = if first { Outcome::Info } else { Outcome::Ok };
             Completion::after(1_000_000, outcome)
         };
@@ -487,18 +487,18 @@ mod tests {
             .unwrap();
         let trace = simulate(generator, 6, 100 * S, model);
         assert_eq!(trace.ended, crate::simulate::StopReason::Done);
-        let answered: BTreeSet<(u64, Option<usize>)> = trace
+        let succeeded: BTreeSet<(u64, Option<usize>)> = trace
             .events
             .iter()
             .filter(|event| event.outcome == Outcome::Ok)
             .map(|event| (event.key.as_u64().unwrap(), event.server))
             .collect();
-        assert_eq!(answered.len(), 5 + 15);
+        assert_eq!(succeeded.len(), 5 + 15);
         assert_eq!(count(&trace, "read"), trace.invocations().count());
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn inconsistent_parameters_are_rejected() {
         for (given, name) in [
             (json!({"clients": 100, "processes": 101}), "processes"),
             (json!({"read-ratio": 0.7, "cas-ratio": 0.4}), "cas-ratio"),

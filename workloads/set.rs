@@ -49,7 +49,7 @@ impl Workload for Set {
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `add` | a unique v | v |
-| `final-read`, with its node | null | [v, ...], everything that this node has |
+| `final-read`, with its node | null | [v, ...], everything that this node stores |
 
 After healing, every server is read, with up to twenty attempts.
 "
@@ -63,7 +63,7 @@ After healing, every server is read, with up to twenty attempts.
         let declaration = Declaration::default()
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
-            .reading_members(CatchUp::of)
+            .reading_members(CatchUp::from_history)
             .tunable(&["clients", "processes", "rate"]);
         Some(declaration)
     }
@@ -110,7 +110,7 @@ After healing, every server is read, with up to twenty attempts.
             Some(op(ADD).value(next))
         });
         adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
-            .map(Route::new(params, setup).applied())
+            .map(Route::new(params, setup).mapper())
             .boxed()
     }
 
@@ -120,7 +120,7 @@ After healing, every server is read, with up to twenty attempts.
     }
 }
 
-/// Reads a departing member until it has every element that was acknowledged at first.
+/// Reads a departing member until it has every element acknowledged before these reads began.
 #[derive(Debug, Clone)]
 struct CatchUp {
     acknowledged: BTreeSet<u64>,
@@ -130,7 +130,7 @@ struct CatchUp {
 }
 
 impl CatchUp {
-    fn of(_: &Params, history: &History) -> Box<dyn Generator> {
+    fn from_history(_: &Params, history: &History) -> Box<dyn Generator> {
         let adds = history.ops_of(&[ADD]).filter(|add| add.is_ok());
         CatchUp {
             acknowledged: adds.filter_map(|add| add.input().as_u64()).collect(),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_distinct_and_come_at_their_rate() {
+    fn elements_are_distinct_and_follow_the_rate() {
         let params = Params::resolve(PARAMS, []).unwrap();
         let trace = simulate(
             Set.generator(&params, &setup()),

@@ -12,21 +12,21 @@ use serde_json::Value;
 use crate::driver::{Driver, Step};
 use crate::generator::{Generator, Invocation, Outcome, Update};
 
-/// How an operation ends.
+/// The simulated result of an operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Completion {
-    /// Nanoseconds from the invocation to this.
+    /// The latency in nanoseconds.
     pub after: u64,
     /// [`Outcome::Ok`], [`Outcome::Fail`] or [`Outcome::Info`].
     pub outcome: Outcome,
     /// The result; `None` repeats the argument.
     pub value: Option<Value>,
-    /// The reason of a failure.
+    /// The error of a failed operation.
     pub error: Option<&'static str>,
 }
 
 impl Completion {
-    /// An end with neither result nor reason.
+    /// A completion after this latency, without a result or an error.
     pub fn after(after: u64, outcome: Outcome) -> Completion {
         Completion {
             after,
@@ -36,14 +36,14 @@ impl Completion {
         }
     }
 
-    /// The same with a result.
+    /// Sets the result.
     #[must_use]
     pub fn value(mut self, value: Value) -> Completion {
         self.value = Some(value);
         self
     }
 
-    /// The same with a reason.
+    /// Sets the error.
     #[must_use]
     pub fn error(mut self, error: &'static str) -> Completion {
         self.error = Some(error);
@@ -58,8 +58,8 @@ pub struct Event {
     pub time: u64,
     /// The client thread.
     pub thread: usize,
-    /// The process that the thread ran: the thread's number at first, and the number of threads
-    /// more after each operation of it that ended with [`Outcome::Info`].
+    /// The logical process: initially the thread's number, increased by the thread count after each
+    /// [`Outcome::Info`] on that thread.
     pub process: usize,
     /// The function.
     pub f: &'static str,
@@ -67,16 +67,16 @@ pub struct Event {
     pub key: Value,
     /// Argument or result.
     pub value: Value,
-    /// The server that was to be asked.
+    /// The server that the operation was routed to.
     pub server: Option<usize>,
-    /// The reason of a failure.
+    /// The error of a failed operation.
     pub error: Option<&'static str>,
     /// Invocation or completion.
     pub outcome: Outcome,
 }
 
 impl std::fmt::Display for Event {
-    /// One line: time, process, outcome, function, key, value, server, reason.
+    /// One line: time, process, outcome, function, key, value, server, error.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Event { time, process, .. } = self;
         write!(f, "{time} {process} {:?} {}", self.outcome, self.f)?;
@@ -97,11 +97,11 @@ impl std::fmt::Display for Event {
 /// Why a simulation stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopReason {
-    /// The generator was done and all operations had ended.
+    /// The generator was exhausted and all operations completed.
     Done,
-    /// The time was up.
+    /// The time limit was reached.
     TimeUp,
-    /// The generator waited for an event that could not come any more.
+    /// The generator was waiting for an event that could no longer occur.
     Stuck,
 }
 
@@ -109,12 +109,12 @@ pub enum StopReason {
 // A type alias would not let `use Ended::*` import the variants.
 pub use StopReason as Ended;
 
-/// What happened in a simulation.
+/// The events of a simulation, and why it stopped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trace {
-    /// All events in their order.
+    /// All events, in order.
     pub events: Vec<Event>,
-    /// Why it ended.
+    /// Why the simulation stopped.
     pub ended: StopReason,
 }
 
@@ -142,7 +142,7 @@ pub fn crashing(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Cl
     move |_, _| Completion::after(latency, Outcome::Info).error("timeout")
 }
 
-/// Operations of each thread fail, are indeterminate, and are ok, in turn, with the same latency.
+/// Each thread's operations cycle through fail, info and ok, with the same latency.
 pub fn imperfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + Clone {
     let mut turns: Vec<usize> = Vec::new();
     move |_, op| {
@@ -155,12 +155,11 @@ pub fn imperfect(latency: u64) -> impl FnMut(u64, &Invocation) -> Completion + C
     }
 }
 
-/// Runs a generator with `threads` client threads until it is done or `end` nanoseconds have
-/// passed; what is open then still ends. At the same time completions come before invocations.
+/// Runs a generator with `threads` client threads until it is exhausted or `end` nanoseconds have
+/// passed, then completes the open operations. At equal times, completions precede invocations.
 ///
 /// # Panics
-/// If the generator wants a busy thread, or says that it is to be asked again at a time that has
-/// passed.
+/// If the generator uses a busy thread, or requests a poll at a time that has passed.
 pub fn simulate(
     generator: impl Generator + 'static,
     threads: usize,
@@ -190,8 +189,8 @@ struct Simulation<M> {
     model: M,
     /// The process of each thread.
     processes: Vec<usize>,
-    /// When open operations end, as places in `open`; earlier invocations first where two end
-    /// together.
+    /// The completion time and index in `open` of each open operation; ties go to the earlier
+    /// invocation.
     due: BinaryHeap<Reverse<(u64, usize)>>,
     open: Vec<(Invocation, Completion)>,
     events: Vec<Event>,
@@ -243,11 +242,11 @@ impl<M: FnMut(u64, &Invocation) -> Completion> Simulation<M> {
     }
 
     fn complete_until(&mut self, now: u64) {
-        while let Some(&Reverse((time, place))) = self.due.peek()
+        while let Some(&Reverse((time, index))) = self.due.peek()
             && time <= now
         {
             self.due.pop();
-            let (op, completion) = &self.open[place];
+            let (op, completion) = &self.open[index];
             let event = Event {
                 time,
                 thread: op.thread,
@@ -281,10 +280,10 @@ pub(crate) mod tests {
     use super::*;
     use crate::generator::op;
 
-    /// Long after any trace of the tests.
+    /// A time limit that no test reaches.
     pub(crate) const END: u64 = 1_000_000_000_000;
 
-    /// What is invoked when every operation is ok after `latency`: time, thread, function.
+    /// The invocations as `time thread function`, if every operation succeeds after `latency`.
     pub(crate) fn trace(
         threads: usize,
         latency: u64,
@@ -293,13 +292,13 @@ pub(crate) mod tests {
         trace_with(threads, perfect(latency), generator)
     }
 
-    /// What is invoked under a model: time, thread, function.
+    /// The invocations as `time thread function`, under a model.
     pub(crate) fn trace_with(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
         generator: impl Generator + 'static,
     ) -> Vec<String> {
-        let trace = done(simulate(generator, threads, END, model));
+        let trace = assert_exhausted(simulate(generator, threads, END, model));
         trace
             .invocations()
             .map(|event| format!("{} {} {}", event.time, event.thread, event.f))
@@ -312,14 +311,14 @@ pub(crate) mod tests {
         latency: u64,
         generator: impl Generator + 'static,
     ) -> Vec<String> {
-        let trace = done(simulate(generator, threads, END, perfect(latency)));
+        let trace = assert_exhausted(simulate(generator, threads, END, perfect(latency)));
         trace
             .invocations()
             .map(|e| format!("{} {} {} {}", e.time, e.thread, e.f, e.value))
             .collect()
     }
 
-    /// When operations are invoked.
+    /// The invocation times, if every operation succeeds after `latency`.
     pub(crate) fn times(
         threads: usize,
         latency: u64,
@@ -328,17 +327,17 @@ pub(crate) mod tests {
         times_with(threads, perfect(latency), generator)
     }
 
-    /// When operations are invoked under a model.
+    /// The invocation times under a model.
     pub(crate) fn times_with(
         threads: usize,
         model: impl FnMut(u64, &Invocation) -> Completion,
         generator: impl Generator + 'static,
     ) -> Vec<u64> {
-        let trace = done(simulate(generator, threads, END, model));
+        let trace = assert_exhausted(simulate(generator, threads, END, model));
         trace.invocations().map(|event| event.time).collect()
     }
 
-    /// The n-th operation ends with the n-th outcome, from the first again after the last.
+    /// A model that cycles through these outcomes.
     pub(crate) fn outcomes(
         latency: u64,
         outcomes: &'static [Outcome],
@@ -347,13 +346,13 @@ pub(crate) mod tests {
         move |_, _| Completion::after(latency, outcomes.next().unwrap_or(Outcome::Ok))
     }
 
-    fn done(trace: Trace) -> Trace {
+    fn assert_exhausted(trace: Trace) -> Trace {
         assert_eq!(trace.ended, StopReason::Done, "{:?}", trace.events);
         trace
     }
 
     #[test]
-    fn a_thread_goes_on_as_another_process_after_info() {
+    fn a_thread_continues_as_a_new_process_after_info() {
         let generator = op("a").repeat().limit(8);
         let trace = simulate(generator, 2, END, imperfect(10));
         let seen: Vec<(u64, usize, usize, Outcome)> = trace
@@ -378,7 +377,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn it_ends_when_the_time_is_up_or_nothing_can_come() {
+    fn a_simulation_stops_at_the_time_limit_or_when_stuck() {
         let trace = simulate(op("a").repeat(), 1, 25, perfect(10));
         assert_eq!(trace.ended, StopReason::TimeUp);
         assert_eq!(trace.invocations().count(), 3);
@@ -389,7 +388,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn models_say_how_operations_end() {
+    fn models_determine_outcomes_and_errors() {
         for (trace, outcome, error) in [
             (
                 simulate(op("a"), 1, END, failing(5)),

@@ -16,11 +16,11 @@ impl Workload for Status {
     }
 
     fn about(&self) -> &'static str {
-        "Only watches the leaders that servers report; detects split brain, crashes and bad log lines."
+        "Only records the leaders that servers report; detects split brain, crashes and bad log lines."
     }
 
     fn details(&self) -> &'static str {
-        "It is the workload of a cell that names none, and has no clients. The client program needs only `status`. A pass requires \
+        "The default workload of a cell; it has no clients. The client program needs only `status`. A pass requires \
          that a leader was reported before the first fault, and again at the end of the run.\n"
     }
 

@@ -127,7 +127,7 @@ A run is inconclusive unless every tablet was leased. Raise `time-limit` for tho
     }
 
     fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::of_holders()
+        let declaration = declaration::lease_declaration()
             .steady(Access::Resource, &["put"])
             .steady(Access::Write, &["renew"])
             .tunable(&["processes", "tablets"]);
@@ -241,7 +241,7 @@ impl TabletCluster {
         }
     }
 
-    fn plan(&self, now: u64) -> Assignment {
+    fn next_assignment(&self, now: u64) -> Assignment {
         let count = self.servers.len();
         let down = self.servers.iter().filter(|server| server.is_down(now));
         let unserved =
@@ -259,7 +259,7 @@ impl TabletCluster {
         Assignment { tablets, server }
     }
 
-    fn apply(&mut self, master: usize, now: u64) {
+    fn apply_assignment(&mut self, master: usize, now: u64) {
         let Assignment { tablets, server } = std::mem::take(&mut self.assignments[master]);
         for tablet in tablets {
             match self.assignees.get_mut(tablet) {
@@ -281,7 +281,7 @@ impl Generator for TabletCluster {
         let until = match self.masters.next(context) {
             Next::Op { at, mut op } if at <= context.time => {
                 if op.f == "put" {
-                    let assignment = self.plan(at);
+                    let assignment = self.next_assignment(at);
                     op.value["tablets"] = json!(assignment.tablets);
                     op.value["server"] = self.servers[assignment.server].thread.into();
                     self.assignments[op.thread] = assignment;
@@ -296,7 +296,7 @@ impl Generator for TabletCluster {
             .servers
             .iter()
             .filter(|server| context.free.contains(server.thread));
-        let due = free.filter_map(|server| Some((server.due()?, server)));
+        let due = free.filter_map(|server| Some((server.next_due()?, server)));
         match due.min_by_key(|&(due, _)| due) {
             Some(((at, tablet), server)) if at < until => {
                 self.proposed = server.thread;
@@ -319,7 +319,7 @@ impl Generator for TabletCluster {
     fn update(&mut self, update: &Update<'_>) {
         let Some(server) = update.thread.checked_sub(self.assignments.len()) else {
             if update.f == "put" && update.outcome == Outcome::Ok {
-                self.apply(update.thread, update.time);
+                self.apply_assignment(update.thread, update.time);
             }
             return self.masters.update(update);
         };

@@ -1,6 +1,6 @@
 //! The transaction generator of `append` and `wr`, and the parameters that `bank` shares.
 //!
-//! Transactions contend for a small group of keys. A group that has had all its writes is read
+//! Transactions contend for a small group of keys. Once a group's writes are used up, it is read
 //! until a read succeeds, so that an outage cannot hide the loss of the writes just before it.
 
 use std::ops::Range;
@@ -19,7 +19,7 @@ use crate::{Declaration, Setup};
 pub(crate) const TXN: &str = "txn";
 const READ: &str = "r";
 
-/// The first key that may be a marker. No workload gets this far.
+/// The lowest key of an end marker. The workload's own keys never reach it.
 const MARKER_KEYS: u64 = 1_000_000_000;
 
 /// The share of transactions that read the whole group.
@@ -113,7 +113,7 @@ pub(crate) fn client_steps(
     ]
 }
 
-/// Transactions whose writing step is named `write`.
+/// Generates transactions whose write step is named `write`.
 pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let seed = Seed::new(setup.seed).named(TXN);
     let mut transactions = Transactions {
@@ -130,15 +130,15 @@ pub(crate) fn generator(write: &'static str, params: &Params, setup: &Setup) -> 
     let size = params.int("keys");
     let read_group = move |op: &mut Invocation| {
         let first = op.value[0][1].as_u64().unwrap_or(0) / size * size;
-        op.value = reads(first..first + size).into();
+        op.value = read_steps(first..first + size).into();
     };
-    let routed = transactions.map(Route::new(params, setup).applied());
-    KeepReading::new(routed, writes, read_group, setup)
+    let routed = transactions.map(Route::new(params, setup).mapper());
+    KeepReading::new(routed, has_write, read_group, setup)
         .rate(params.int(RATE.name), seed)
         .boxed()
 }
 
-fn writes(steps: &Value) -> bool {
+fn has_write(steps: &Value) -> bool {
     let mut steps = steps.as_array().into_iter().flatten();
     steps.any(|step| step[0] != READ)
 }
@@ -159,18 +159,18 @@ pub(crate) fn final_reads(
     .boxed()
 }
 
-/// The oldest keys, and those of the latest committed write.
+/// Reads the oldest keys, and those of the latest committed write, on a departing member.
 fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
-    let latest = committed.map(|txn| txn.input().to_json()).find(writes);
+    let latest = committed.map(|txn| txn.input().to_json()).find(has_write);
     let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
     final_reads::of_member([0, key].map(|key| read_group(key, params.int("keys"))))
 }
 
-/// Reads the group of `size` keys that this one belongs to.
+/// A transaction that reads the group of `size` keys that contains `key`.
 fn read_group(key: u64, size: u64) -> Op {
     let first = key / size * size;
-    op(TXN).value(reads(first..first + size))
+    op(TXN).value(read_steps(first..first + size))
 }
 
 #[derive(Debug, Clone)]
@@ -205,12 +205,12 @@ impl Generator for MarkedReads {
         } else if update.outcome.is_completion() {
             let keys = [0, update.value[0][1].as_u64().unwrap_or(0)];
             let groups = keys.map(|key| read_group(key, self.size));
-            self.reads = Some(final_reads::everywhere(&groups, &self.setup));
+            self.reads = Some(final_reads::on_all_servers(&groups, &self.setup));
         }
     }
 }
 
-fn reads(keys: Range<u64>) -> Vec<Value> {
+fn read_steps(keys: Range<u64>) -> Vec<Value> {
     keys.map(|key| json!([READ, key, null])).collect()
 }
 
@@ -223,7 +223,8 @@ struct Transactions {
     first_key: u64,
     /// The number of writes of each key of the group, which is also its latest value.
     writes: Vec<u64>,
-    /// Until then every transaction writes, so that a system cannot pass by refusing all writes.
+    /// Until a transaction commits, every transaction writes, so that a system cannot pass by
+    /// rejecting all writes.
     has_committed: bool,
     upcoming: Op,
 }
@@ -250,7 +251,7 @@ impl Transactions {
         }
         let is_read = self.has_committed && self.random.chance(GROUP_READS);
         let mut steps = if is_read || self.is_exhausted() {
-            reads(self.keys())
+            read_steps(self.keys())
         } else {
             let length = 1 + self.random.below(self.max_length);
             (0..length).map(|index| self.step(index == 0)).collect()

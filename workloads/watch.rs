@@ -87,7 +87,7 @@ const PARAMS: &[Param] = &[
     Param {
         name: "request-progress",
         kind: ParamKind::Bool(false),
-        about: "ask for a progress notification before every poll",
+        about: "request a progress notification before every poll",
     },
     Param {
         name: "extra-watches",
@@ -110,7 +110,7 @@ impl Workload for Watch {
         r#"| f | value of the invocation | value when ok |
 |---|---|---|
 | `write`, with its key | a unique v, or null to delete | {"revision"}, or null if nothing changed |
-| `watch`, with its node | {"from"}: the first revision wanted | null; replaces the thread's previous watch |
+| `watch`, with its node | {"from"}: the first revision to deliver | null; replaces the thread's previous watch |
 | `multi-watch`, with its node | {"from", "extra"}; used instead with `extra-watches` | as `watch` |
 | `poll` | null | the watch's new messages in order; `fail`, `empty`, if there are none |
 | `request-progress` | null | null; a later `poll` may return the notification |
@@ -129,7 +129,7 @@ the next server. conclave supports only `write`, `watch` and `poll`. An attached
 Before a watcher leaves an open watch, it waits for the latest acknowledged write.
 
 After healing, the value 0 is written. Each open watch, and a new one on each server, is polled until it
-delivers that write. One that makes no progress for 10 s is given up: see the [checker](checkers/watch.md).
+delivers that write. One that makes no progress for 10 s is abandoned: see the [checker](checkers/watch.md).
 "#
     }
 
@@ -160,7 +160,7 @@ delivers that write. One that makes no progress for 10 s is given up: see the [c
             .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
             .occasional(Access::Write, &[COMPACT])
             .keys(Keys::Key)
-            .reading_members(departure::reads)
+            .reading_members(departure::member_reads)
             .tunable(&[
                 "clients",
                 "processes",
@@ -251,7 +251,7 @@ delivers that write. One that makes no progress for 10 s is given up: see the [c
             Some(write.value((!random.chance(delete_ratio)).then_some(value)))
         })
         .rate(params.int("rate"), seed.named("rate"))
-        .map(Route::new(params, setup).applied())
+        .map(Route::new(params, setup).mapper())
         .on_threads((watchers..setup.threads).collect());
         let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
         any([writes.boxed(), watchers.boxed()]).boxed()
@@ -274,17 +274,17 @@ fn open_watch(from: u64, extra: Option<u64>) -> (&'static str, Value) {
     }
 }
 
-/// What the completion of a poll says about its watch.
-struct Polled {
+/// The state of a watch after a poll.
+struct PollResult {
     /// The highest revision of an event or progress notification; 0 if there is none.
     revision: u64,
-    /// The oldest revision that is left, if a compaction ended the watch.
+    /// The oldest remaining revision, if a compaction ended the watch.
     oldest: Option<u64>,
     is_open: bool,
 }
 
-impl Polled {
-    fn of(update: &Update<'_>) -> Polled {
+impl PollResult {
+    fn from_update(update: &Update<'_>) -> PollResult {
         let messages = || update.value.as_array().into_iter().flatten();
         let revisions = messages().filter_map(|message| match message["events"].as_array() {
             Some(events) => events.last()?["revision"].as_u64(),
@@ -292,7 +292,7 @@ impl Polled {
         });
         let oldest = messages().find_map(|message| message["oldest"].as_u64());
         let is_empty = update.error.and_then(|error| error.split(':').next()) == Some("empty");
-        Polled {
+        PollResult {
             revision: revisions.max().unwrap_or(0),
             oldest,
             is_open: match update.outcome {
@@ -310,7 +310,8 @@ mod tests {
     use crate::generator::Invocation;
     use crate::simulate::{Completion, simulate};
 
-    /// The watches of thread 0, as (first revision, server), if every poll ends in this way.
+    /// The first two watches of thread 0, as (first revision, server), if every poll completes like
+    /// `poll`.
     fn watches(reconnect_every: &str, poll: &Completion) -> Vec<(u64, usize)> {
         let given = [("reconnect-every".to_owned(), json!(reconnect_every))];
         let params = Params::resolve(PARAMS, given).unwrap();
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_resumes_on_the_next_server_after_what_it_received() {
+    fn a_watcher_resumes_on_the_next_server_after_its_last_revision() {
         for (reconnect_every, message, from) in [
             (
                 "1s",

@@ -10,19 +10,19 @@ use random::Seed;
 use tokio::time::timeout;
 
 use super::Nemesis;
-use crate::active_faults::Hit;
+use crate::active_faults::Impact;
 use crate::evidence::Evidence;
 use crate::faults::WAIT;
 use crate::ledger::Step;
 use crate::plan::PlannedFault;
 use crate::processes::{COMMAND, PROCESS};
-use crate::resolve::{ResolveError, Situation, Victims, questions, resolve};
+use crate::resolve::{ClusterState, ResolveError, ResolvedTarget, required_roles, resolve};
 use crate::strike::Strike;
 use crate::target::{Roster, Target};
 use crate::trigger::{Occurrence, Trigger};
 
-/// How often a target that matches nothing is looked for again.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// The interval between attempts to resolve a target that matches nothing.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Nemesis {
     /// Waits until a fault is due, and returns the nodes of its trigger event; `None` if the run
@@ -39,7 +39,7 @@ impl Nemesis {
             biased;
             _ = run.wait_until(None) => {
                 let why = format!("the run ended while it was waiting for {}", trigger.on);
-                run.note(id, |outcome| outcome.evidence = why);
+                run.update_outcome(id, |outcome| outcome.evidence = why);
                 return None;
             }
             occurrence = self.wait_event(id, trigger, planned.at_ns) => occurrence,
@@ -86,8 +86,9 @@ impl Nemesis {
         })
     }
 
-    /// Waits until the fault can strike: its target is there, and no other fault is in the way.
-    pub(super) async fn aim(
+    /// Waits until the fault's target resolves and no other fault conflicts with it, then claims
+    /// the target.
+    pub(super) async fn claim_target(
         &self,
         id: u64,
         planned: &PlannedFault,
@@ -105,7 +106,7 @@ impl Nemesis {
             }
             let mut ended = std::pin::pin!(run.ended.notified());
             ended.as_mut().enable();
-            match self.find(id, planned, trigger).await {
+            match self.resolve_target(id, planned, trigger).await {
                 Err(missing) if run.now() >= give_up_ns => {
                     let waited = params::format_ns(wait_ns);
                     return Err(format!(
@@ -114,25 +115,25 @@ impl Nemesis {
                     ));
                 }
                 Err(missing) => {
-                    let next = run.now().saturating_add(LOOK_AGAIN.as_nanos() as u64);
+                    let next = run.now().saturating_add(POLL_INTERVAL.as_nanos() as u64);
                     if run.wait_until(Some(next)).await {
                         return Err(format!(
                             "the run ended before the target matched: {missing}"
                         ));
                     }
                 }
-                Ok((victims, hit)) => {
-                    let mut claimed = hit.clone();
+                Ok((resolved, impact)) => {
+                    let mut claimed = impact.clone();
                     if planned.fault.is_gradual() {
                         claimed.processes.clear();
                     }
                     let Err(wait) = run.active().begin(id, claimed) else {
-                        run.note(id, |outcome| outcome.resolved = victims.to_string());
-                        self.targets.chosen(id, &hit.processes);
+                        run.update_outcome(id, |outcome| outcome.resolved = resolved.to_string());
+                        self.targets.chosen(id, &impact.processes);
                         return Ok(Strike {
                             id,
                             params: planned.params.clone(),
-                            hit,
+                            impact,
                             flapping: planned.is_flapping(),
                             run: Arc::clone(run),
                             targets: Arc::clone(&self.targets),
@@ -159,31 +160,31 @@ impl Nemesis {
         }
     }
 
-    /// Who the target is now, and what is hit of it.
-    async fn find(
+    /// Resolves the fault's target against the current cluster state.
+    async fn resolve_target(
         &self,
         id: u64,
         planned: &PlannedFault,
         trigger: &[String],
-    ) -> Result<(Victims, Hit), ResolveError> {
+    ) -> Result<(ResolvedTarget, Impact), ResolveError> {
         let (target, params) = (&planned.target, &planned.params);
-        let ask = questions(target, params, &self.plan.roster);
-        let writer = match ask.holder {
+        let required = required_roles(target, params, &self.plan.roster);
+        let writer = match required.holder {
             true => self.targets.holder_at_write(planned.effect()).await,
             false => None,
         };
         let known = async {
-            let leader = if ask.leader {
+            let leader = if required.leader {
                 self.targets.leader().await
             } else {
                 None
             };
-            let holder = if ask.holder && writer.is_none() {
+            let holder = if required.holder && writer.is_none() {
                 self.targets.holder().await
             } else {
                 writer
             };
-            Situation {
+            ClusterState {
                 leader,
                 holder,
                 groups: self.targets.groups(),
@@ -191,7 +192,7 @@ impl Nemesis {
             }
         };
         let wait = Duration::from_nanos(params.duration_ns(WAIT.name));
-        let now = timeout(wait.max(LOOK_AGAIN), known)
+        let now = timeout(wait.max(POLL_INTERVAL), known)
             .await
             .unwrap_or_default();
         let mut dice = Seed::new(self.plan.seed).dice(&format!("strike/{id}"));
@@ -200,38 +201,38 @@ impl Nemesis {
             servers,
             ..self.plan.roster.clone()
         };
-        let victims = resolve(target, params, &roster, &now, &mut dice)?;
+        let resolved = resolve(target, params, &roster, &now, &mut dice)?;
         let mut processes = Vec::new();
-        if let (Victims::Nodes(nodes), Target::Nodes(_)) = (&victims, target) {
-            let wanted = text(params, &PROCESS);
+        if let (ResolvedTarget::Nodes(nodes), Target::Nodes(_)) = (&resolved, target) {
+            let selector = optional_text(params, &PROCESS);
             for node in nodes {
                 if !roster.knows(node) {
                     return Err(format!("{node} is not a member of the cluster"));
                 }
                 let mut here = self.targets.processes(node);
-                here.retain(|process| wanted.is_empty() || process == wanted);
+                here.retain(|process| selector.is_empty() || process == selector);
                 if here.is_empty() {
-                    return Err(match wanted {
+                    return Err(match selector {
                         "" => format!("{node} has no process"),
-                        wanted => format!(
-                            "{node} has no process `{wanted}`; set `process` to one of: {}",
+                        selector => format!(
+                            "{node} has no process `{selector}`; set `process` to one of: {}",
                             self.targets.processes(node).join(", ")
                         ),
                     });
                 }
-                let program = text(params, &COMMAND);
+                let program = optional_text(params, &COMMAND);
                 if !program.is_empty() {
-                    here = self.parts(node, here, program).await?;
+                    here = self.program_selectors(node, here, program).await?;
                 }
                 processes.extend(here.into_iter().map(|process| (node.clone(), process)));
             }
         }
-        let hit = planned.hit(&victims, processes);
-        Ok((victims, hit))
+        let impact = planned.impact(&resolved, processes);
+        Ok((resolved, impact))
     }
 
-    /// The parts of some services of a node that run a program now.
-    async fn parts(
+    /// The selectors `service/program` of the services on a node that are running `program`.
+    async fn program_selectors(
         &self,
         node: &str,
         services: Vec<String>,
@@ -239,12 +240,13 @@ impl Nemesis {
     ) -> Result<Vec<String>, ResolveError> {
         let (mut parts, mut others) = (Vec::new(), BTreeSet::new());
         for service in services {
-            let living = self.run.installed.living(node, &service).await;
-            let living = living.map_err(|error| format!("{service} on {node}: {error}"))?;
-            if living.iter().any(|process| process.runs(program)) {
+            let live_processes = self.run.installed.live_processes(node, &service).await;
+            let live_processes =
+                live_processes.map_err(|error| format!("{service} on {node}: {error}"))?;
+            if live_processes.iter().any(|process| process.runs(program)) {
                 parts.push(format!("{service}/{program}"));
             }
-            others.extend(living.into_iter().map(|process| process.command));
+            others.extend(live_processes.into_iter().map(|process| process.command));
         }
         if parts.is_empty() {
             let others: Vec<String> = others.into_iter().collect();
@@ -257,8 +259,8 @@ impl Nemesis {
     }
 }
 
-/// What a parameter says that not every fault of processes has.
-fn text<'a>(params: &'a Params, param: &Param) -> &'a str {
+/// The value of a text parameter; empty if the fault does not declare it.
+fn optional_text<'a>(params: &'a Params, param: &Param) -> &'a str {
     let mut declared = params.iter();
     let given = declared.find(|(name, _)| *name == param.name);
     given

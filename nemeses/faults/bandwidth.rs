@@ -12,7 +12,7 @@ use crate::probe::{ExpectedState, Symptom};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
-/// Above the maximum, a limit cannot be told from the speed of a busy agent.
+/// Above the maximum, a bandwidth limit cannot be distinguished from a busy agent.
 const KBPS: Param = Param {
     name: "kbps",
     kind: ParamKind::Int {
@@ -69,7 +69,7 @@ impl Fault for Bandwidth {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let claimed = ExpectedState::Shows(Symptom::Paced(strike.params().int(KBPS.name) * 1000));
-        links::steady(strike, claimed)
+        let expected = ExpectedState::Shows(Symptom::Paced(strike.params().int(KBPS.name) * 1000));
+        links::steady(strike, expected)
     }
 }

@@ -7,12 +7,14 @@ use futures_util::future::join_all;
 use params::{Param, Params};
 use serde_json::Value;
 
+use crate::clock_jumps::{
+    self, DIRECTION, EVERY, OFFSET, ahead_ns, describe_offset, is_within_tolerance,
+};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
-use crate::jumps::{self, DIRECTION, EVERY, OFFSET, ahead_ns, is_near, relation};
-use crate::processes::{PROCESS, count, facts, fold};
+use crate::processes::{PROCESS, combine_results, describe_processes, facts};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
@@ -28,9 +30,9 @@ impl Fault for Clock {
     }
 
     fn evidence(&self) -> &'static str {
-        "The machine's clock is never set. Each process's vDSO clock functions are patched to add \
+        "The host's clock is never set. Each process's vDSO clock functions are patched to add \
          the offset to wall-clock time, which briefly stops its threads. Each process then calls \
-         them and the results are compared with the machine's clock: they must agree with each \
+         them and the results are compared with the host's clock: they must agree with each \
          other, and the monotonic clock must be unchanged. This is repeated before healing. It is \
          healed when every vDSO matches the kernel's byte for byte.\n\n\
          Monotonic clocks, kernel timers, file timestamps and system calls that bypass the vDSO \
@@ -71,26 +73,25 @@ impl Fault for Clock {
     }
 
     fn check(&self, params: &Params) -> Result<(), Error> {
-        jumps::check(self.name(), params)
+        clock_jumps::check(self.name(), params)
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
         let ahead_ns = ahead_ns(strike.params());
         Box::new(ClockInjection {
             jump_ns: ahead_ns,
-            now_ns: ahead_ns,
+            offset_ns: ahead_ns,
             strike,
         })
     }
 }
 
-/// One injection of [`Clock`].
 struct ClockInjection {
     strike: Strike,
-    /// Where the clocks jump to.
+    /// The configured offset from the true time.
     jump_ns: i64,
-    /// Where they should be now.
-    now_ns: i64,
+    /// The current offset: `jump_ns`, or 0 while strobing.
+    offset_ns: i64,
 }
 
 #[async_trait]
@@ -107,17 +108,17 @@ impl Injection for ClockInjection {
         let installed = self.strike.installed();
         let read = self.strike.processes().iter().map(async |(node, process)| {
             let read = installed.clocks(node, process).await;
-            self.check_moved(node, process, read)
+            self.check_service_skewed(node, process, read)
         });
         let read = join_all(read).await;
-        fold(read, |done| self.says(done))
+        combine_results(read, |done| self.summary(done))
     }
 
-    /// Lets the clocks jump there and back, if they should.
+    /// Alternates between skewed and true time, if `every` is set.
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         let mut last_ns = self.strike.now();
-        while jumps::next(&self.strike, &mut last_ns, until_ns).await {
-            self.now_ns = self.jump_ns - self.now_ns;
+        while clock_jumps::wait_for_jump(&self.strike, &mut last_ns, until_ns).await {
+            self.offset_ns = self.jump_ns - self.offset_ns;
             self.skew().await?;
         }
         Ok(Evidence::says(String::new()))
@@ -127,11 +128,11 @@ impl Injection for ClockInjection {
         let installed = self.strike.installed();
         let healed = self.strike.processes().iter().map(async |(node, process)| {
             let healed = installed.unskew(node, process).await;
-            check(node, process, healed, |_| Ok(()))
+            check_reading(node, process, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
-        fold(healed, |done| {
-            format!("the clocks of {} were restored", count(done))
+        combine_results(healed, |done| {
+            format!("the clocks of {} were restored", describe_processes(done))
         })
     }
 
@@ -139,87 +140,92 @@ impl Injection for ClockInjection {
         let installed = self.strike.installed();
         let read = self.strike.processes().iter().map(async |(node, process)| {
             let read = installed.clocks(node, process).await;
-            check(node, process, read, is_true)
+            check_reading(node, process, read, check_restored)
         });
         let read = join_all(read).await;
-        fold(read, |done| {
-            format!("the clocks of {} are unpatched", count(done))
+        combine_results(read, |done| {
+            format!("the clocks of {} are unpatched", describe_processes(done))
         })
     }
 }
 
 impl ClockInjection {
-    /// Moves all clocks to where they should be now.
+    /// Applies the current offset to all target processes.
     async fn skew(&self) -> Proof {
         let installed = self.strike.installed();
         let moved = self.strike.processes().iter().map(async |(node, process)| {
-            let moved = installed.skew(node, process, self.now_ns).await;
-            self.check_moved(node, process, moved.map(Some))
+            let moved = installed.skew(node, process, self.offset_ns).await;
+            self.check_service_skewed(node, process, moved.map(Some))
         });
         let moved = join_all(moved).await;
-        fold(moved, |done| self.says(done))
+        combine_results(moved, |done| self.summary(done))
     }
 
-    fn check_moved(
+    fn check_service_skewed(
         &self,
         node: &str,
         process: &str,
         evidence: Result<Option<ClockEvidence>, ClusterError>,
     ) -> Result<Value, String> {
-        let facts = check(node, process, evidence, |clock| self.is_moved(clock))?;
+        let facts = check_reading(node, process, evidence, |clock| self.check_skewed(clock))?;
         match facts["states"].as_array().is_some_and(Vec::is_empty) {
             true => Err(format!("{process} on {node}: no process is running")),
             false => Ok(facts),
         }
     }
 
-    fn is_moved(&self, clock: &ProcessClock) -> Result<(), String> {
+    fn check_skewed(&self, clock: &ProcessClock) -> Result<(), String> {
         match clock.ahead_ns {
             _ if clock.own => Err("has an unpatched clock".to_owned()),
-            Some(ahead_ns) if is_near(ahead_ns - self.now_ns, clock.within_ns) => Ok(()),
-            Some(ahead_ns) => Err(format!("is {}", relation(ahead_ns))),
+            Some(ahead_ns) if is_within_tolerance(ahead_ns - self.offset_ns, clock.within_ns) => {
+                Ok(())
+            }
+            Some(ahead_ns) => Err(format!("is {}", describe_offset(ahead_ns))),
             None => Err("has no clock reading".to_owned()),
         }
     }
 
-    fn says(&self, done: &[Value]) -> String {
+    fn summary(&self, done: &[Value]) -> String {
         let late: u64 = done.iter().filter_map(|facts| facts["late"].as_u64()).sum();
         let late = match late {
             0 => String::new(),
             late => format!("; {late} started during the fault"),
         };
-        let relation = relation(self.now_ns);
-        format!("the clocks of {} are {relation}{late}", count(done))
+        let describe_offset = describe_offset(self.offset_ns);
+        format!(
+            "the clocks of {} are {describe_offset}{late}",
+            describe_processes(done)
+        )
     }
 }
 
-fn is_true(clock: &ProcessClock) -> Result<(), String> {
+fn check_restored(clock: &ProcessClock) -> Result<(), String> {
     match clock.ahead_ns {
         _ if !clock.own => Err("still has a patched clock".to_owned()),
-        Some(ahead_ns) if !is_near(ahead_ns, clock.within_ns) => {
-            Err(format!("is still {}", relation(ahead_ns)))
+        Some(ahead_ns) if !is_within_tolerance(ahead_ns, clock.within_ns) => {
+            Err(format!("is still {}", describe_offset(ahead_ns)))
         }
         _ => Ok(()),
     }
 }
 
-/// The clocks of one service as facts; against, if one of them is not as it should be. A service
-/// that is gone has none.
-fn check(
+/// Checks each process clock of one service and returns the readings, or describes the first
+/// mismatch. A service that is not running has no readings.
+fn check_reading(
     node: &str,
     process: &str,
     evidence: Result<Option<ClockEvidence>, ClusterError>,
     check: impl Fn(&ProcessClock) -> Result<(), String>,
 ) -> Result<Value, String> {
-    let of = |what: String| format!("{process} on {node}: {what}");
-    let evidence = evidence.map_err(|error| of(error.to_string()))?;
+    let in_context = |what: String| format!("{process} on {node}: {what}");
+    let evidence = evidence.map_err(|error| in_context(error.to_string()))?;
     let Some(evidence) = evidence else {
         return Ok(facts::<ProcessClock>(node, process, &[]));
     };
     for clock in &evidence.processes {
         check(clock).map_err(|what| {
             let process = &clock.process;
-            of(format!("{} ({}) {what}", process.command, process.pid))
+            in_context(format!("{} ({}) {what}", process.command, process.pid))
         })?;
     }
     let mut facts = facts(node, process, &evidence.processes);

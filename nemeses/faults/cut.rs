@@ -9,7 +9,7 @@ use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
 use crate::ledger::Step;
-use crate::links::{self, CLIENTS, DIRECTION, DOWN, LinkHold, NODE, PORT, UP};
+use crate::links::{self, CLIENTS, DIRECTION, DOWN, LinkFault, NODE, PORT, UP};
 use crate::probe::ExpectedState;
 use crate::strike::Strike;
 use crate::target::TargetKind;
@@ -28,7 +28,7 @@ impl Fault for Cut {
     fn evidence(&self) -> &'static str {
         "Every cut link is probed with datagrams between the agents at its ends: none may arrive, \
          the network must have dropped them, and probes on a healthy link must arrive. It is \
-         healed when probes pass again on every link that no other fault holds. Each change of a \
+         healed when probes pass again on every link that no other fault affects. Each change of a \
          flapping target is verified in the same way. With `port` it is not a full partition: its \
          events report impaired links and no majority, and the run need not show a lock takeover \
          or a read of the isolated server."
@@ -74,13 +74,13 @@ impl Fault for Cut {
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
         Box::new(CutLinks {
-            hold: LinkHold::new(strike),
+            hold: LinkFault::new(strike),
         })
     }
 }
 
 struct CutLinks {
-    hold: LinkHold,
+    hold: LinkFault,
 }
 
 #[async_trait]
@@ -94,7 +94,7 @@ impl Injection for CutLinks {
     }
 
     async fn verify(&mut self) -> Proof {
-        self.hold.prove(ExpectedState::Cut).await
+        self.hold.verify_state(ExpectedState::Cut).await
     }
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
@@ -106,23 +106,23 @@ impl Injection for CutLinks {
         let down_ns = strike.params().duration_ns(DOWN.name);
         let up_ns = strike.params().duration_ns(UP.name);
         let mut changes = 0_u32;
-        let mut refuted = None;
+        let mut first_failure = None;
         let mut next = strike.now().saturating_add(down_ns);
         let ends_before = |next: u64| until_ns.is_some_and(|until| until <= next);
-        // It ends while the links are cut, so that the last look before the heal finds the cut.
+        // End with the links cut, so that the recheck before healing finds the partition.
         while !ends_before(next.saturating_add(up_ns)) && !strike.wait_until(Some(next)).await {
-            let up = self.change(Step::FlapUp).await;
+            let up = self.flap(Step::FlapUp).await;
             next = next.saturating_add(up_ns);
             strike.wait_until(Some(next)).await;
-            let down = self.change(Step::FlapDown).await;
+            let down = self.flap(Step::FlapDown).await;
             next = next.saturating_add(down_ns);
             changes += 2;
-            refuted = refuted.or(up.err()).or(down.err());
+            first_failure = first_failure.or(up.err()).or(down.err());
         }
         strike.wait_until(until_ns).await;
-        match refuted {
+        match first_failure {
             None => Ok(Evidence::says(format!("{changes} changes, each verified"))),
-            Some(against) => Err(against),
+            Some(failure) => Err(failure),
         }
     }
 
@@ -131,13 +131,13 @@ impl Injection for CutLinks {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.hold.prove(ExpectedState::Healed).await
+        self.hold.verify_state(ExpectedState::Healed).await
     }
 }
 
 impl CutLinks {
     /// Makes and verifies one change of a flapping target, and records it.
-    async fn change(&self, step: Step) -> Proof {
+    async fn flap(&self, step: Step) -> Proof {
         let up = step == Step::FlapUp;
         let change = if up {
             self.hold.heal().await
@@ -145,9 +145,9 @@ impl CutLinks {
             self.hold.install().await
         };
         let proof = match change {
-            Err(against) => Err(against),
-            Ok(_) if up => self.hold.prove(ExpectedState::Healed).await,
-            Ok(_) => self.hold.prove(ExpectedState::Cut).await,
+            Err(failure) => Err(failure),
+            Ok(_) if up => self.hold.verify_state(ExpectedState::Healed).await,
+            Ok(_) => self.hold.verify_state(ExpectedState::Cut).await,
         };
         self.strike().record(step, &proof);
         proof

@@ -13,8 +13,9 @@ pub(super) static FAULT: ActionFault = ActionFault {
     evidence: "I/O on a probe file in the data directory fails with EIO. The services have written to \
         that directory. The number of their calls that were affected is reported, and may be \
         zero. A failed call has no effect: after a failed sync, the writes stay readable and \
-        unsynced, unless `discard` is set. Services may exit, and are restarted after healing. So is a \
-        server that is not ready 6 s after healing; the verdict states that as a blind spot. Needs /dev/fuse (local, \
+        unsynced, unless `discard` is set. Services may exit, and are restarted after healing. A \
+        server that is not ready 6 s after healing is restarted too, which the verdict reports as \
+        a blind spot. Needs /dev/fuse (local, \
         docker or ssh backend): the data directory becomes a mount point, without extended \
         attributes.",
     params: &[

@@ -14,14 +14,15 @@ pub(super) static FAULT: ActionFault = ActionFault {
         written to that directory. The number of their calls that were affected is reported, and \
         may be zero. The directory reports no free space; new files fail, as do writes beyond a \
         file's length and allocated space. Removing files frees nothing. The host's disk is not \
-        filled. Services may exit, and are restarted after healing. So is a \
-        server that is not ready 6 s after healing; the verdict states that as a blind spot. Needs /dev/fuse (local, \
+        filled. Services may exit, and are restarted after healing. A \
+        server that is not ready 6 s after healing is restarted too, which the verdict reports as \
+        a blind spot. Needs /dev/fuse (local, \
         docker or ssh backend): the data directory becomes a mount point, without extended \
         attributes.",
     params: &[Param {
         name: "overwrites",
         kind: ParamKind::Bool(false),
-        about: "also fail writes to allocated space, as a copy-on-write file system does; this reaches preallocated logs such as etcd's",
+        about: "also fail writes to allocated space, as a copy-on-write file system does; this affects preallocated logs such as etcd's",
     }],
     targets: &["leader", "one", "minority"],
     random_params: &[r#"{"overwrites":true}"#],

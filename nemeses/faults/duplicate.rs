@@ -79,7 +79,7 @@ impl Fault for Duplicate {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let claimed = ExpectedState::Shows(Symptom::Duplicated);
-        links::steady(strike, claimed)
+        let expected = ExpectedState::Shows(Symptom::Duplicated);
+        links::steady(strike, expected)
     }
 }

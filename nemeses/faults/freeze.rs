@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
-use crate::processes::{COMMAND, PROCESS, count, facts, fold};
+use crate::processes::{COMMAND, PROCESS, combine_results, describe_processes, facts};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
@@ -28,8 +28,8 @@ impl Fault for Freeze {
     }
 
     fn evidence(&self) -> &'static str {
-        "The node's agent freezes the whole process tree, with SIGSTOP or the cgroup freezer, and \
-         waits until /proc shows every process stopped. States are rechecked after injection and \
+        "The node's agent sends SIGSTOP to every process of the tree, and \
+         waits until /proc shows every thread stopped. States are rechecked after injection and \
          before resuming. It is healed when no process is stopped."
     }
 
@@ -61,7 +61,6 @@ impl Fault for Freeze {
     }
 }
 
-/// One injection of [`Freeze`].
 struct FreezeInjection {
     strike: Strike,
     method: FreezeMethod,
@@ -76,7 +75,7 @@ impl Injection for FreezeInjection {
     async fn install(&mut self) -> Proof {
         loop {
             let paused = self.pause().await?;
-            let Some(step) = self.next_step().await else {
+            let Some(step) = self.next_run_interval().await else {
                 return Ok(paused);
             };
             self.heal().await?;
@@ -92,7 +91,7 @@ impl Injection for FreezeInjection {
         let stopped = |process: &ProcessState| match method {
             FreezeMethod::Sigstop => matches!(process.state, 'T' | 't' | 'Z' | 'X'),
         };
-        self.look(
+        self.check_states(
             |states| match states.iter().find(|process| !stopped(process)) {
                 Some(running) => Err(format!(
                     "{} ({}) is in state {}",
@@ -116,11 +115,13 @@ impl Injection for FreezeInjection {
             })
         });
         let thawed: Vec<Result<_, String>> = join_all(thawed).await;
-        fold(thawed, |done| format!("{} resumed", count(done)))
+        combine_results(thawed, |done| {
+            format!("{} resumed", describe_processes(done))
+        })
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.look(|states| {
+        self.check_states(|states| {
             match states
                 .iter()
                 .find(|process| matches!(process.state, 'T' | 't'))
@@ -149,32 +150,35 @@ impl FreezeInjection {
             self.method = *method;
         }
         let method = self.method;
-        fold(
+        combine_results(
             frozen.into_iter().map(|one| one.map(|(_, facts)| facts)),
-            |done| format!("{} paused, {method:?}", count(done)),
+            |done| format!("{} paused, {method:?}", describe_processes(done)),
         )
     }
 
-    /// How long a single paused node must run to get closer to where its pause is aimed.
-    async fn next_step(&self) -> Option<Duration> {
+    /// How long a single paused node must run to get closer to the write at which it should stop.
+    async fn next_run_interval(&self) -> Option<Duration> {
         let nodes = self.strike.nodes();
         let node = nodes.first().filter(|_| nodes.len() == 1)?;
         self.strike.targets.advance_pause(node).await
     }
 
     /// Checks the states of all processes.
-    async fn look(&self, check: impl Fn(&[ProcessState]) -> Result<&'static str, String>) -> Proof {
+    async fn check_states(
+        &self,
+        check: impl Fn(&[ProcessState]) -> Result<&'static str, String>,
+    ) -> Proof {
         let installed = self.strike.installed();
         let mut seen = Vec::new();
         let mut word = "";
         for (node, process) in self.strike.processes() {
-            let of = |what: String| format!("{process} on {node}: {what}");
-            let states = installed.living(node, process).await;
-            let states = states.map_err(|error| Evidence::says(of(error.to_string())))?;
+            let in_context = |what: String| format!("{process} on {node}: {what}");
+            let states = installed.live_processes(node, process).await;
+            let states = states.map_err(|error| Evidence::says(in_context(error.to_string())))?;
             let facts = facts(node, process, &states);
-            word = check(&states).map_err(|what| Evidence::new(of(what), facts.clone()))?;
+            word = check(&states).map_err(|what| Evidence::new(in_context(what), facts.clone()))?;
             seen.push(Ok(facts));
         }
-        fold(seen, |done| format!("{} {word}", count(done)))
+        combine_results(seen, |done| format!("{} {word}", describe_processes(done)))
     }
 }

@@ -14,7 +14,6 @@ use crate::processes::{COMMAND, PROCESS, Termination};
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
-/// Whether it comes back.
 const RESTART: Param = Param {
     name: "restart",
     kind: ParamKind::Bool(true),
@@ -57,7 +56,7 @@ impl Fault for Kill {
 
     fn effect(&self, params: &Params) -> Effect {
         Effect::Ended {
-            // What a service does when a part of it is gone is its own affair.
+            // A service may exit in any orderly way when one of its programs is killed.
             exits: match params.text(COMMAND.name) {
                 "" => &["signal 9"],
                 _ => &[ANY_EXIT],
@@ -72,7 +71,6 @@ impl Fault for Kill {
     }
 }
 
-/// One injection of [`Kill`].
 struct KillInjection(Termination);
 
 #[async_trait]
@@ -82,11 +80,11 @@ impl Injection for KillInjection {
     }
 
     async fn install(&mut self) -> Proof {
-        self.0.end(SIGKILL, Duration::ZERO).await
+        self.0.terminate(SIGKILL, Duration::ZERO).await
     }
 
     async fn verify(&mut self) -> Proof {
-        self.0.prove_gone().await
+        self.0.verify_exited().await
     }
 
     async fn heal(&mut self) -> Proof {
@@ -94,6 +92,6 @@ impl Injection for KillInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.0.prove_started().await
+        self.0.verify_restarted().await
     }
 }

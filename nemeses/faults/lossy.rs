@@ -17,8 +17,8 @@ const LOSS: Param = Param {
     about: "probability of dropping a frame, in each affected direction",
 };
 
-/// The least loss that a reasonable number of probes can show.
-const LEAST: f64 = 0.01;
+/// The lowest loss rate that a reasonable number of probes can verify.
+const LOSS_MIN: f64 = 0.01;
 
 pub(crate) struct Lossy;
 
@@ -75,10 +75,10 @@ impl Fault for Lossy {
     }
 
     fn check(&self, params: &Params) -> Result<(), Error> {
-        if params.ratio(LOSS.name) >= LEAST {
+        if params.ratio(LOSS.name) >= LOSS_MIN {
             return Ok(());
         }
-        let why = format!("`loss` must be at least {LEAST}: lower rates cannot be verified");
+        let why = format!("`loss` must be at least {LOSS_MIN}: lower rates cannot be verified");
         Err(Error::Contradiction {
             fault: self.name(),
             why,
@@ -86,10 +86,10 @@ impl Fault for Lossy {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let claimed = match strike.params().ratio(LOSS.name) {
+        let expected = match strike.params().ratio(LOSS.name) {
             1.0.. => ExpectedState::Cut,
             loss => ExpectedState::Lossy(loss),
         };
-        links::steady(strike, claimed)
+        links::steady(strike, expected)
     }
 }

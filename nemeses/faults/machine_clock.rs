@@ -4,17 +4,19 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use cluster::{Error as ClusterError, MachineClock as Shown};
+use cluster::{Error as ClusterError, MachineClock as ClockReading};
 use futures_util::future::join_all;
 use params::{Param, ParamKind, Params};
 use serde_json::{Value, json};
 
+use crate::clock_jumps::{
+    self, DIRECTION, EVERY, ahead_ns, describe_offset, is_within_tolerance, with_direction,
+};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::{Fault, Injection};
-use crate::jumps::{self, DIRECTION, EVERY, ahead_ns, directed, is_near, relation};
-use crate::processes::fold;
+use crate::processes::combine_results;
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
@@ -24,11 +26,11 @@ const OFFSET: Param = Param {
         least: "0s",
         most: "1000000000s",
     },
-    ..jumps::OFFSET
+    ..clock_jumps::OFFSET
 };
 
-/// Checkers let clocks disagree by 500 ms over a lease, if the workload says nothing else. Two
-/// machines that go wrong by the most, in opposite directions, are that far apart after 50 s.
+/// By default, checkers tolerate 500 ms of clock error over a lease. Two hosts with the maximum
+/// drift in opposite directions reach that after 50 s.
 const DRIFT: Param = Param {
     name: "drift",
     kind: ParamKind::Int {
@@ -36,7 +38,7 @@ const DRIFT: Param = Param {
         least: 0,
         most: 5_000,
     },
-    about: "drift of all the machine's clocks, including monotonic ones, in parts per million: \
+    about: "drift of all the host's clocks, including monotonic ones, in parts per million: \
             fast, or slow if the direction is `back`. For leases of more than 50 s the workload's \
             `drift` must be raised",
 };
@@ -49,16 +51,16 @@ impl Fault for MachineClock {
     }
 
     fn about(&self) -> &'static str {
-        "steps, strobes or drifts the clock of a node's machine, and restores it later"
+        "steps, strobes or drifts a node's host clock, and restores it later"
     }
 
     fn evidence(&self) -> &'static str {
         "The node's agent records the true time, then sets the clock with `adjtimex`. The clock \
          is verified against `CLOCK_MONOTONIC_RAW`, which cannot be adjusted, after injection and \
-         before and after healing. The skew affects every program on the machine, wall-clock \
+         before and after healing. The skew affects every program on the host, wall-clock \
          kernel timers and file timestamps. An agent that loses its controller for ten seconds \
          restores the clock.\n\n\
-         Requires one machine per node: `--backend vm`, or `--machines` without shared hosts. \
+         Requires one host per node: `--backend vm`, or `--machines` without shared hosts. \
          Local nodes and containers share the controller's clock, which is never set. Stop NTP \
          first: if it sets the clock, the fault fails verification."
     }
@@ -103,7 +105,7 @@ impl Fault for MachineClock {
             (false, true) if params.duration_ns(EVERY.name) > 0 => {
                 "`every` requires a nonzero `offset`"
             }
-            _ => return jumps::check(self.name(), params),
+            _ => return clock_jumps::check(self.name(), params),
         };
         Err(Error::Contradiction {
             fault: self.name(),
@@ -115,23 +117,22 @@ impl Fault for MachineClock {
         let (params, jump_ns) = (strike.params(), ahead_ns(strike.params()));
         Box::new(MachineClockInjection {
             jump_ns,
-            now_ns: jump_ns,
-            fast_ppm: directed(params, params.int(DRIFT.name)),
+            offset_ns: jump_ns,
+            fast_ppm: with_direction(params, params.int(DRIFT.name)),
             set_ns: BTreeMap::new(),
             strike,
         })
     }
 }
 
-/// One injection of [`MachineClock`].
 struct MachineClockInjection {
     strike: Strike,
-    /// Where the clocks jump to.
+    /// The configured offset from the true time.
     jump_ns: i64,
-    /// Where they were put last.
-    now_ns: i64,
+    /// The offset that was set last: `jump_ns`, or 0 while strobing.
+    offset_ns: i64,
     fast_ppm: i64,
-    /// When that was, by node.
+    /// When each node's clock was last set.
     set_ns: BTreeMap<String, u64>,
 }
 
@@ -142,7 +143,7 @@ impl Injection for MachineClockInjection {
     }
 
     async fn install(&mut self) -> Proof {
-        self.set().await
+        self.set_clocks().await
     }
 
     async fn verify(&mut self) -> Proof {
@@ -150,17 +151,17 @@ impl Injection for MachineClockInjection {
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check(node, read, |shown| self.is_wrong(node, shown))
+            check_reading(node, read, |reading| self.check_skewed(node, reading))
         });
         let read = join_all(read).await;
-        fold(read, |done| self.says(done))
+        combine_results(read, |done| self.summary(done))
     }
 
     async fn hold(&mut self, until_ns: Option<u64>) -> Proof {
         let mut last_ns = self.strike.now();
-        while jumps::next(&self.strike, &mut last_ns, until_ns).await {
-            self.now_ns = self.jump_ns - self.now_ns;
-            self.set().await?;
+        while clock_jumps::wait_for_jump(&self.strike, &mut last_ns, until_ns).await {
+            self.offset_ns = self.jump_ns - self.offset_ns;
+            self.set_clocks().await?;
         }
         Ok(Evidence::says(String::new()))
     }
@@ -170,10 +171,12 @@ impl Injection for MachineClockInjection {
         let nodes = self.strike.nodes();
         let healed = nodes.iter().map(async |node| {
             let healed = installed.heal_machine_clock(node).await;
-            check(node, healed, |_| Ok(()))
+            check_reading(node, healed, |_| Ok(()))
         });
         let healed = join_all(healed).await;
-        fold(healed, |done| format!("clock restored: {}", names(done)))
+        combine_results(healed, |done| {
+            format!("clock restored: {}", describe_hosts(done))
+        })
     }
 
     async fn verify_healed(&mut self) -> Proof {
@@ -181,79 +184,90 @@ impl Injection for MachineClockInjection {
         let nodes = self.strike.nodes();
         let read = nodes.iter().map(async |node| {
             let read = access.machine_clock(node).await;
-            check(node, read, is_right)
+            check_reading(node, read, check_restored)
         });
         let read = join_all(read).await;
-        fold(read, |done| format!("at the true time: {}", names(done)))
+        combine_results(read, |done| {
+            format!("at the true time: {}", describe_hosts(done))
+        })
     }
 }
 
 impl MachineClockInjection {
-    /// Puts all clocks to where they should be now.
-    async fn set(&mut self) -> Proof {
+    /// Applies the current offset and drift to all target hosts.
+    async fn set_clocks(&mut self) -> Proof {
         let installed = self.strike.installed();
         let nodes = self.strike.nodes();
-        let (ahead_ns, fast_ppm) = (self.now_ns, self.fast_ppm);
+        let (ahead_ns, fast_ppm) = (self.offset_ns, self.fast_ppm);
         let set = nodes
             .iter()
             .map(async |node| installed.set_machine_clock(node, ahead_ns, fast_ppm).await);
         let set = join_all(set).await;
-        for (node, shown) in nodes.iter().zip(&set) {
-            if let Ok(shown) = shown {
-                self.set_ns.insert((*node).to_owned(), shown.at_ns);
+        for (node, reading) in nodes.iter().zip(&set) {
+            if let Ok(reading) = reading {
+                self.set_ns.insert((*node).to_owned(), reading.at_ns);
             }
         }
         let set = nodes.iter().zip(set);
-        let set = set.map(|(node, shown)| check(node, shown, |shown| self.is_wrong(node, shown)));
-        fold(set, |done| self.says(done))
+        let set = set.map(|(node, reading)| {
+            check_reading(node, reading, |reading| self.check_skewed(node, reading))
+        });
+        combine_results(set, |done| self.summary(done))
     }
 
-    /// Whether a clock is as wrong as it should be by now.
-    fn is_wrong(&self, node: &str, shown: &Shown) -> Result<(), String> {
-        let set_ns = self.set_ns.get(node).copied().unwrap_or(shown.at_ns);
-        let since_ns = shown.at_ns.saturating_sub(set_ns).cast_signed();
+    /// Checks that a clock has the expected offset and drift.
+    fn check_skewed(&self, node: &str, reading: &ClockReading) -> Result<(), String> {
+        let set_ns = self.set_ns.get(node).copied().unwrap_or(reading.at_ns);
+        let since_ns = reading.at_ns.saturating_sub(set_ns).cast_signed();
         let drifted_ns = since_ns / 1_000_000 * self.fast_ppm;
-        if shown.fast_ppm != self.fast_ppm {
-            let (is, should) = (shown.fast_ppm, self.fast_ppm);
+        if reading.fast_ppm != self.fast_ppm {
+            let (is, should) = (reading.fast_ppm, self.fast_ppm);
             return Err(format!("drifts by {is} ppm, expected {should} ppm"));
         }
-        match is_near(shown.ahead_ns - self.now_ns - drifted_ns, shown.within_ns) {
+        match is_within_tolerance(
+            reading.ahead_ns - self.offset_ns - drifted_ns,
+            reading.within_ns,
+        ) {
             true => Ok(()),
-            false => Err(format!("is {}", relation(shown.ahead_ns))),
+            false => Err(format!("is {}", describe_offset(reading.ahead_ns))),
         }
     }
 
-    fn says(&self, done: &[Value]) -> String {
+    fn summary(&self, done: &[Value]) -> String {
         let drift = match self.fast_ppm {
             0 => String::new(),
             ppm => format!(" and drifting by {ppm} ppm"),
         };
-        format!("{}{drift}: {}", relation(self.now_ns), names(done))
+        format!(
+            "{}{drift}: {}",
+            describe_offset(self.offset_ns),
+            describe_hosts(done)
+        )
     }
 }
 
-fn is_right(shown: &Shown) -> Result<(), String> {
-    match is_near(shown.ahead_ns, shown.within_ns) && shown.fast_ppm == 0 {
+fn check_restored(reading: &ClockReading) -> Result<(), String> {
+    match is_within_tolerance(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
         true => Ok(()),
-        false => Err(format!("is still {}", relation(shown.ahead_ns))),
+        false => Err(format!("is still {}", describe_offset(reading.ahead_ns))),
     }
 }
 
-/// `the machine of n1`, `the machines of n1, n2`.
-fn names(done: &[Value]) -> String {
+/// Formats `the host of n1` or `the hosts of n1, n2`.
+fn describe_hosts(done: &[Value]) -> String {
     let names: Vec<&str> = done.iter().filter_map(|one| one["node"].as_str()).collect();
     let plural = if names.len() == 1 { "" } else { "s" };
     format!("the host{plural} of {}", names.join(", "))
 }
 
-/// What a machine's clock shows as a fact; against, if it is not as it should be.
-fn check(
+/// Checks a host clock and returns the reading, or describes the mismatch.
+fn check_reading(
     node: &str,
-    shown: Result<Shown, ClusterError>,
-    check: impl Fn(&Shown) -> Result<(), String>,
+    reading: Result<ClockReading, ClusterError>,
+    check: impl Fn(&ClockReading) -> Result<(), String>,
 ) -> Result<Value, String> {
-    let of = |what: String| format!("the host of {node}: {what}");
-    let shown = shown.map_err(|error| of(error.to_string()))?;
-    check(&shown).map_err(|what| of(format!("its clock {what}")))?;
-    Ok(json!({ "node": node, "clock": shown }))
+    let in_context = |what: String| format!("the host of {node}: {what}");
+    let reading = reading.map_err(|error| in_context(error.to_string()))?;
+    check(&reading).map_err(|what| in_context(format!("its clock {what}")))?;
+    Ok(json!({ "node": node, "clock": reading }))
 }

@@ -30,7 +30,7 @@ const DELAY: Param = Param {
         least: "5ms",
         most: "1s",
     },
-    about: "how long such a frame is held back",
+    about: "how long a selected frame is held back",
 };
 
 pub(crate) struct Reorder;
@@ -94,7 +94,7 @@ impl Fault for Reorder {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let claimed = ExpectedState::Shows(Symptom::Reordered);
-        links::steady(strike, claimed)
+        let expected = ExpectedState::Shows(Symptom::Reordered);
+        links::steady(strike, expected)
     }
 }

@@ -25,9 +25,9 @@ const GRACE: Param = Param {
 
 pub(crate) const SIGTERM: i32 = 15;
 
-/// How a program ends that was asked to: it does not handle the signal, or it closes down and says
-/// that all is well, or that it was interrupted, in the ways of shells and of the JVM. A program
-/// that had to be killed is no crash either.
+/// The expected exits after SIGTERM: the unhandled signal, a clean shutdown, or the statuses with
+/// which shells and the JVM report an interruption. SIGKILL after the grace period is not a crash
+/// either.
 pub(super) const EXITS: &[&str] = &[
     "signal 15",
     "exit status 0",
@@ -85,7 +85,6 @@ impl Fault for Restart {
     }
 }
 
-/// One injection of [`Restart`].
 struct RestartInjection {
     grace: Duration,
     programs: Termination,
@@ -98,11 +97,11 @@ impl Injection for RestartInjection {
     }
 
     async fn install(&mut self) -> Proof {
-        self.programs.end(SIGTERM, self.grace).await
+        self.programs.terminate(SIGTERM, self.grace).await
     }
 
     async fn verify(&mut self) -> Proof {
-        self.programs.prove_gone().await
+        self.programs.verify_exited().await
     }
 
     async fn heal(&mut self) -> Proof {
@@ -110,6 +109,6 @@ impl Injection for RestartInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.programs.prove_started().await
+        self.programs.verify_restarted().await
     }
 }

@@ -148,11 +148,11 @@ impl Injection for RollingInjection {
                 continue;
             }
             let server = self.current.insert(Termination::new(claimed, true));
-            server.end(SIGTERM, grace).await?;
+            server.terminate(SIGTERM, grace).await?;
             system.reconfigure(strike.id(), node).await?;
             server.start().await?;
             let version = system.wait_ready(node).await?;
-            server.prove_started().await?;
+            server.verify_restarted().await?;
             self.restarted.push(format!("{node} ({version})"));
             self.current = None;
             strike.release();
@@ -181,7 +181,7 @@ impl Injection for RollingInjection {
 
     async fn verify_healed(&mut self) -> Proof {
         match &self.current {
-            Some(server) => server.prove_started().await,
+            Some(server) => server.verify_restarted().await,
             None => Ok("each server was verified after its restart"
                 .to_owned()
                 .into()),

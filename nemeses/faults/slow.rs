@@ -13,7 +13,7 @@ use crate::probe::ExpectedState;
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
-/// The longest delay still lets probes arrive while a step of the fault may last.
+/// With the maximum delay, probes still arrive within the step timeout.
 const DELAY: Param = Param {
     name: "delay",
     kind: ParamKind::Duration {
@@ -34,8 +34,8 @@ const JITTER: Param = Param {
     about: "maximum deviation from the delay, up or down",
 };
 
-/// The least delay that can be told from the agents' own speed.
-const LEAST: Duration = Duration::from_millis(20);
+/// The shortest delay that can be distinguished from the agents' own latency.
+const DELAY_MIN: Duration = Duration::from_millis(20);
 
 pub(crate) struct Slow;
 
@@ -90,11 +90,11 @@ impl Fault for Slow {
     }
 
     fn check(&self, params: &Params) -> Result<(), Error> {
-        if least(params) >= LEAST {
+        if min_delay(params) >= DELAY_MIN {
             return Ok(());
         }
         let why = format!(
-            "`delay` minus `jitter` must be at least {LEAST:?}: lower latency cannot be \
+            "`delay` minus `jitter` must be at least {DELAY_MIN:?}: lower latency cannot be \
              verified"
         );
         Err(Error::Contradiction {
@@ -104,12 +104,12 @@ impl Fault for Slow {
     }
 
     fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let claimed = ExpectedState::Slow(least(strike.params()));
-        links::steady(strike, claimed)
+        let expected = ExpectedState::Slow(min_delay(strike.params()));
+        links::steady(strike, expected)
     }
 }
 
-fn least(params: &Params) -> Duration {
+fn min_delay(params: &Params) -> Duration {
     let ns = params
         .duration_ns(DELAY.name)
         .saturating_sub(params.duration_ns(JITTER.name));

@@ -9,40 +9,40 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Link, PATIENCE, count, is_clear, name, open_links, where_open};
+use super::{ARRIVAL_TIMEOUT, Link, is_clear, link_name, note_masked_links, open_links, pluralize};
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{Installed, LinkSnapshot};
 
 /// With [`TRIES`], an event of probability 0.05 is missed less than once in 10^8 verifications.
 const PROBES: u32 = 64;
 const TRIES: usize = 6;
-const PERIOD: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The Ethernet, IPv4 and UDP headers of a probe.
 const HEADER_BYTES: u64 = 42;
 /// How far above a bandwidth limit the measured rate may be.
 const RATE_TOLERANCE: f64 = 1.5;
 
-/// What a fault does to a burst.
+/// The observable effect of a fault on a burst.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Symptom {
     Duplicated,
     Reordered,
-    /// It arrives at no more than this many bits per second.
+    /// The burst arrives at no more than this many bits per second.
     Paced(u64),
 }
 
 /// Verifies a symptom on all links that are not cut.
-pub(super) async fn look_affected(
+pub(super) async fn probe_symptom(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     symptom: Symptom,
 ) -> Result<Proof, Error> {
     let open = open_links(merged, links);
-    let seen = open
+    let probed = open
         .iter()
         .map(async |link| Prober::new(installed, merged, link)?.measure(symptom).await);
-    let seen = try_join_all(seen).await?;
+    let probed = try_join_all(probed).await?;
     let (what, unit) = match symptom {
         Symptom::Duplicated => ("twice", "duplicates"),
         Symptom::Reordered => ("out of order", "inversions"),
@@ -50,43 +50,48 @@ pub(super) async fn look_affected(
     };
     let facts = open
         .iter()
-        .zip(&seen)
-        .map(|(link, seen)| json!({ "link": name(link), unit: seen }));
+        .zip(&probed)
+        .map(|(link, probed)| json!({ "link": link_name(link), unit: probed }));
     let facts = json!({ "links": facts.collect::<Vec<_>>() });
-    if let Some(at) = seen.iter().position(Option::is_none) {
-        let says = format!("no probes arrived {what} on {}", name(&open[at]));
+    if let Some(at) = probed.iter().position(Option::is_none) {
+        let says = format!("no probes arrived {what} on {}", link_name(&open[at]));
         return Ok(Err(Evidence::new(says, facts)));
     }
-    let says = format!("probes arrived {what} on {}", count(open.len(), "link"));
-    Ok(where_open(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
+    let says = format!("probes arrived {what} on {}", pluralize(open.len(), "link"));
+    Ok(note_masked_links(open.len(), links.len(), &says).map(|says| Evidence::new(says, facts)))
 }
 
 /// Verifies that the policy `absent` has no effect, on the links that no other fault affects.
-pub(super) async fn look_unaffected(
+pub(super) async fn probe_unaffected(
     installed: &Installed,
     links: &BTreeSet<Link>,
     merged: &LinkSnapshot,
     absent: &LinkPolicy,
 ) -> Result<Proof, Error> {
     let clear: Vec<&Link> = links.iter().filter(|link| is_clear(merged, link)).collect();
-    let mut seen = Vec::new();
+    let mut probed = Vec::new();
     for link in &clear {
-        seen.push(Prober::new(installed, merged, link)?.rules_out(absent));
+        probed.push(Prober::new(installed, merged, link)?.verify_absent(absent));
     }
-    let seen = try_join_all(seen).await?;
-    if let Some(at) = seen.iter().position(|is_free| !is_free) {
-        return Ok(Err(
-            format!("probes are impaired on {}", name(clear[at])).into()
-        ));
+    let probed = try_join_all(probed).await?;
+    if let Some(at) = probed.iter().position(|is_free| !is_free) {
+        return Ok(Err(format!(
+            "probes are impaired on {}",
+            link_name(clear[at])
+        )
+        .into()));
     }
-    let mut says = format!("probes pass unimpaired on {}", count(clear.len(), "link"));
+    let mut says = format!(
+        "probes pass unimpaired on {}",
+        pluralize(clear.len(), "link")
+    );
     if clear.len() < links.len() {
         says += &format!(
             " (other faults affect {})",
-            count(links.len() - clear.len(), "link")
+            pluralize(links.len() - clear.len(), "link")
         );
     }
-    let names: Vec<String> = clear.into_iter().map(name).collect();
+    let names: Vec<String> = clear.into_iter().map(link_name).collect();
     Ok(Ok(Evidence::new(says, json!({ "unimpaired": names }))))
 }
 
@@ -95,7 +100,7 @@ struct Prober<'a> {
     installed: &'a Installed,
     link: &'a Link,
     port: Option<u16>,
-    /// The combined policy of all faults there.
+    /// The combined policy of all faults on this link and port.
     policy: LinkPolicy,
 }
 
@@ -117,10 +122,10 @@ impl<'a> Prober<'a> {
             _ => None,
         };
         for _ in 0..TRIES {
-            let burst = self.burst(limit);
+            let burst = self.new_burst(limit);
             let extent = |arrivals: &[ProbeArrival]| match symptom {
-                Symptom::Duplicated => Some(duplicates(arrivals)).filter(|&n| n > 0),
-                Symptom::Reordered => Some(inversions(arrivals)).filter(|&n| n > 0),
+                Symptom::Duplicated => Some(count_duplicates(arrivals)).filter(|&n| n > 0),
+                Symptom::Reordered => Some(count_inversions(arrivals)).filter(|&n| n > 0),
                 Symptom::Paced(limit) => self.rate_within(limit, &burst, arrivals),
             };
             // A rate is measured over the whole burst.
@@ -132,10 +137,10 @@ impl<'a> Prober<'a> {
         Ok(None)
     }
 
-    async fn rules_out(self, absent: &LinkPolicy) -> Result<bool, Error> {
+    async fn verify_absent(self, absent: &LinkPolicy) -> Result<bool, Error> {
         let limit = absent.bits_per_second.map(u64::from);
         for _ in 0..TRIES {
-            let burst = self.burst(limit);
+            let burst = self.new_burst(limit);
             let is_free = if let Some(limit) = limit {
                 let arrivals = self.send(burst, |_| false).await?;
                 arrivals.len() >= burst.count.min(PROBES) as usize
@@ -147,7 +152,8 @@ impl<'a> Prober<'a> {
                     .map(|probe| probe.sequence)
                     .eq(0..burst.count)
             } else {
-                self.overtakes(absent.ports.listed().next()).await?
+                self.overtakes_delayed_port(absent.ports.listed().next())
+                    .await?
             };
             if is_free {
                 return Ok(true);
@@ -157,11 +163,11 @@ impl<'a> Prober<'a> {
     }
 
     /// Whether a probe arrives before one that was sent earlier from a delayed port.
-    async fn overtakes(&self, source_port: Option<u16>) -> Result<bool, Error> {
+    async fn overtakes_delayed_port(&self, source_port: Option<u16>) -> Result<bool, Error> {
         let ((from, to), access) = (self.link, &self.installed.access);
         let single = || ProbeBurst {
             count: 1,
-            ..self.burst(None)
+            ..self.new_burst(None)
         };
         let delayed = ProbeBurst {
             source_port,
@@ -176,7 +182,7 @@ impl<'a> Prober<'a> {
     }
 
     /// A new burst. With a bandwidth limit, it takes 200 ms to transmit.
-    fn burst(&self, limit: Option<u64>) -> ProbeBurst {
+    fn new_burst(&self, limit: Option<u64>) -> ProbeBurst {
         let (count, bytes) = limit.map_or((PROBES, 0), |limit| {
             let total_bytes = limit / 8 / 5;
             let frame_bytes = (total_bytes / 16).clamp(64, 1400);
@@ -193,7 +199,8 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// Sends a burst and waits until it has arrived, enough was seen, or the rest must be lost.
+    /// Sends a burst, and waits until it has arrived, `enough` is satisfied, or the rest must be
+    /// lost.
     async fn send(
         &self,
         burst: ProbeBurst,
@@ -202,9 +209,9 @@ impl<'a> Prober<'a> {
         let ((from, to), access) = (self.link, &self.installed.access);
         access.send_burst(from, to, burst).await?;
         let longest = self.policy.delay + self.policy.jitter + self.policy.reorder_delay;
-        let deadline = Instant::now() + longest + PATIENCE;
+        let deadline = Instant::now() + longest + ARRIVAL_TIMEOUT;
         loop {
-            sleep(PERIOD).await;
+            sleep(POLL_INTERVAL).await;
             let is_last = Instant::now() >= deadline;
             let arrivals = access.probe_arrivals(to, burst.nonce).await?;
             if is_last || arrivals.len() >= burst.count as usize || enough(&arrivals) {
@@ -213,8 +220,8 @@ impl<'a> Prober<'a> {
         }
     }
 
-    /// The rate of a burst in bits per second, if it keeps to a limit. Each half must keep to it,
-    /// so that a single stall of the host does not look like a limit.
+    /// The rate of a burst in bits per second, if it is within the limit. Each half must be within
+    /// it, so that a single host stall does not look like a limit.
     fn rate_within(
         &self,
         limit: u64,
@@ -235,12 +242,12 @@ impl<'a> Prober<'a> {
     }
 }
 
-fn duplicates(arrivals: &[ProbeArrival]) -> u64 {
+fn count_duplicates(arrivals: &[ProbeArrival]) -> u64 {
     let distinct: BTreeSet<u32> = arrivals.iter().map(|probe| probe.sequence).collect();
     (arrivals.len() - distinct.len()) as u64
 }
 
-fn inversions(arrivals: &[ProbeArrival]) -> u64 {
+fn count_inversions(arrivals: &[ProbeArrival]) -> u64 {
     arrivals
         .windows(2)
         .filter(|pair| pair[0].sequence > pair[1].sequence)

@@ -20,9 +20,9 @@ fn drive(name: &str, generator: Box<dyn Generator>, threads: usize, tick_ns: u64
     let clock = Clock::start();
     let mut now = 0;
     let mut done = 0;
-    let mut asked: u64 = 0;
+    let mut polls: u64 = 0;
     while done < OPS {
-        asked += 1;
+        polls += 1;
         match driver.step(now) {
             Step::Invoke(op) => {
                 driver.report(&Update {
@@ -46,7 +46,7 @@ fn drive(name: &str, generator: Box<dyn Generator>, threads: usize, tick_ns: u64
     println!(
         "{name}: {:.2} M operations/s, {:.2} polls per operation",
         done as f64 / seconds / 1e6,
-        asked as f64 / done as f64
+        polls as f64 / done as f64
     );
 }
 
@@ -63,9 +63,9 @@ fn register_mix(seed: Seed) -> Box<dyn Generator> {
 }
 
 fn workload(name: &str, given: Value, threads: usize) -> Box<dyn Generator> {
-    let workload = workloads::find(name).expect("it is listed");
+    let workload = workloads::find(name).expect("the workload is registered");
     let given = given.as_object().cloned().unwrap_or_default();
-    let params = Params::resolve(workload.params(), given).expect("they are declared");
+    let params = Params::resolve(workload.params(), given).expect("the parameters are declared");
     let setup = Setup {
         servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
         threads,

@@ -1,12 +1,12 @@
-//! The client checks that the workloads of lease holders share.
+//! The client checks shared by the lease workloads.
 
 use serde_json::{Value, json};
 
 use super::{ClientChecks, Repeat, Request, Results, Step, call, require};
 
-/// Outlasts the checks.
+/// A TTL that outlasts the checks.
 pub(crate) const LONG_TTL_MS: u64 = 20_000;
-/// Expires during the checks.
+/// A TTL that expires during the checks.
 const SHORT_TTL_MS: u64 = 2_000;
 
 /// An `acquire` of a lease that outlasts the checks.
@@ -39,14 +39,14 @@ pub(crate) fn granted_later(result: &Value, results: &Results) -> Result<(), Str
     }
 }
 
-/// These steps, with an `acquire` as the update.
+/// Client checks with these steps, and an `acquire` as the update.
 pub(crate) fn checks(steps: Vec<Step>) -> ClientChecks {
     let update = |number| short_acquire().key(format!("update{number}"));
     ClientChecks::new(steps, update).preparing_updates()
 }
 
-/// A lock passes to another thread after a release, and after its lease has expired.
-pub(crate) fn one_lock() -> ClientChecks {
+/// Checks that a lock passes to another thread after a release, and after its lease has expired.
+pub(crate) fn single_lock_checks() -> ClientChecks {
     const SHORT: &str = "acquire with a short lease";
     let expiry = Repeat::UntilExpiry {
         grant: SHORT,

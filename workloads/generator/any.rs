@@ -3,12 +3,12 @@
 use super::parts::Parts;
 use super::{Context, Generator, Next, Update};
 
-/// Does what is soonest; see [`any`].
+/// The earliest operation of several generators; see [`any`].
 #[derive(Debug, Clone)]
 pub struct Any(Parts);
 
-/// Whatever one of several generators does soonest. Where two are equally soon they take turns.
-/// All of them see all events. Done when all are.
+/// Takes the earliest operation of several generators, breaking ties in round-robin order. All of
+/// them receive all events. It is exhausted when all are.
 pub fn any(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Any {
     Any(Parts::sharing(generators))
 }
@@ -34,7 +34,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn the_soonest_goes_first() {
+    fn any_takes_the_earliest_operation() {
         let generator = any([
             op("slow").repeat().delay(30).limit(3).boxed(),
             op("fast").repeat().delay(20).limit(4).boxed(),
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_waits_is_asked_again_in_time() {
+    fn a_pending_generator_is_polled_again_when_due() {
         let sleeper = op("woke").once();
         let generator = any([
             crate::generator::sequence([sleep(10).boxed(), sleeper.boxed()]).boxed(),
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_nothing_is_done() {
+    fn any_of_no_generators_is_exhausted() {
         assert!(trace(1, 5, any([])).is_empty());
     }
 }

@@ -2,14 +2,14 @@
 
 use super::{Context, Generator, Next, Update};
 
-/// A generator that begins again; see [`Generator::cycle`].
+/// A generator that restarts when it is exhausted; see [`Generator::cycle`].
 #[derive(Debug, Clone)]
 pub struct Cycle<G> {
     first: G,
     round: G,
-    /// Whether this round had anything, be it only a pause. A round that is done at once would be
-    /// so for ever.
-    had_something: bool,
+    /// Whether this round produced an operation or a pause. An empty round would otherwise loop
+    /// forever.
+    is_nonempty: bool,
 }
 
 impl<G: Clone> Cycle<G> {
@@ -17,7 +17,7 @@ impl<G: Clone> Cycle<G> {
         Cycle {
             first: inner.clone(),
             round: inner,
-            had_something: false,
+            is_nonempty: false,
         }
     }
 }
@@ -25,17 +25,17 @@ impl<G: Clone> Cycle<G> {
 impl<G: Generator + Clone + 'static> Generator for Cycle<G> {
     fn next(&mut self, context: &Context) -> Next {
         let mut next = self.round.next(context);
-        if next == Next::Done && self.had_something {
+        if next == Next::Done && self.is_nonempty {
             self.round = self.first.clone();
-            self.had_something = false;
+            self.is_nonempty = false;
             next = self.round.next(context);
         }
-        self.had_something |= matches!(next, Next::Pending { .. });
+        self.is_nonempty |= matches!(next, Next::Pending { .. });
         next
     }
 
     fn accept(&mut self) {
-        self.had_something = true;
+        self.is_nonempty = true;
         self.round.accept();
     }
 
@@ -50,7 +50,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn a_sequence_begins_again() {
+    fn cycle_restarts_a_sequence() {
         let generator = sequence([op("a").boxed(), sleep(5).boxed(), op("b").boxed()])
             .cycle()
             .limit(5);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_not_cycled_for_ever() {
+    fn cycle_of_an_empty_generator_terminates() {
         assert!(trace(1, 10, op("a").limit(0).cycle()).is_empty());
         assert!(trace(1, 10, sleep(0).cycle()).is_empty());
     }

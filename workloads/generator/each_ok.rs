@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use super::{Context, Generator, Next, Op, Outcome, Update};
 
-/// Each of some operations until it is ok; see [`each_ok`].
+/// Operations that are retried until they succeed; see [`each_ok`].
 #[derive(Debug, Clone)]
 pub struct EachOk {
-    /// In the order in which they are due.
+    /// Ordered by due time.
     waiting: VecDeque<Attempt>,
     open: Vec<Option<Attempt>>,
     pause_ns: u64,
@@ -21,9 +21,9 @@ struct Attempt {
     left: u64,
 }
 
-/// Each of some operations until it is ok, but no more than `tries` times, with a pause of at
-/// least `pause_ns` after one that was not. As many at once as threads are free: what a final
-/// read of every node needs.
+/// Attempts each operation until it succeeds, at most `tries` times, waiting at least `pause_ns`
+/// before a retry. Operations run concurrently on all free threads, as final reads of every node
+/// need.
 pub fn each_ok(ops: impl IntoIterator<Item = Op>, tries: u64, pause_ns: u64) -> EachOk {
     let ops = ops.into_iter().filter(|_| tries > 0);
     EachOk {
@@ -46,7 +46,7 @@ impl Generator for EachOk {
             return Next::Done;
         }
         for (index, attempt) in self.waiting.iter().enumerate() {
-            if let Some(thread) = attempt.op.thread_in(context) {
+            if let Some(thread) = attempt.op.free_thread(context) {
                 self.proposed = (index, thread);
                 return Next::Op {
                     at: attempt.due.max(context.time),
@@ -87,7 +87,7 @@ mod tests {
     use crate::simulate::tests::{outcomes, trace_with};
 
     #[test]
-    fn each_is_tried_until_it_is_ok_or_has_no_tries_left() {
+    fn each_operation_is_retried_until_ok_or_out_of_attempts() {
         let ops = ["a", "b", "c"].map(op);
         let generator = each_ok(ops, 2, 100);
         // a: fail, then ok; b: ok; c: info twice.
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn no_tries_are_no_operations() {
+    fn zero_tries_generate_no_operations() {
         assert!(trace_with(1, outcomes(10, &[Outcome::Ok]), each_ok([op("a")], 0, 1)).is_empty());
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use super::{Context, Generator, Next, Op, Update};
 
-/// Operations that a function makes; see [`from_fn`].
+/// Operations returned by a function; see [`from_fn`].
 #[derive(Clone)]
 pub struct FromFn<F> {
     function: F,
@@ -12,9 +12,8 @@ pub struct FromFn<F> {
     done: bool,
 }
 
-/// Operations as a function makes them, until it makes none. It is called once an operation, when
-/// a thread is free. What it captures (a counter, a random stream) is its state; a copy of the
-/// generator copies it.
+/// Generates operations by calling `function` until it returns `None`. It is called once per
+/// operation, when a thread is free. Cloning the generator clones the function's captured state.
 pub fn from_fn<F>(function: F) -> FromFn<F>
 where
     F: FnMut(&Context) -> Option<Op> + Clone + Send + 'static,
@@ -72,13 +71,13 @@ mod tests {
     use crate::simulate::tests::trace_values;
 
     #[test]
-    fn a_function_is_called_once_an_operation_until_it_has_none() {
+    fn the_function_is_called_once_per_operation_until_none() {
         let mut n = 0;
         let generator = from_fn(move |_| {
             n += 1;
             (n <= 3).then(|| op("add").value(n))
         })
-        // Held back for a while, so that it is asked often.
+        // Delay the operations, so that the generator is polled repeatedly.
         .delay(10);
         assert_eq!(
             trace_values(1, 25, generator),

@@ -7,7 +7,7 @@ use crate::simulate::{Completion, Trace, simulate};
 
 const END: u64 = 20_000;
 
-/// A random generator: leaves, and combinators of all kinds around them.
+/// Random trees of primitive generators and combinators.
 fn generators() -> impl Strategy<Value = Box<dyn Generator>> {
     let names = prop::sample::select(vec!["a", "b", "c", "d"]);
     let leaf = prop_oneof![
@@ -56,8 +56,8 @@ fn any_seed() -> impl Strategy<Value = Seed> {
     proptest::arbitrary::any::<u64>().prop_map(Seed::new)
 }
 
-/// Operations end at random after a random time.
-fn at_random(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
+/// A model in which operations complete with random outcomes and latencies.
+fn random_completions(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
     let mut random = Seed::new(seed).stream();
     move |_, _| {
         let outcomes = [Outcome::Ok, Outcome::Fail, Outcome::Info];
@@ -65,20 +65,20 @@ fn at_random(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
     }
 }
 
-fn run(generator: Box<dyn Generator>, threads: usize, seed: u64) -> Trace {
-    simulate(generator, threads, END, at_random(seed))
+fn simulate_randomly(generator: Box<dyn Generator>, threads: usize, seed: u64) -> Trace {
+    simulate(generator, threads, END, random_completions(seed))
 }
 
 proptest! {
     #[test]
-    fn the_same_generator_does_the_same(generator in generators(), threads in 1_usize..5, seed: u64) {
+    fn generators_are_deterministic(generator in generators(), threads in 1_usize..5, seed: u64) {
         let copy = generator.clone();
-        prop_assert_eq!(run(generator, threads, seed), run(copy, threads, seed));
+        prop_assert_eq!(simulate_randomly(generator, threads, seed), simulate_randomly(copy, threads, seed));
     }
 
-    /// Also in the middle: a copy taken after some steps goes on as the original does.
+    /// A clone taken after some steps continues exactly like the original.
     #[test]
-    fn a_copy_has_the_same_future(generator in generators(), threads in 1_usize..5, steps in 0_usize..40) {
+    fn a_clone_continues_like_the_original(generator in generators(), threads in 1_usize..5, steps in 0_usize..40) {
         let mut driver = crate::Driver::new(generator, threads);
         let mut busy = std::collections::VecDeque::new();
         let mut now = 0;
@@ -93,32 +93,32 @@ proptest! {
         }
     }
 
-    /// Asking more often, at times at which nothing is due, changes nothing.
+    /// Polling more often does not change the trace.
     #[test]
-    fn asking_is_free(generator in generators(), threads in 1_usize..5, seed: u64) {
-        let patient = run(generator.clone(), threads, seed);
-        let asked_often = run(RepeatedPoller(generator).boxed(), threads, seed);
-        prop_assert_eq!(patient, asked_often);
+    fn extra_polls_do_not_change_the_trace(generator in generators(), threads in 1_usize..5, seed: u64) {
+        let expected = simulate_randomly(generator.clone(), threads, seed);
+        let polled_often = simulate_randomly(RepeatedPoller(generator).boxed(), threads, seed);
+        prop_assert_eq!(expected, polled_often);
     }
 
     #[test]
     fn a_limit_is_never_exceeded(generator in generators(), limit in 0_u64..20, seed: u64) {
-        let trace = run(generator.limit(limit).boxed(), 3, seed);
+        let trace = simulate_randomly(generator.limit(limit).boxed(), 3, seed);
         prop_assert!(trace.invocations().count() as u64 <= limit);
     }
 
     #[test]
     fn nothing_begins_after_a_time_limit(generator in generators(), limit in 0_u64..3000, seed: u64) {
-        let trace = run(generator.time_limit(limit).boxed(), 3, seed);
+        let trace = simulate_randomly(generator.time_limit(limit).boxed(), 3, seed);
         prop_assert!(trace.invocations().all(|event| event.time < limit));
         prop_assert_ne!(trace.ended, crate::simulate::StopReason::TimeUp);
     }
 
     #[test]
-    fn a_delay_is_kept(generator in generators(), ns in 1_u64..100, seed: u64) {
-        let trace = run(generator.delay(ns).boxed(), 3, seed);
+    fn delay_bounds_the_mean_gap(generator in generators(), ns in 1_u64..100, seed: u64) {
+        let trace = simulate_randomly(generator.delay(ns).boxed(), 3, seed);
         let times: Vec<u64> = trace.invocations().map(|event| event.time).collect();
-        // Missed ones are made up for, so only the average is bounded.
+        // Missed operations are caught up, so only the average gap is bounded.
         let span = times.last().zip(times.first()).map_or(0, |(last, first)| last - first);
         prop_assert!(times.len().saturating_sub(1) as u64 * ns <= span);
     }
@@ -132,21 +132,21 @@ proptest! {
     ) {
         let one = one.map(|op| Invocation { f: "one", ..op });
         let other = other.map(|op| Invocation { f: "other", ..op });
-        let trace = run(reserve([(share, one.boxed())], other).boxed(), 5, seed);
+        let trace = simulate_randomly(reserve([(share, one.boxed())], other).boxed(), 5, seed);
         for event in trace.invocations() {
             prop_assert_eq!(event.f == "one", event.thread < share);
         }
     }
 
     #[test]
-    fn a_phase_begins_when_the_one_before_has_ended(
+    fn phases_do_not_overlap(
         one in generators(),
         other in generators(),
         seed: u64,
     ) {
         let one = one.map(|op| Invocation { f: "one", ..op });
         let other = other.map(|op| Invocation { f: "other", ..op });
-        let trace = run(phases([one.boxed(), other.boxed()]).boxed(), 3, seed);
+        let trace = simulate_randomly(phases([one.boxed(), other.boxed()]).boxed(), 3, seed);
         let mut events = trace.events.iter();
         if let Some(begin) = events.position(|event| event.f == "other") {
             prop_assert!(trace.events[begin..].iter().all(|event| event.f == "other"));
@@ -154,7 +154,7 @@ proptest! {
     }
 }
 
-/// One step of a driver whose operations end in the order in which they began.
+/// Advances a driver by one step, completing operations in invocation order.
 fn advance(
     driver: &mut crate::Driver,
     busy: &mut std::collections::VecDeque<Invocation>,

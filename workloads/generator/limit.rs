@@ -2,7 +2,7 @@
 
 use super::{Context, Generator, Next, Update};
 
-/// At most so many operations; see [`Generator::limit`].
+/// A generator with a maximum number of operations; see [`Generator::limit`].
 #[derive(Debug, Clone)]
 pub struct Limit<G> {
     inner: G,
@@ -33,7 +33,7 @@ impl<G: Generator + Clone + 'static> Generator for Limit<G> {
     }
 }
 
-/// Operations of the first so many nanoseconds; see [`Generator::time_limit`].
+/// A generator with a maximum duration; see [`Generator::time_limit`].
 #[derive(Debug, Clone)]
 pub struct TimeLimit<G> {
     inner: G,
@@ -61,7 +61,8 @@ impl<G: Generator + Clone + 'static> Generator for TimeLimit<G> {
             return Next::Done;
         }
         match self.inner.next(context) {
-            // It may have something sooner after the next event: only time ends this.
+            // An event may still produce an earlier operation, so only the deadline ends this
+            // generator.
             Next::Op { at, .. } if at >= end => Next::Pending { until: end },
             Next::Pending { until } => Next::Pending {
                 until: until.min(end),
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_limit_begins_when_it_is_first_asked() {
+    fn a_time_limit_starts_at_the_first_poll() {
         let generator = sequence([
             op("a").repeat().time_limit(15).boxed(),
             op("b").repeat().delay(6).time_limit(12).boxed(),

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use super::{Context, Generator, Invocation, Next, Update};
 
-/// Operations as a function changes them; see [`Generator::map`].
+/// A generator whose operations are transformed by a function; see [`Generator::map`].
 #[derive(Clone)]
 pub struct Map<G, F> {
     inner: G,
@@ -54,7 +54,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn every_operation_is_changed() {
+    fn map_transforms_every_operation() {
         let generator = op("a")
             .repeat()
             .limit(2)

@@ -3,19 +3,18 @@
 use super::{Context, Generator, Next, Update};
 use crate::random::{Random, Seed};
 
-/// Several generators at random; see [`mix`].
+/// A weighted random choice among generators; see [`mix`].
 #[derive(Debug, Clone)]
 pub struct Mix {
     parts: Vec<(u32, Box<dyn Generator>)>,
     random: Random,
-    /// Whose turn it is; drawn anew when an operation of that one was accepted.
+    /// The index of the chosen generator; redrawn after its operation is accepted.
     chosen: Option<usize>,
     proposed: usize,
 }
 
-/// Operations of several generators, each chosen with its weight. One that is done is left out
-/// from then on. Where the chosen one has nothing now, another one may go before it. Generators
-/// of weight 0 are never chosen.
+/// Chooses each operation's generator at random, by weight. Exhausted generators are dropped, and
+/// those of weight 0 are never chosen. While the chosen generator is pending, another may go first.
 pub fn mix(seed: Seed, generators: impl IntoIterator<Item = (u32, Box<dyn Generator>)>) -> Mix {
     let parts = generators.into_iter().filter(|&(weight, _)| weight > 0);
     Mix {
@@ -43,7 +42,7 @@ impl Mix {
         unreachable!("drawn below the sum of the weights")
     }
 
-    /// What those have that were not chosen, when the chosen one must wait until `until`.
+    /// Polls the other generators while the chosen one is pending until `until`.
     fn next_of_others(&mut self, chosen: usize, context: &Context, mut until: u64) -> Next {
         let count = self.parts.len();
         for index in (chosen + 1..count).chain(0..chosen) {
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_are_kept() {
+    fn operations_follow_the_weights() {
         let generator = mix(
             Seed::new(1),
             [
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_is_left_out() {
+    fn exhausted_generators_are_skipped() {
         let generator = mix(
             Seed::new(1),
             [
@@ -139,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_waits_holds_up_no_other() {
+    fn a_pending_generator_does_not_block_the_others() {
         let late = sequence([sleep(1000).boxed(), op("late").boxed()]);
         let generator = mix(
             Seed::new(1),

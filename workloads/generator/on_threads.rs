@@ -2,7 +2,7 @@
 
 use super::{Context, Generator, Next, Threads, Update};
 
-/// A generator that sees some threads only; see [`Generator::on_threads`].
+/// A generator restricted to some threads; see [`Generator::on_threads`].
 #[derive(Debug, Clone)]
 pub struct OnThreads<G> {
     inner: G,
@@ -50,7 +50,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn only_those_threads_do_it() {
+    fn on_threads_uses_only_the_given_threads() {
         let generator = op("a")
             .repeat()
             .limit(3)
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_that_do_not_exist_have_nothing_to_do() {
+    fn on_threads_is_exhausted_if_its_threads_do_not_exist() {
         let generator = op("a").on_threads([7].into_iter().collect());
         assert!(trace(2, 10, generator).is_empty());
     }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{Context, Generator, Invocation, Next, Update};
 
-/// One operation, done once; see [`op`].
+/// A single operation; see [`op`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Op {
     f: &'static str,
@@ -15,8 +15,7 @@ pub struct Op {
     done: bool,
 }
 
-/// One operation with this function and no key or value, done once on the free thread whose turn
-/// it is.
+/// A single operation with this function and no key or value, on the next free thread.
 pub fn op(f: &'static str) -> Op {
     Op {
         f,
@@ -29,43 +28,43 @@ pub fn op(f: &'static str) -> Op {
 }
 
 impl Op {
-    /// The same on a key.
+    /// Sets the key.
     #[must_use]
     pub fn key(mut self, key: impl Into<Value>) -> Op {
         self.key = key.into();
         self
     }
 
-    /// The same with an argument.
+    /// Sets the argument.
     #[must_use]
     pub fn value(mut self, value: impl Into<Value>) -> Op {
         self.value = value.into();
         self
     }
 
-    /// The same, asked of this server (an index into the servers' list).
+    /// Sends the operation to the server with this index.
     #[must_use]
     pub fn on_server(mut self, server: usize) -> Op {
         self.server = Some(server);
         self
     }
 
-    /// The same, on this thread as soon as it is free.
+    /// Runs the operation on this thread, as soon as it is free.
     #[must_use]
     pub fn on_thread(mut self, thread: usize) -> Op {
         self.thread = Some(thread);
         self
     }
 
-    /// The thread that would do it now.
-    pub(super) fn thread_in(&self, context: &Context) -> Option<usize> {
+    /// The free thread that would execute the operation now.
+    pub(super) fn free_thread(&self, context: &Context) -> Option<usize> {
         match self.thread {
             Some(thread) => context.free.contains(thread).then_some(thread),
             None => context.some_free(),
         }
     }
 
-    /// What it is when `thread` does it.
+    /// The invocation of this operation on `thread`.
     pub(super) fn invocation(&self, thread: usize) -> Invocation {
         Invocation {
             thread,
@@ -82,7 +81,7 @@ impl Generator for Op {
         if self.done {
             return Next::Done;
         }
-        match self.thread_in(context) {
+        match self.free_thread(context) {
             Some(thread) => Next::Op {
                 at: context.time,
                 op: self.invocation(thread),
@@ -105,7 +104,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn an_operation_is_done_once_and_carries_what_it_was_given() {
+    fn an_operation_is_invoked_once_with_its_fields() {
         let mut generator = op("write").key(3).value(7).on_server(1).on_thread(2);
         let context = Context::new(3);
         let Next::Op { at: 0, op } = generator.next(&context) else {
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn it_waits_for_its_thread() {
+    fn a_pinned_operation_waits_for_its_thread() {
         let generator = sequence([
             op("a").on_thread(1).boxed(),
             op("b").on_thread(1).boxed(),
@@ -136,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_take_turns() {
+    fn threads_are_assigned_round_robin() {
         assert_eq!(
             trace(3, 1, op("a").repeat().delay(10).limit(4)),
             ["0 0 a", "10 1 a", "20 2 a", "30 0 a"]

@@ -6,9 +6,9 @@ use crate::random::{Random, Seed};
 /// Operations spaced in time; see [`Generator::delay`], [`Generator::stagger`] and
 /// [`Generator::rate`].
 ///
-/// The times are a schedule: an operation that takes long does not move those after it. What was
-/// missed is made up for if it is less than [`CATCH_UP_NS`] ago, so that a caller with a coarse
-/// timer keeps the rate, but not more: an outage is not followed by a burst.
+/// The times are a fixed schedule: a slow operation does not shift later ones. Operations missed
+/// within the last [`CATCH_UP_NS`] are caught up, so that a caller with a coarse timer keeps the
+/// rate. Older ones are not, so an outage is not followed by a burst.
 #[derive(Debug, Clone)]
 pub struct Paced<G> {
     inner: G,
@@ -19,7 +19,7 @@ pub struct Paced<G> {
     proposed: u64,
 }
 
-/// How far back missed operations are made up for, in nanoseconds.
+/// How far back missed operations are caught up, in nanoseconds.
 pub const CATCH_UP_NS: u64 = 10_000_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ impl<G> Paced<G> {
         }
     }
 
-    fn gap(&mut self) -> u64 {
+    fn next_gap(&mut self) -> u64 {
         match self.spacing {
             Spacing::Fixed(ns) => ns,
             Spacing::Uniform(mean) => self.random.uniform(mean),
@@ -80,7 +80,7 @@ impl<G: Generator + Clone + 'static> Generator for Paced<G> {
             Some(due) => due.max(at.saturating_sub(CATCH_UP_NS)),
             None => at,
         };
-        self.due = Some(from.saturating_add(self.gap()));
+        self.due = Some(from.saturating_add(self.next_gap()));
     }
 
     fn update(&mut self, update: &Update<'_>) {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_missed_lately_is_made_up_for() {
+    fn recently_missed_operations_are_caught_up() {
         assert_eq!(
             trace(1, 25, op("a").repeat().delay(10).limit(5)),
             ["0 0 a", "25 0 a", "50 0 a", "75 0 a", "100 0 a"]
@@ -128,12 +128,12 @@ mod tests {
             .iter()
             .map(|ns| ns / MS)
             .collect();
-        // Two are made up for, the third is in time again.
+        // Two missed operations are caught up, then the schedule resumes.
         assert_eq!(begun, [0, 1000, 1000, 1000, 1005, 1010]);
     }
 
     #[test]
-    fn a_stagger_has_its_mean_and_its_seed() {
+    fn stagger_keeps_its_mean_and_depends_on_the_seed() {
         let run = |seed| {
             times(
                 10,
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_kept_by_its_seed() {
+    fn rate_keeps_its_mean_and_depends_on_the_seed() {
         let run = |seed| {
             times(
                 10,
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_zero_holds_nothing_back() {
+    fn rate_zero_is_unlimited() {
         let generator = op("a").repeat().rate(0, Seed::new(1)).limit(3);
         assert_eq!(trace(1, 10, generator), ["0 0 a", "10 0 a", "20 0 a"]);
     }

@@ -3,11 +3,11 @@
 
 use super::{Context, Generator, Next, Threads, Update};
 
-/// Generators side by side, each with threads of its own or with all of them.
+/// Concurrent generators that share all threads or each have their own.
 #[derive(Debug, Clone)]
 pub(super) struct Parts {
     parts: Vec<Part>,
-    /// Who is asked first, so that parts take turns where none is sooner.
+    /// The index of the part to poll first, which breaks ties in round-robin order.
     turn: usize,
     proposed: usize,
     scratch: Context,
@@ -75,7 +75,7 @@ impl Parts {
             }
         }
         match soonest {
-            // Before that time another part may have something sooner.
+            // Another part may have an earlier operation by then.
             Some((at, _)) if until < at => Next::Pending { until },
             Some((at, op)) => Next::Op { at, op },
             None if alive => Next::Pending { until },
@@ -108,7 +108,7 @@ impl Part {
         };
         scratch.restrict(context, threads);
         if scratch.free.is_clear() {
-            // Whatever it would say, it could not be done before one of its threads is free.
+            // No operation can be invoked until one of the part's threads is free.
             return Next::PENDING;
         }
         self.generator.next(scratch)

@@ -8,13 +8,14 @@ use super::{Context, Generator, Next, Update};
 #[derive(Debug, Clone)]
 pub struct Sequence(VecDeque<Box<dyn Generator>>);
 
-/// One generator after another, each from when the one before is done. Operations of the one
-/// before may still be under way; events are seen by the one whose turn it is.
+/// Runs generators in order, starting each when the previous one is exhausted, even if its
+/// operations are still open. Only the current generator receives events.
 pub fn sequence(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Sequence {
     Sequence(generators.into_iter().collect())
 }
 
-/// One generator after another, each when the one before is done and all threads are free.
+/// Runs generators in order, starting each when the previous one is exhausted and all threads are
+/// free.
 pub fn phases(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Sequence {
     let generators = generators.into_iter();
     sequence(generators.map(|generator| generator.synchronize().boxed()))
@@ -87,15 +88,15 @@ mod tests {
     use crate::simulate::tests::{trace, trace_with};
 
     /// Even threads take 10 ns, odd ones 50.
-    fn uneven(_: u64, op: &Invocation) -> Completion {
+    fn uneven_latency(_: u64, op: &Invocation) -> Completion {
         Completion::after([10, 50][op.thread % 2], crate::generator::Outcome::Ok)
     }
 
     #[test]
-    fn a_sequence_does_not_wait_for_what_is_under_way() {
+    fn a_sequence_does_not_wait_for_open_operations() {
         let generator = sequence([op("a").repeat().limit(3).boxed(), op("b").boxed()]);
         assert_eq!(
-            trace_with(2, uneven, generator),
+            trace_with(2, uneven_latency, generator),
             ["0 0 a", "0 1 a", "10 0 a", "20 0 b"]
         );
     }
@@ -108,22 +109,22 @@ mod tests {
             op("c").boxed(),
         ]);
         assert_eq!(
-            trace_with(2, uneven, generator),
+            trace_with(2, uneven_latency, generator),
             ["0 0 a", "0 1 a", "10 0 a", "50 1 b", "50 0 b", "100 1 c"]
         );
     }
 
     #[test]
-    fn then_is_a_phase() {
+    fn then_waits_until_all_threads_are_free() {
         let generator = op("a").repeat().limit(2).then(op("b"));
         assert_eq!(
-            trace_with(2, uneven, generator),
+            trace_with(2, uneven_latency, generator),
             ["0 0 a", "0 1 a", "50 0 b"]
         );
     }
 
     #[test]
-    fn within_reserved_threads_only_those_are_waited_for() {
+    fn a_restricted_phase_waits_only_for_its_own_threads() {
         let generator = op("a").then(op("b")).on_threads([0].into_iter().collect());
         let generator = crate::generator::any([
             generator.boxed(),
@@ -134,7 +135,7 @@ mod tests {
                 .boxed(),
         ]);
         assert_eq!(
-            trace_with(2, uneven, generator),
+            trace_with(2, uneven_latency, generator),
             ["0 0 a", "0 1 long", "10 0 b"]
         );
     }

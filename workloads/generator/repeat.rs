@@ -2,7 +2,7 @@
 
 use super::{Context, Generator, Next, Update};
 
-/// The next operation, again and again; see [`Generator::repeat`].
+/// A generator that repeats one operation; see [`Generator::repeat`].
 #[derive(Debug, Clone)]
 pub struct Repeat<G>(G);
 
@@ -17,7 +17,7 @@ impl<G: Generator + Clone + 'static> Generator for Repeat<G> {
         self.0.next(context)
     }
 
-    // The generator never learns that its operation was accepted, so it says it again.
+    // The inner generator is never advanced, so it proposes the same operation again.
     fn accept(&mut self) {}
 
     fn update(&mut self, update: &Update<'_>) {

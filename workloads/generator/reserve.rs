@@ -6,14 +6,14 @@ use super::{Context, Generator, Next, Threads, Update};
 /// Threads partitioned among generators; see [`reserve`].
 #[derive(Debug, Clone)]
 pub struct Reserve {
-    /// What was asked for, until the first context says which threads there are.
+    /// The requested thread counts, kept until the first context supplies the threads.
     shares: Vec<(usize, Box<dyn Generator>)>,
     rest: Option<Box<dyn Generator>>,
     parts: Option<Parts>,
 }
 
-/// The first `n` threads for the first generator, the next for the second, and so on; all others
-/// for `rest`. Each sees its own threads only, and what happens on them.
+/// Assigns the given number of threads to each generator in order, and the remaining threads to
+/// `rest`. Each generator sees only its own threads and their events.
 pub fn reserve(
     shares: impl IntoIterator<Item = (usize, Box<dyn Generator>)>,
     rest: impl Generator + 'static,
@@ -34,7 +34,7 @@ impl Reserve {
                 parts.push((threads.by_ref().take(count).collect(), generator));
             }
             parts.extend(self.rest.take().map(|rest| (threads.collect(), rest)));
-            // A part without threads could never do anything, nor be done.
+            // A part without threads could neither invoke an operation nor finish.
             parts.retain(|(threads, _)| !threads.is_clear());
             Parts::partitioned(parts)
         })
@@ -62,13 +62,16 @@ impl Generator for Reserve {
 /// A copy of a generator for each thread; see [`Generator::each_thread`].
 #[derive(Debug, Clone)]
 pub struct EachThread<G> {
-    model: G,
+    template: G,
     parts: Option<Parts>,
 }
 
 impl<G> EachThread<G> {
-    pub(super) fn new(model: G) -> EachThread<G> {
-        EachThread { model, parts: None }
+    pub(super) fn new(template: G) -> EachThread<G> {
+        EachThread {
+            template,
+            parts: None,
+        }
     }
 }
 
@@ -77,7 +80,7 @@ impl<G: Generator + Clone + 'static> Generator for EachThread<G> {
         let parts = self.parts.get_or_insert_with(|| {
             let copies = context.all.ones();
             Parts::partitioned(
-                copies.map(|thread| (Threads::from_iter([thread]), self.model.boxed_clone())),
+                copies.map(|thread| (Threads::from_iter([thread]), self.template.boxed_clone())),
             )
         });
         parts.next(context)
@@ -103,7 +106,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn reserved_threads_do_their_own_generator_only() {
+    fn reserved_threads_run_only_their_own_generator() {
         let generator = reserve(
             [
                 (2, op("a").repeat().boxed()),
@@ -121,13 +124,13 @@ mod tests {
     }
 
     #[test]
-    fn shares_without_threads_do_not_hold_up_the_end() {
+    fn generators_without_threads_do_not_block_completion() {
         let generator = reserve([(1, op("a").boxed()), (1, op("b").boxed())], op("c"));
         assert_eq!(trace(1, 10, generator), ["0 0 a"]);
     }
 
     #[test]
-    fn each_thread_does_everything_once() {
+    fn each_thread_runs_a_full_copy() {
         let generator = sequence([op("a").boxed(), op("b").boxed()]).each_thread();
         assert_eq!(
             trace(3, 10, generator),
@@ -136,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn each_thread_of_reserved_threads_uses_those_only() {
+    fn each_thread_inside_reserve_uses_only_its_share() {
         let generator = reserve([(1, op("a").limit(1).boxed())], op("b").each_thread());
         assert_eq!(trace(3, 10, generator), ["0 0 a", "0 1 b", "0 2 b"]);
     }

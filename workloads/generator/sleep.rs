@@ -9,7 +9,7 @@ pub struct Sleep {
     end: Option<u64>,
 }
 
-/// Nothing until `ns` nanoseconds after it was first asked; then it is done. It uses no thread.
+/// Generates nothing, and finishes `ns` nanoseconds after it was first polled. It uses no thread.
 pub fn sleep(ns: u64) -> Sleep {
     Sleep { ns, end: None }
 }
@@ -39,7 +39,7 @@ mod tests {
     use crate::simulate::tests::trace;
 
     #[test]
-    fn a_pause_begins_when_it_is_its_turn() {
+    fn sleep_starts_at_the_first_poll() {
         let generator = phases([op("a").boxed(), sleep(100).boxed(), op("b").boxed()]);
         assert_eq!(trace(1, 10, generator), ["0 0 a", "110 0 b"]);
     }

@@ -146,7 +146,7 @@ pub(crate) fn derive(params: &Params, fixed: &Value) -> Params {
     Params::resolve(PARAMS, given).expect("shared parameters have the bounds of the holder's")
 }
 
-/// Whether the parameters make sense together.
+/// Checks the constraints between the parameters.
 pub(crate) fn validate(params: &Params) -> Result<(), Error> {
     clients::validate(params)?;
     let threads = clients::placement(params).threads();

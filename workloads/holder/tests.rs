@@ -23,25 +23,25 @@ fn holders(given: Value, threads: usize, seed: u64) -> Holders {
     Holders::new(&params(given), &setup, "L")
 }
 
-/// A lock with a lease, and the resource that it protects. Whoever holds when the freeze begins
-/// is frozen: it answers nothing before the end, and then what was asked in the last moments.
+/// A simulated lease lock and its protected resource. The thread that holds the lock when the pause
+/// begins is paused: its requests time out, except the last, which completes when it resumes.
 #[derive(Clone)]
-struct World {
+struct LockService {
     fencing: bool,
     timeout: u64,
-    /// From and until when.
+    /// The start and end of the pause.
     freeze: (u64, u64),
     frozen: Option<usize>,
-    /// Thread, token, and when the lease ends.
+    /// The holder's thread, its token, and the lease expiry.
     lease: Option<(usize, u64, u64)>,
     next_token: u64,
     /// The highest token that the resource has seen.
     highest: u64,
 }
 
-impl World {
-    fn new(fencing: bool, freeze: (u64, u64)) -> World {
-        World {
+impl LockService {
+    fn new(fencing: bool, freeze: (u64, u64)) -> LockService {
+        LockService {
             fencing,
             timeout: 2 * S,
             freeze,
@@ -61,8 +61,8 @@ impl World {
                 if until - now > self.timeout {
                     return Completion::after(self.timeout, Outcome::Info).error("timeout");
                 }
-                // By then somebody else holds and has written.
-                let answer = match op.f {
+                // By then another holder has written.
+                let reply = match op.f {
                     "put" if !self.fencing => Completion::after(0, Outcome::Ok),
                     "put" => Completion::after(0, Outcome::Fail).error("stale-token"),
                     "get" => Completion::after(0, Outcome::Ok),
@@ -70,18 +70,18 @@ impl World {
                 };
                 return Completion {
                     after: until - now + MS,
-                    ..answer
+                    ..reply
                 };
             }
         }
-        let answer = self.answer(now, op);
+        let reply = self.respond(now, op);
         Completion {
             after: 2 * MS,
-            ..answer
+            ..reply
         }
     }
 
-    fn answer(&mut self, now: u64, op: &Invocation) -> Completion {
+    fn respond(&mut self, now: u64, op: &Invocation) -> Completion {
         let ok = Completion::after(0, Outcome::Ok);
         let fail = |error| Completion::after(0, Outcome::Fail).error(error);
         self.lease = self.lease.filter(|&(.., ends)| now < ends);
@@ -120,14 +120,15 @@ fn token(event: &Event) -> Option<u64> {
     event.value.get("token").and_then(Value::as_u64)
 }
 
-fn run(given: Value, mut world: World, end: u64) -> Trace {
+fn simulate_holders(given: Value, mut service: LockService, end: u64) -> Trace {
     simulate(holders(given, 3, 7), 3, end, move |now, op| {
-        world.complete(now, op)
+        service.complete(now, op)
     })
 }
 
-/// Writes that were accepted after one with a higher token, and writes refused for their token.
-fn stale(trace: &Trace) -> (usize, usize) {
+/// Counts the writes accepted after one with a higher token, and the writes rejected for a stale
+/// token.
+fn count_stale_writes(trace: &Trace) -> (usize, usize) {
     let mut highest = 0;
     let mut accepted = 0;
     let mut refused = 0;
@@ -144,11 +145,11 @@ fn stale(trace: &Trace) -> (usize, usize) {
 }
 
 #[test]
-fn without_faults_the_lock_goes_round_and_nothing_is_stale() {
-    let world = World::new(true, (0, 0));
-    let trace = run(json!({"writes-per-hold": 50}), world, 120 * S);
+fn without_faults_all_threads_get_the_lock_and_no_write_is_stale() {
+    let service = LockService::new(true, (0, 0));
+    let trace = simulate_holders(json!({"writes-per-hold": 50}), service, 120 * S);
     assert_eq!(trace.ended, StopReason::TimeUp);
-    assert_eq!(stale(&trace), (0, 0));
+    assert_eq!(count_stale_writes(&trace), (0, 0));
     let holders: BTreeSet<usize> = trace
         .events
         .iter()
@@ -165,7 +166,7 @@ fn without_faults_the_lock_goes_round_and_nothing_is_stale() {
             "{f}"
         );
     }
-    // Renewals come in time: no lease ends under a live holder.
+    // Renewals are timely: no lease expires under a live holder.
     assert!(
         trace
             .events
@@ -175,26 +176,26 @@ fn without_faults_the_lock_goes_round_and_nothing_is_stale() {
 }
 
 #[test]
-fn a_frozen_naive_holder_wakes_and_writes_until_it_is_told() {
+fn a_resumed_naive_holder_writes_until_its_renewal_fails() {
     let thaw = 16 * S;
-    let trace = run(json!({}), World::new(false, (10 * S, thaw)), 60 * S);
-    let (accepted, refused) = stale(&trace);
+    let trace = simulate_holders(json!({}), LockService::new(false, (10 * S, thaw)), 60 * S);
+    let (accepted, refused) = count_stale_writes(&trace);
     assert!(accepted >= 1, "{accepted}");
     assert_eq!(refused, 0);
-    // It is told by its next renewal, and then it only unlocks.
-    let told = trace
+    // The next renewal fails, after which the holder only releases.
+    let failure = trace
         .events
         .iter()
         .position(|event| event.f == "renew" && event.error == Some("not-held"))
         .unwrap();
-    let (told, after) = (&trace.events[told], &trace.events[told + 1..]);
-    assert!(told.time > thaw && told.time < thaw + 2 * S);
-    let old = token(told).unwrap();
+    let (failure, after) = (&trace.events[failure], &trace.events[failure + 1..]);
+    assert!(failure.time > thaw && failure.time < thaw + 2 * S);
+    let old = token(failure).unwrap();
     let late = after
         .iter()
         .filter(|event| event.outcome == Outcome::Invoked && token(event) == Some(old));
     assert_eq!(late.map(|event| event.f).collect::<Vec<_>>(), ["release"]);
-    // It went on as other processes, under the same token.
+    // The thread continued as new processes with the same token.
     let processes: BTreeSet<usize> = trace
         .invocations()
         .filter(|event| event.f == "put" && token(event) == Some(old))
@@ -203,22 +204,22 @@ fn a_frozen_naive_holder_wakes_and_writes_until_it_is_told() {
     assert!(processes.len() > 1, "{processes:?}");
 }
 
-/// All but those that were frozen while they renewed, which learn of their loss at once.
+/// The exceptions are holders paused during a renewal, which learn of the loss at once.
 #[test]
-fn nearly_every_frozen_naive_holder_is_caught() {
+fn nearly_every_paused_naive_holder_makes_a_stale_write() {
     let (mut frozen, mut caught) = (0, 0);
-    // Operations are given up while it is frozen, or not before it wakes.
+    // Operations time out either during the pause or only after it.
     for (seed, timeout) in (0..150).flat_map(|seed| [(seed, 2 * S), (seed, 12 * S)]) {
         let from = 10 * S + seed * 17 * MS;
-        let mut world = World {
+        let mut service = LockService {
             timeout,
-            ..World::new(false, (from, from + 5 * S + seed * 7 * MS))
+            ..LockService::new(false, (from, from + 5 * S + seed * 7 * MS))
         };
         let trace = simulate(holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
-            world.complete(now, op)
+            service.complete(now, op)
         });
-        frozen += u32::from(world.frozen.is_some());
-        caught += u32::from(stale(&trace).0 > 0);
+        frozen += u32::from(service.frozen.is_some());
+        caught += u32::from(count_stale_writes(&trace).0 > 0);
     }
     assert!(frozen > 250, "{frozen}");
     assert!(caught * 100 >= frozen * 98, "{caught} of {frozen}");
@@ -227,8 +228,8 @@ fn nearly_every_frozen_naive_holder_is_caught() {
 #[test]
 fn a_frozen_fenced_holder_is_refused_once_and_stops() {
     let given = json!({"holder": "fenced"});
-    let trace = run(given, World::new(true, (10 * S, 16 * S)), 60 * S);
-    assert_eq!(stale(&trace), (0, 1));
+    let trace = simulate_holders(given, LockService::new(true, (10 * S, 16 * S)), 60 * S);
+    assert_eq!(count_stale_writes(&trace), (0, 1));
 }
 
 #[test]
@@ -251,7 +252,7 @@ fn every_second_resumed_holder_releases_without_a_renewal() {
 }
 
 #[test]
-fn a_lost_event_ends_the_belief_in_that_token_only() {
+fn a_lost_event_ends_only_the_hold_with_its_token() {
     let mut generator = holders(json!({}), 1, 1);
     let mut context = Context::new(1);
     context.time = S;
@@ -290,7 +291,7 @@ fn a_lost_event_ends_the_belief_in_that_token_only() {
 }
 
 #[test]
-fn after_an_indeterminate_acquire_it_tries_again_and_writes_nothing() {
+fn an_indeterminate_acquire_is_retried_without_writes() {
     let generator = holders(json!({"get-ratio": 0.0}), 2, 1);
     let trace = simulate(generator, 2, 20 * S, crashing(S));
     assert!(trace.invocations().count() > 20);
@@ -298,11 +299,11 @@ fn after_an_indeterminate_acquire_it_tries_again_and_writes_nothing() {
 }
 
 #[test]
-fn keys_are_divided_among_the_clients_and_servers_asked_as_routed() {
+fn keys_and_servers_are_divided_among_the_threads() {
     let given = json!({"keys": 2, "clients": 4, "route": "fixed", "ttl": "1s"});
-    let mut worlds = [(); 2].map(|()| World::new(true, (0, 0)));
+    let mut services = [(); 2].map(|()| LockService::new(true, (0, 0)));
     let trace = simulate(holders(given, 4, 1), 4, 30 * S, move |now, op| {
-        worlds[op.thread % 2].complete(now, op)
+        services[op.thread % 2].complete(now, op)
     });
     for event in trace.invocations() {
         assert_eq!(event.key, format!("L{}", event.thread % 2));
@@ -312,7 +313,7 @@ fn keys_are_divided_among_the_clients_and_servers_asked_as_routed() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn inconsistent_parameters_are_rejected() {
     for (given, name) in [
         (json!({"keys": 4}), "keys"),
         (json!({"clients": 100, "processes": 1000}), "processes"),
@@ -325,7 +326,7 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn the_header_says_what_checkers_and_clients_read() {
+fn header_checkers_and_vault_follow_the_parameters() {
     let header = header_params(&params(json!({"ttl": "4s", "holder": "deadline"})));
     assert_eq!(header["ttl_ms"], 4000);
     assert_eq!(header["holder"], "deadline");
@@ -338,8 +339,8 @@ fn the_header_says_what_checkers_and_clients_read() {
     assert!(!vault(&params(json!({"holder": "naive"}))).fencing);
 }
 
-/// Answers at random, with every reason that a client may give.
-fn at_random(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
+/// A model with random replies, including each error that a client may return.
+fn random_replies(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
     let mut random = Seed::new(seed).stream();
     let mut tokens = 0;
     move |_, op| {
@@ -359,15 +360,15 @@ fn at_random(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
 }
 
 proptest! {
-    /// Whatever is answered: a thread works only under a token that it was granted and has not
-    /// given up, releases each token once, and writes no value twice.
+    /// For any replies: a thread writes only with a token that it was granted and has not given up,
+    /// releases each token once, and writes no value twice.
     #[test]
-    fn nobody_writes_under_a_token_that_it_does_not_believe_in(seed: u64, threads in 1_usize..5) {
+    fn holders_write_only_with_a_token_that_they_believe_valid(seed: u64, threads in 1_usize..5) {
         let trace = simulate(
             holders(json!({"writes-per-hold": 20}), threads, seed),
             threads,
             60 * S,
-            at_random(seed),
+            random_replies(seed),
         );
         let mut beliefs: BTreeMap<usize, Option<u64>> = BTreeMap::new();
         let mut unreleased: BTreeMap<usize, Option<u64>> = BTreeMap::new();

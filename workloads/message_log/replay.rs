@@ -24,7 +24,7 @@ pub(super) struct Replay {
     thread: usize,
     server: Option<usize>,
     logs: VecDeque<(u64, End)>,
-    /// How many requests in a row may fail, and how many polls may bring nothing.
+    /// The limits on consecutive failed requests, and on consecutive polls without new messages.
     failures_max: u64,
     misses_max: u64,
     is_assigned: bool,
@@ -36,8 +36,8 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Through a server of the client's choice.
-    pub(super) fn anywhere(params: &Params) -> Replay {
+    /// Replays all logs through a server of the client's choice.
+    pub(super) fn on_any_server(params: &Params) -> Replay {
         Replay {
             logs: (0..params.int("logs"))
                 .map(|log| (log, End::AfterMarker))
@@ -48,8 +48,8 @@ impl Replay {
         }
     }
 
-    /// Through one server, which may refuse because it is a follower.
-    pub(super) fn through(server: usize, thread: usize, params: &Params) -> Replay {
+    /// Replays all logs through one server, which may reject requests because it is a follower.
+    pub(super) fn on_server_thread(server: usize, thread: usize, params: &Params) -> Replay {
         Replay {
             thread,
             server: Some(server),
@@ -62,7 +62,7 @@ impl Replay {
         }
     }
 
-    /// Up to the latest acknowledged messages.
+    /// Replays the logs on a departing member, up to the latest acknowledged messages.
     pub(super) fn of_member(params: &Params, history: &History) -> Box<dyn Generator> {
         let mut ends: BTreeMap<&str, u64> = BTreeMap::new();
         let sent = history.ops_of(&[SEND]).filter_map(|send| {
@@ -177,11 +177,11 @@ mod tests {
     fn the_final_consumers_wait_for_the_end_marker() {
         let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
         assert_eq!(
-            offsets(Replay::anywhere(&params()), batches.clone()),
+            offsets(Replay::on_any_server(&params()), batches.clone()),
             [0, 5, 5, 7]
         );
         assert_eq!(
-            offsets(Replay::through(2, 1, &params()), batches),
+            offsets(Replay::on_server_thread(2, 1, &params()), batches),
             [0, 5, 5]
         );
     }
@@ -189,13 +189,16 @@ mod tests {
     #[test]
     fn a_consumer_does_not_poll_until_it_is_assigned() {
         let refuse = |_: u64, _: &Invocation| Completion::after(1_000, Outcome::Fail);
-        let trace = simulate(Replay::anywhere(&params()), 2, 60_000_000_000, refuse);
+        let trace = simulate(Replay::on_any_server(&params()), 2, 60_000_000_000, refuse);
         let calls: Vec<&str> = trace.invocations().map(|op| op.f).collect();
         assert_eq!(calls, [ASSIGN; 20]);
     }
 
     #[test]
     fn the_final_consumer_gives_up_on_an_empty_log() {
-        assert_eq!(offsets(Replay::anywhere(&params()), Vec::new()), [0; 20]);
+        assert_eq!(
+            offsets(Replay::on_any_server(&params()), Vec::new()),
+            [0; 20]
+        );
     }
 }

@@ -1,14 +1,14 @@
-//! Reads that look at each server's own state: at the end of a run, and before a member is removed.
+//! Reads of each server's own state: at the end of a run, and before a member is removed.
 
 use crate::Setup;
 use crate::generator::{Generator, Op, each_ok};
 
-/// How often a server is asked that may refuse because it is a follower.
+/// The number of attempts on one server, which may reject reads because it is a follower.
 pub(crate) const ATTEMPTS: u64 = 3;
 pub(crate) const PAUSE_NS: u64 = 200_000_000;
 
 /// Performs each operation through any server, and then through every server.
-pub(crate) fn everywhere(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
+pub(crate) fn on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
     let servers = 0..setup.servers.len();
     let each = servers.flat_map(|server| ops.iter().map(move |op| op.clone().on_server(server)));
     each_ok(ops.to_vec(), 20, 500_000_000)
@@ -16,7 +16,7 @@ pub(crate) fn everywhere(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
         .boxed()
 }
 
-/// The reads of a departing member, where the checker knows what each of them must return.
+/// The reads of a departing member, for workloads whose checker knows the expected results.
 pub(crate) fn of_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
     each_ok(ops, ATTEMPTS, PAUSE_NS).boxed()
 }

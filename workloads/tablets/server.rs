@@ -8,26 +8,26 @@ use serde_json::{Value, json};
 use crate::generator::{Invocation, Outcome, Update};
 use crate::holder::{CLIENT_EXITED, is_held, is_loss};
 
-/// Times are in nanoseconds.
+/// The leases and schedule of one tablet server. Times are in nanoseconds.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TabletServer {
     pub(super) thread: usize,
-    /// The node of the lock service to ask.
+    /// The lock service node to send requests to.
     node: Option<usize>,
     ttl: u64,
     backoff: u64,
     assigned: BTreeSet<usize>,
     /// The token of each tablet whose lease it believes it holds.
     tokens: BTreeMap<usize, Value>,
-    /// The tablets among them whose lease it has lost, and has yet to release.
+    /// The tablets in `tokens` whose lease was lost and is not released yet.
     lost: BTreeSet<usize>,
     /// When each tablet that is assigned or held needs its next operation.
     due: BTreeMap<usize, u64>,
-    /// The same, ordered by time.
-    agenda: BTreeSet<(u64, usize)>,
+    /// The entries of `due`, ordered by time.
+    queue: BTreeSet<(u64, usize)>,
     /// The tablet of the open operation.
     open: Option<usize>,
-    /// The first request since the lock service last decided one.
+    /// The time of the first request since the last definite response.
     unanswered_since: Option<u64>,
     /// The end of the backoff after an error.
     resume_at: u64,
@@ -53,9 +53,9 @@ impl TabletServer {
         self.assigned.iter().copied()
     }
 
-    /// Whether it has had no response for a whole lease. Without any work, it gets another chance.
+    /// Whether the server has had no response for a whole lease. An idle server is never down.
     pub(super) fn is_down(&self, now: u64) -> bool {
-        let has_work = self.open.is_some() || !self.agenda.is_empty();
+        let has_work = self.open.is_some() || !self.queue.is_empty();
         has_work
             && self
                 .unanswered_since
@@ -81,9 +81,9 @@ impl TabletServer {
         }
     }
 
-    /// The time and the tablet of its next operation.
-    pub(super) fn due(&self) -> Option<(u64, usize)> {
-        let &(at, tablet) = self.agenda.first()?;
+    /// The time and tablet of the next operation.
+    pub(super) fn next_due(&self) -> Option<(u64, usize)> {
+        let &(at, tablet) = self.queue.first()?;
         Some((at.max(self.resume_at), tablet))
     }
 
@@ -106,10 +106,11 @@ impl TabletServer {
     }
 
     pub(super) fn accept(&mut self) {
-        self.open = self.due().map(|(_, tablet)| tablet);
+        self.open = self.next_due().map(|(_, tablet)| tablet);
     }
 
-    /// Takes an event of its thread. Returns the tablet if its lease was refused as held.
+    /// Handles an event of the server's thread. Returns the tablet if another server holds its
+    /// lease.
     pub(super) fn update(&mut self, update: &Update<'_>) -> Option<usize> {
         match update.outcome {
             Outcome::Invoked => _ = self.unanswered_since.get_or_insert(update.time),
@@ -158,7 +159,7 @@ impl TabletServer {
             if update.f == "acquire" {
                 self.tokens.insert(tablet, update.value["token"].clone());
             }
-            // A service may grant less than was asked for.
+            // A service may grant a shorter lease than requested.
             let granted = update.value["ttl_ms"].as_u64().unwrap_or(u64::MAX);
             self.ttl.min(granted.saturating_mul(1_000_000)) / 3
         } else {
@@ -172,13 +173,13 @@ impl TabletServer {
         self.cancel(tablet);
         if self.assigned.contains(&tablet) || self.tokens.contains_key(&tablet) {
             self.due.insert(tablet, at);
-            self.agenda.insert((at, tablet));
+            self.queue.insert((at, tablet));
         }
     }
 
     fn cancel(&mut self, tablet: usize) {
         if let Some(at) = self.due.remove(&tablet) {
-            self.agenda.remove(&(at, tablet));
+            self.queue.remove(&(at, tablet));
         }
     }
 }

@@ -35,7 +35,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// How many allocations `ops` operations cost, after some to warm up.
+/// The number of allocations in `ops` operations, after a warm-up.
 fn allocations(generator: Box<dyn Generator>, threads: usize, ops: u64) -> u64 {
     let mut driver = Driver::new(generator, threads);
     let mut now = 0;

@@ -3,12 +3,12 @@
 use history::History;
 use params::Params;
 
-use super::{POLL, POLL_AFTER_NS, Polled, WRITE, open_watch};
+use super::{POLL, POLL_AFTER_NS, PollResult, WRITE, open_watch};
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 
 /// Watches from the first acknowledged revision until the latest one arrives.
-pub(super) fn reads(params: &Params, history: &History) -> Box<dyn Generator> {
+pub(super) fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let revisions = || {
         let writes = history.ops_of(&[WRITE]);
         writes.filter_map(|write| write.output()?.get("revision")?.as_u64())
@@ -57,7 +57,7 @@ impl Generator for Replay {
         }
         self.is_open = update.outcome == Outcome::Ok;
         if update.f == POLL {
-            let polled = Polled::of(update);
+            let polled = PollResult::from_update(update);
             let next = polled.oldest.unwrap_or(polled.revision.saturating_add(1));
             (self.next, self.is_open) = (self.next.max(next), polled.is_open);
         }

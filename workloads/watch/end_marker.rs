@@ -4,11 +4,11 @@
 use params::Params;
 use serde_json::Value;
 
-use super::{POLL, POLL_AFTER_NS, Polled, WATCH, WRITE, open_watch};
+use super::{POLL, POLL_AFTER_NS, PollResult, WATCH, WRITE, open_watch};
 use crate::Setup;
 use crate::generator::{Context, EachOk, Generator, Next, Outcome, Update, each_ok, op};
 
-/// The workload's own values start at 1.
+/// The value of the final write. The workload's own values start at 1.
 const MARKER: u64 = 0;
 const WRITE_ATTEMPTS: u64 = 20;
 const WRITE_PAUSE_NS: u64 = 500_000_000;
@@ -106,7 +106,7 @@ impl Generator for EndMarker {
             return;
         };
         if update.f == POLL {
-            let polled = Polled::of(update);
+            let polled = PollResult::from_update(update);
             if polled.revision > watcher.reached {
                 (watcher.reached, watcher.advanced_ns) = (polled.revision, update.time);
             }
@@ -134,7 +134,7 @@ mod tests {
     use crate::simulate::{Completion, StopReason, simulate};
 
     /// The servers that are watched, and the number of polls, if every poll returns these messages.
-    fn finish(messages: &Value) -> (Vec<usize>, usize) {
+    fn simulate_end(messages: &Value) -> (Vec<usize>, usize) {
         let params = Params::resolve(super::super::PARAMS, []).unwrap();
         let setup = Setup {
             servers: ["n1", "n2", "n3"].map(str::to_owned).to_vec(),
@@ -158,12 +158,15 @@ mod tests {
     #[test]
     fn open_watches_and_one_on_each_server_are_polled_until_the_marker() {
         for message in [json!({"events": [{"revision": 10}]}), json!({"oldest": 9})] {
-            assert_eq!(finish(&json!([message])), (vec![0, 1, 2], 5));
+            assert_eq!(simulate_end(&json!([message])), (vec![0, 1, 2], 5));
         }
     }
 
     #[test]
     fn a_watch_that_makes_no_progress_is_abandoned() {
-        assert_eq!(finish(&json!([{"progress": 9}])), (vec![0, 1, 2], 5 * 11));
+        assert_eq!(
+            simulate_end(&json!([{"progress": 9}])),
+            (vec![0, 1, 2], 5 * 11)
+        );
     }
 }

@@ -5,7 +5,8 @@ use params::Params;
 use serde_json::{Value, json};
 
 use super::{
-    COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, Polled, REQUEST_PROGRESS, WATCH, WRITE, open_watch,
+    COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, PollResult, REQUEST_PROGRESS, WATCH, WRITE,
+    open_watch,
 };
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::random::{Random, Seed};
@@ -14,7 +15,7 @@ use crate::{CLIENT_EXITED, Setup};
 /// The time between two watches, in which changes accumulate for the second to catch up on.
 const RESUME_AFTER_NS: u64 = 100_000_000;
 
-/// Runs on the first threads, and must see the events of the writers too.
+/// The watchers, which run on the first threads and must also receive the writers' events.
 #[derive(Debug, Clone)]
 pub(super) struct Watchers {
     params: Params,
@@ -33,20 +34,20 @@ pub(super) struct Watchers {
 
 #[derive(Debug, Clone)]
 struct Watcher {
-    /// The next function; [`WATCH`] also stands for [`MULTI_WATCH`].
+    /// The next function; [`WATCH`] also represents [`MULTI_WATCH`].
     f: &'static str,
     due_ns: u64,
     reconnect_at_ns: u64,
-    /// The revision that its watch must reach before it is replaced; set when that is due.
+    /// The revision that the watch must reach before it is replaced; set when a reconnect is due.
     marker: Option<u64>,
-    /// The revision up to which its watch owes nothing.
+    /// The revision up to which the watch has delivered all events.
     reached: u64,
     server: usize,
-    /// The first revision that it has not received.
+    /// The first revision that the watcher has not received.
     cursor: u64,
     /// The first revision of its next watch.
     from: u64,
-    /// Only after a poll, so that frequent compactions cannot starve the watch.
+    /// True only after a poll, so that frequent compactions cannot starve the watch.
     may_compact: bool,
 }
 
@@ -101,7 +102,7 @@ impl Watchers {
 
     fn on_poll(&mut self, update: &Update<'_>) {
         let watcher = &mut self.watchers[update.thread];
-        let polled = Polled::of(update);
+        let polled = PollResult::from_update(update);
         watcher.cursor = watcher.cursor.max(polled.revision.saturating_add(1));
         watcher.reached = watcher.reached.max(polled.revision);
         if update.time >= watcher.reconnect_at_ns {

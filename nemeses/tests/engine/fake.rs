@@ -14,20 +14,20 @@ use tokio::time::Instant;
 
 use nemeses::{ClusterAccess, DropCounts, Targets};
 
-/// One node's service: its pid and state, or nothing if it is dead.
+/// The pid and state letter of a node's service; `None` if it is dead.
 type Service = Option<(i32, char)>;
 
 /// How the cluster misbehaves.
 #[derive(Default, Clone)]
 pub struct Misbehavior {
-    /// Links on which packets pass whatever the matrix says.
+    /// Links that deliver packets regardless of the matrix.
     pub leaks: BTreeSet<(usize, usize)>,
     /// No packet arrives anywhere.
-    pub deaf: bool,
+    pub drops_everything: bool,
     /// The matrix cannot be applied.
     pub apply_fails: bool,
     /// Frozen processes keep running.
-    pub freeze_lies: bool,
+    pub freeze_ignored: bool,
     /// Links delay nothing.
     pub no_delay: bool,
     /// Links treat every probe as if it came from this port.
@@ -38,15 +38,15 @@ pub struct Misbehavior {
     pub matrix_stays: bool,
     /// Thawing is refused.
     pub thaw_fails: bool,
-    /// Clocks that should be moved are so much too early.
-    pub clock_lies_ns: i64,
-    /// Clocks are not moved back.
+    /// Skewed clocks are this far behind the requested offset.
+    pub clock_error_ns: i64,
+    /// Skewed clocks are not restored.
     pub clock_stays: bool,
-    /// The clocks of machines go at their own rate whatever they are told.
-    pub clock_is_steady: bool,
-    /// Killed processes stay.
-    pub kill_lies: bool,
-    /// Processes end by SIGKILL only.
+    /// Host clocks ignore the requested drift.
+    pub drift_ignored: bool,
+    /// Killed processes keep running.
+    pub kill_ignored: bool,
+    /// Processes ignore every signal except SIGKILL.
     pub term_ignored: bool,
 }
 
@@ -58,16 +58,16 @@ struct State {
     /// Probes by receiver and nonce, including those still in flight.
     received: BTreeMap<(usize, u64), Vec<ProbeArrival>>,
     services: BTreeMap<String, Service>,
-    /// By how much the clocks of nodes are ahead, where they were moved.
+    /// The offset of each skewed process clock, by node.
     clocks: BTreeMap<String, i64>,
-    /// By how much those of their machines are ahead, and go too fast, since when.
+    /// The offset, drift and start time of each skewed host clock, by node.
     machines: BTreeMap<String, (i64, i64, Instant)>,
     next_pid: i32,
-    lies: Misbehavior,
+    misbehavior: Misbehavior,
 }
 
-/// The cluster, and who leads it.
-pub struct Fake {
+/// An in-memory cluster, with its leader and lock holder.
+pub struct FakeCluster {
     names: Vec<String>,
     began: Instant,
     state: Mutex<State>,
@@ -75,9 +75,9 @@ pub struct Fake {
     holder: Mutex<Option<String>>,
 }
 
-impl Fake {
+impl FakeCluster {
     /// Servers `n1..` and clients `c1..`, each with one process `db`; `n1` leads.
-    pub fn new(servers: usize, clients: usize) -> Arc<Fake> {
+    pub fn new(servers: usize, clients: usize) -> Arc<FakeCluster> {
         let mut names: Vec<String> = (1..=servers).map(|at| format!("n{at}")).collect();
         names.extend((1..=clients).map(|at| format!("c{at}")));
         let mut state = State {
@@ -90,7 +90,7 @@ impl Fake {
                 .services
                 .insert(name.clone(), Some((state.next_pid, 'S')));
         }
-        Arc::new(Fake {
+        Arc::new(FakeCluster {
             names,
             began: Instant::now(),
             state: Mutex::new(state),
@@ -99,8 +99,8 @@ impl Fake {
         })
     }
 
-    pub fn lie(&self, change: impl FnOnce(&mut Misbehavior)) {
-        change(&mut self.state.lock().unwrap().lies);
+    pub fn misbehave(&self, change: impl FnOnce(&mut Misbehavior)) {
+        change(&mut self.state.lock().unwrap().misbehavior);
     }
 
     pub fn set_leader(&self, leader: Option<&str>) {
@@ -111,7 +111,7 @@ impl Fake {
         *self.holder.lock().unwrap() = holder.map(str::to_owned);
     }
 
-    /// Every change that was asked for, in order.
+    /// Every requested change, in order.
     pub fn calls(&self) -> Vec<String> {
         self.state.lock().unwrap().calls.clone()
     }
@@ -132,13 +132,13 @@ impl Fake {
         self.state.lock().unwrap().services[node].map(|(_, state)| state)
     }
 
-    /// By how much a node's clock is ahead; `None` if it is the kernel's own.
-    pub fn clock(&self, node: &str) -> Option<i64> {
+    /// The offset of a node's process clock; `None` if it is not skewed.
+    pub fn clock_offset(&self, node: &str) -> Option<i64> {
         self.state.lock().unwrap().clocks.get(node).copied()
     }
 
-    /// By how much the clock of a node's machine is ahead; `None` if it is right.
-    pub fn machine(&self, node: &str) -> Option<i64> {
+    /// The offset of a node's host clock; `None` if it is not skewed.
+    pub fn host_clock_offset(&self, node: &str) -> Option<i64> {
         let state = self.state.lock().unwrap();
         let &(ahead_ns, fast_ppm, since) = state.machines.get(node)?;
         Some(ahead_ns + since.elapsed().as_micros() as i64 * fast_ppm / 1000)
@@ -156,7 +156,7 @@ impl Fake {
         cut
     }
 
-    fn at(&self, name: &str) -> usize {
+    fn index_of(&self, name: &str) -> usize {
         self.names.iter().position(|known| known == name).unwrap()
     }
 }
@@ -186,14 +186,14 @@ fn not_running(node: &str) -> Error {
 }
 
 #[async_trait]
-impl ClusterAccess for Fake {
+impl ClusterAccess for FakeCluster {
     fn nodes(&self) -> Vec<String> {
         self.names.clone()
     }
 
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         let mut state = self.state.lock().unwrap();
-        if state.lies.apply_fails {
+        if state.misbehavior.apply_fails {
             return Err(Error::Closed("sandbox".to_owned()));
         }
         state
@@ -225,21 +225,24 @@ impl ClusterAccess for Fake {
 
     async fn send_burst(&self, from: &str, to: &str, burst: ProbeBurst) -> Result<(), Error> {
         let mut state = self.state.lock().unwrap();
-        let (link, lies) = ((self.at(from), self.at(to)), state.lies.clone());
-        let matrix = match lies.matrix_stays {
+        let (link, misbehavior) = (
+            (self.index_of(from), self.index_of(to)),
+            state.misbehavior.clone(),
+        );
+        let matrix = match misbehavior.matrix_stays {
             true => state.matrices.first(),
             false => state.matrices.last(),
         };
-        let port = lies.sees_port.or(burst.source_port);
+        let port = misbehavior.sees_port.or(burst.source_port);
         let policy = matrix
-            .filter(|_| !lies.ignores_matrix)
+            .filter(|_| !misbehavior.ignores_matrix)
             .map_or(LinkPolicy::CLEAR, |m| *m.on_port(port).at(link.0, link.1));
-        let mut sent = self.began.elapsed() + policy.delay * u32::from(!lies.no_delay);
+        let mut sent = self.began.elapsed() + policy.delay * u32::from(!misbehavior.no_delay);
         for sequence in 0..burst.count {
             let among_first = |share: f64| f64::from(sequence) < f64::from(burst.count) * share;
             let lost = policy.drop || among_first(policy.loss);
             *state.dropped.entry(link).or_default() += u64::from(lost);
-            if lies.deaf || (lost && !lies.leaks.contains(&link)) {
+            if misbehavior.drops_everything || (lost && !misbehavior.leaks.contains(&link)) {
                 continue;
             }
             if let Some(rate) = policy.bits_per_second {
@@ -260,7 +263,7 @@ impl ClusterAccess for Fake {
 
     async fn probe_arrivals(&self, at: &str, nonce: u64) -> Result<Vec<ProbeArrival>, Error> {
         let state = self.state.lock().unwrap();
-        let sent = state.received.get(&(self.at(at), nonce));
+        let sent = state.received.get(&(self.index_of(at), nonce));
         let mut arrivals = sent.cloned().unwrap_or_default();
         arrivals.retain(|probe| Duration::from_nanos(probe.at_ns) <= self.began.elapsed());
         arrivals.sort_by_key(|probe| probe.at_ns);
@@ -270,10 +273,10 @@ impl ClusterAccess for Fake {
     async fn freeze(&self, node: &str, _process: &str) -> Result<FreezeEvidence, Error> {
         let mut state = self.state.lock().unwrap();
         state.calls.push(format!("freeze {node}"));
-        let lies = state.lies.freeze_lies;
+        let misbehavior = state.misbehavior.freeze_ignored;
         let service = state.services.get_mut(node).unwrap();
         let (pid, letter) = service.as_mut().ok_or_else(|| not_running(node))?;
-        if !lies {
+        if !misbehavior {
             *letter = 'T';
         }
         Ok(FreezeEvidence {
@@ -287,7 +290,7 @@ impl ClusterAccess for Fake {
     async fn thaw(&self, node: &str, _process: &str) -> Result<ThawEvidence, Error> {
         let mut state = self.state.lock().unwrap();
         state.calls.push(format!("thaw {node}"));
-        if state.lies.thaw_fails {
+        if state.misbehavior.thaw_fails {
             return Err(Error::Closed(node.to_owned()));
         }
         let service = state.services.get_mut(node).unwrap();
@@ -311,9 +314,9 @@ impl ClusterAccess for Fake {
         {
             let mut state = self.state.lock().unwrap();
             state.calls.push(format!("skew {node} {offset_ns}"));
-            let lies_ns = state.lies.clock_lies_ns;
+            let error_ns = state.misbehavior.clock_error_ns;
             state.services[node].ok_or_else(|| not_running(node))?;
-            state.clocks.insert(node.to_owned(), offset_ns - lies_ns);
+            state.clocks.insert(node.to_owned(), offset_ns - error_ns);
         }
         self.clocks(node, process).await
     }
@@ -322,7 +325,7 @@ impl ClusterAccess for Fake {
         {
             let mut state = self.state.lock().unwrap();
             state.calls.push(format!("unskew {node}"));
-            if !state.lies.clock_stays {
+            if !state.misbehavior.clock_stays {
                 state.clocks.remove(node);
             }
         }
@@ -359,13 +362,13 @@ impl ClusterAccess for Fake {
             let mut state = self.state.lock().unwrap();
             let call = format!("set {node} {ahead_ns} {fast_ppm}");
             state.calls.push(call);
-            let fast_ppm = if state.lies.clock_is_steady {
+            let fast_ppm = if state.misbehavior.drift_ignored {
                 0
             } else {
                 fast_ppm
             };
             let clock = (
-                ahead_ns - state.lies.clock_lies_ns,
+                ahead_ns - state.misbehavior.clock_error_ns,
                 fast_ppm,
                 Instant::now(),
             );
@@ -378,7 +381,7 @@ impl ClusterAccess for Fake {
         {
             let mut state = self.state.lock().unwrap();
             state.calls.push(format!("right {node}"));
-            if !state.lies.clock_stays {
+            if !state.misbehavior.clock_stays {
                 state.machines.remove(node);
             }
         }
@@ -386,7 +389,7 @@ impl ClusterAccess for Fake {
     }
 
     async fn machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
-        let ahead_ns = self.machine(node).unwrap_or(0);
+        let ahead_ns = self.host_clock_offset(node).unwrap_or(0);
         let state = self.state.lock().unwrap();
         let at_ns = self.began.elapsed().as_nanos() as u64;
         Ok(MachineClock {
@@ -404,11 +407,11 @@ impl ClusterAccess for Fake {
             9 => format!("kill {node}"),
             _ => format!("signal {signal} {node}"),
         });
-        let ignored = state.lies.term_ignored && signal != 9;
-        let lies = state.lies.kill_lies || ignored;
+        let ignored = state.misbehavior.term_ignored && signal != 9;
+        let misbehavior = state.misbehavior.kill_ignored || ignored;
         let service = state.services.get_mut(node).unwrap();
         let killed = service.ok_or_else(|| not_running(node))?;
-        if !lies {
+        if !misbehavior {
             *service = None;
         }
         let processes = processes(killed);
@@ -437,7 +440,7 @@ impl ClusterAccess for Fake {
 }
 
 #[async_trait]
-impl Targets for Fake {
+impl Targets for FakeCluster {
     async fn leader(&self) -> Option<String> {
         self.leader.lock().unwrap().clone()
     }

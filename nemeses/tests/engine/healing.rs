@@ -6,51 +6,55 @@ use nemeses::Step;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::bench::{Bench, assert_done, outcome, plain, raw};
-use crate::fake::Fake;
+use crate::fake::FakeCluster;
+use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw, simple_fault};
 
 #[tokio::test(start_paused = true)]
-async fn clocks_are_moved_back_when_the_run_is_dropped() {
-    let cluster = Fake::new(3, 1);
+async fn clocks_are_restored_when_the_run_is_dropped() {
+    let cluster = FakeCluster::new(3, 1);
     let faults = vec![
-        plain("1s", "clock", "all", "60s"),
-        plain("1s", "machine-clock", "c1", "60s"),
+        simple_fault("1s", "clock", "all", "60s"),
+        simple_fault("1s", "machine-clock", "c1", "60s"),
     ];
-    let bench = Bench::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults, None);
     tokio::select! {
-        _ = bench.run() => panic!("it lasts a minute"),
+        _ = fixture.run() => panic!("the faults last a minute"),
         () = sleep(Duration::from_secs(3)) => {}
     }
-    assert_eq!(cluster.clock("n2"), Some(60_000_000_000));
-    assert_eq!(cluster.machine("c1"), Some(60_000_000_000));
-    assert!(bench.nemesis.heal_all().await.is_empty());
-    bench.assert_untouched();
+    assert_eq!(cluster.clock_offset("n2"), Some(60_000_000_000));
+    assert_eq!(cluster.host_clock_offset("c1"), Some(60_000_000_000));
+    assert!(fixture.nemesis.heal_all().await.is_empty());
+    fixture.assert_restored();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_that_is_still_ending_when_the_run_is_dropped_comes_back() {
-    let cluster = Fake::new(3, 0);
-    cluster.lie(|lies| lies.term_ignored = true);
-    let bench = Bench::new(&cluster, vec![plain("1s", "restart", "n2", "60s")], None);
+async fn a_service_still_shutting_down_is_restarted_when_the_run_is_dropped() {
+    let cluster = FakeCluster::new(3, 0);
+    cluster.misbehave(|misbehavior| misbehavior.term_ignored = true);
+    let fixture = Fixture::new(
+        &cluster,
+        vec![simple_fault("1s", "restart", "n2", "60s")],
+        None,
+    );
     tokio::select! {
-        _ = bench.run() => panic!("it lasts a minute"),
+        _ = fixture.run() => panic!("the faults last a minute"),
         () = sleep(Duration::from_secs(3)) => {}
     }
-    assert!(bench.nemesis.heal_all().await.is_empty());
+    assert!(fixture.nemesis.heal_all().await.is_empty());
     assert_eq!(cluster.calls(), ["signal 15 n2", "kill n2", "restart n2"]);
-    bench.assert_untouched();
+    fixture.assert_restored();
 }
 
 #[tokio::test(start_paused = true)]
 async fn overlapping_cuts_are_one_matrix_and_heal_one_by_one() {
-    let cluster = Fake::new(3, 0);
+    let cluster = FakeCluster::new(3, 0);
     let faults = vec![
-        plain("1s", "cut", "n1-n2", "4s"),
-        plain("2s", "cut", "n1>n2,n2-n3", "5s"),
+        simple_fault("1s", "cut", "n1-n2", "4s"),
+        simple_fault("2s", "cut", "n1>n2,n2-n3", "5s"),
     ];
-    let bench = Bench::new(&cluster, faults, None);
-    let finished = bench.run().await;
-    assert_done(&finished);
+    let fixture = Fixture::new(&cluster, faults, None);
+    let finished = fixture.run().await;
+    assert_verified_and_healed(&finished);
     let all = ["n1>n2", "n2>n1", "n2>n3", "n3>n2"];
     assert_eq!(
         cluster.cuts(),
@@ -65,7 +69,7 @@ async fn overlapping_cuts_are_one_matrix_and_heal_one_by_one() {
             .map(|link| (*link).to_owned())
             .collect::<Vec<_>>())
     );
-    let healed = bench
+    let healed = fixture
         .entries()
         .into_iter()
         .find(|entry| (entry.id, entry.step) == (Some(1), Step::VerifiedHealed));
@@ -78,41 +82,41 @@ async fn overlapping_cuts_are_one_matrix_and_heal_one_by_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stopped_run_heals_what_is_there_and_strikes_no_more() {
-    let cluster = Fake::new(5, 0);
+async fn a_stopped_run_heals_active_faults_and_injects_no_more() {
+    let cluster = FakeCluster::new(5, 0);
     let faults = vec![
-        plain("1s", "freeze", "n2", "60s"),
-        plain("1s", "cut", "n3-n4", "60s"),
-        plain("2s", "kill", "n5", "end"),
-        plain("30s", "kill", "n1", "5s"),
+        simple_fault("1s", "freeze", "n2", "60s"),
+        simple_fault("1s", "cut", "n3-n4", "60s"),
+        simple_fault("2s", "kill", "n5", "end"),
+        simple_fault("30s", "kill", "n1", "5s"),
     ];
-    let bench = Bench::new(&cluster, faults, None);
-    let finished = bench.nemesis.run(sleep(Duration::from_secs(10))).await;
-    assert!(bench.began.elapsed() < Duration::from_secs(11));
+    let fixture = Fixture::new(&cluster, faults, None);
+    let finished = fixture.nemesis.run(sleep(Duration::from_secs(10))).await;
+    assert!(fixture.began.elapsed() < Duration::from_secs(11));
     for id in 1..=3 {
         let outcome = outcome(&finished, id);
         assert!(outcome.landed && outcome.healed, "{outcome:?}");
     }
     assert!(!outcome(&finished, 4).landed);
     assert!(!cluster.calls().contains(&"kill n1".to_owned()));
-    assert_eq!(bench.events().len(), 6);
-    bench.assert_untouched();
+    assert_eq!(fixture.events().len(), 6);
+    fixture.assert_restored();
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_lasts_until_the_end_ends_with_the_last_other_fault() {
-    let cluster = Fake::new(3, 0);
+async fn an_untimed_fault_ends_with_the_last_timed_fault() {
+    let cluster = FakeCluster::new(3, 0);
     let stays = raw("1s", "kill", "n3", "", json!({ "restart": false }));
-    let bench = Bench::new(
+    let fixture = Fixture::new(
         &cluster,
-        vec![stays, plain("3s", "freeze", "n1", "2s")],
+        vec![stays, simple_fault("3s", "freeze", "n1", "2s")],
         None,
     );
-    let finished = bench.run().await;
-    assert_done(&finished);
-    assert_eq!(cluster.process("n3"), None, "it was not to be restarted");
+    let finished = fixture.run().await;
+    assert_verified_and_healed(&finished);
+    assert_eq!(cluster.process("n3"), None, "the service must stay down");
     assert_eq!(
-        bench.events(),
+        fixture.events(),
         [
             "1 begin n3 true true",
             "2 begin n1 false true",
@@ -124,60 +128,58 @@ async fn what_lasts_until_the_end_ends_with_the_last_other_fault() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_run_is_healed_by_heal_all_which_touches_nothing_else() {
-    let cluster = Fake::new(3, 0);
+    let cluster = FakeCluster::new(3, 0);
     let faults = vec![
-        plain("1s", "freeze", "n2", "60s"),
-        plain("1s", "cut", "n1-n3", "60s"),
+        simple_fault("1s", "freeze", "n2", "60s"),
+        simple_fault("1s", "cut", "n1-n3", "60s"),
     ];
-    let bench = Bench::new(&cluster, faults, None);
-    assert!(bench.nemesis.heal_all().await.is_empty());
+    let fixture = Fixture::new(&cluster, faults, None);
+    assert!(fixture.nemesis.heal_all().await.is_empty());
     assert_eq!(cluster.calls(), Vec::<String>::new());
 
-    let bench = Bench::new(
+    let fixture = Fixture::new(
         &cluster,
         vec![
-            plain("1s", "freeze", "n2", "60s"),
-            plain("1s", "cut", "n1-n3", "60s"),
+            simple_fault("1s", "freeze", "n2", "60s"),
+            simple_fault("1s", "cut", "n1-n3", "60s"),
         ],
         None,
     );
     tokio::select! {
-        _ = bench.run() => panic!("it lasts a minute"),
+        _ = fixture.run() => panic!("the faults last a minute"),
         () = sleep(Duration::from_secs(5)) => {}
     }
     assert_eq!(cluster.process("n2"), Some('T'));
-    assert!(bench.nemesis.heal_all().await.is_empty());
-    bench.assert_untouched();
-    assert_eq!(bench.events().len(), 4, "{:?}", bench.events());
+    assert!(fixture.nemesis.heal_all().await.is_empty());
+    fixture.assert_restored();
+    assert_eq!(fixture.events().len(), 4, "{:?}", fixture.events());
     assert!(
-        bench
+        fixture
             .nemesis
             .outcomes()
             .iter()
             .all(|outcome| outcome.healed)
     );
     let calls = cluster.calls();
-    assert!(bench.nemesis.heal_all().await.is_empty());
-    assert_eq!(
-        cluster.calls(),
-        calls,
-        "a second time there is nothing to do"
-    );
+    assert!(fixture.nemesis.heal_all().await.is_empty());
+    assert_eq!(cluster.calls(), calls, "healing again must change nothing");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_healed_is_named() {
-    let cluster = Fake::new(3, 0);
+async fn failed_heals_are_reported() {
+    let cluster = FakeCluster::new(3, 0);
     let faults = vec![
-        plain("1s", "freeze", "n2", "2s"),
-        plain("1s", "cut", "n1-n3", "2s"),
+        simple_fault("1s", "freeze", "n2", "2s"),
+        simple_fault("1s", "cut", "n1-n3", "2s"),
     ];
-    let bench = Bench::new(&cluster, faults, None);
+    let fixture = Fixture::new(&cluster, faults, None);
     let breaks = async {
         sleep(Duration::from_secs(2)).await;
-        cluster.lie(|lies| (lies.thaw_fails, lies.apply_fails) = (true, true));
+        cluster.misbehave(|misbehavior| {
+            (misbehavior.thaw_fails, misbehavior.apply_fails) = (true, true)
+        });
     };
-    let (finished, ()) = tokio::join!(bench.run(), breaks);
+    let (finished, ()) = tokio::join!(fixture.run(), breaks);
     let what: Vec<&str> = finished
         .unhealed
         .iter()
@@ -189,25 +191,27 @@ async fn what_cannot_be_healed_is_named() {
         "{:?}",
         finished.outcomes
     );
-    cluster.lie(|lies| (lies.thaw_fails, lies.apply_fails) = (false, false));
-    assert!(bench.nemesis.heal_all().await.is_empty());
-    bench.assert_untouched();
+    cluster.misbehave(|misbehavior| {
+        (misbehavior.thaw_fails, misbehavior.apply_fails) = (false, false)
+    });
+    assert!(fixture.nemesis.heal_all().await.is_empty());
+    fixture.assert_restored();
 }
 
 #[tokio::test(start_paused = true)]
-async fn beside_a_workload_faults_without_a_duration_last_until_it_stops() {
-    let cluster = Fake::new(3, 0);
+async fn with_a_workload_untimed_faults_last_until_it_stops() {
+    let cluster = FakeCluster::new(3, 0);
     let stays = raw("1s", "kill", "n3", "", json!({ "restart": false }));
-    let bench = Bench::new(
+    let fixture = Fixture::new(
         &cluster,
-        vec![stays, plain("1s", "cut", "n1-n2", "end")],
+        vec![stays, simple_fault("1s", "cut", "n1-n2", "end")],
         None,
     );
-    let finished = bench
+    let finished = fixture
         .nemesis
         .run_until(sleep(Duration::from_secs(10)))
         .await;
-    assert_done(&finished);
+    assert_verified_and_healed(&finished);
     for id in [1, 2] {
         assert!(outcome(&finished, id).end_ns >= Some(10_000_000_000));
     }

@@ -3,10 +3,10 @@
 use nemeses::{FaultOutcome, PlannedFault, Timing};
 use serde_json::json;
 
-use crate::bench::{Bench, assert_done, outcome, plain, raw, roster};
-use crate::fake::{Fake, Misbehavior};
+use crate::fake::{FakeCluster, Misbehavior};
+use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw, roster, simple_fault};
 
-/// Each fault, with the evidence against it when it has no effect.
+/// Each link fault, with its verification error when it has no effect.
 const FAULTS: [(&str, &str); 6] = [
     ("cut", "still passed"),
     ("slow", "no probe took at least"),
@@ -17,10 +17,10 @@ const FAULTS: [(&str, &str); 6] = [
 ];
 
 async fn inject(fault: &str, port: &str, defect: fn(&mut Misbehavior)) -> FaultOutcome {
-    let cluster = Fake::new(3, 0);
-    cluster.lie(defect);
+    let cluster = FakeCluster::new(3, 0);
+    cluster.misbehave(defect);
     let fault = raw("1s", fault, "n1-n2", "4s", json!({ "port": port }));
-    Bench::new(&cluster, vec![fault], None)
+    Fixture::new(&cluster, vec![fault], None)
         .run()
         .await
         .outcomes
@@ -40,7 +40,7 @@ async fn a_link_fault_is_verified_only_if_it_has_an_effect() {
         for port in ["", "80,81"] {
             let working = inject(fault, port, |_| {}).await;
             assert!(working.landed && working.healed, "{working:?}");
-            let broken = inject(fault, port, |lies| lies.ignores_matrix = true).await;
+            let broken = inject(fault, port, |misbehavior| misbehavior.ignores_matrix = true).await;
             assert_unverified(&broken, reason);
         }
     }
@@ -49,15 +49,15 @@ async fn a_link_fault_is_verified_only_if_it_has_an_effect() {
 #[tokio::test(start_paused = true)]
 async fn a_fault_that_affects_other_ports_is_not_verified() {
     for (fault, _) in FAULTS {
-        let broken = inject(fault, "80", |lies| lies.sees_port = Some(80)).await;
+        let broken = inject(fault, "80", |misbehavior| misbehavior.sees_port = Some(80)).await;
         assert_unverified(&broken, "other ports: probes are impaired");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_stays_is_not_healed() {
+async fn a_link_fault_that_persists_is_not_healed() {
     for fault in ["cut", "duplicate", "reorder", "bandwidth"] {
-        let stuck = inject(fault, "80", |lies| lies.matrix_stays = true).await;
+        let stuck = inject(fault, "80", |misbehavior| misbehavior.matrix_stays = true).await;
         assert!(stuck.landed && !stuck.healed, "{stuck:?}");
     }
 }
@@ -68,9 +68,13 @@ async fn a_cut_of_one_port_does_not_hide_other_faults() {
         let faults = vec![
             raw("1s", "cut", "n1-n2", "6s", json!({ "port": "80" })),
             raw("2s", fault, "n1-n2", "1s", json!({ "port": "81" })),
-            plain("5s", fault, "n1-n2", "6s"),
+            simple_fault("5s", fault, "n1-n2", "6s"),
         ];
-        assert_done(&Bench::new(&Fake::new(3, 0), faults, None).run().await);
+        assert_verified_and_healed(
+            &Fixture::new(&FakeCluster::new(3, 0), faults, None)
+                .run()
+                .await,
+        );
     }
 }
 
@@ -78,17 +82,17 @@ async fn a_cut_of_one_port_does_not_hide_other_faults() {
 async fn port_cuts_and_bandwidth_limits_promise_no_majority() {
     for (fault, port) in [("cut", "80"), ("bandwidth", "")] {
         let fault = raw("1s", fault, "isolate", "4s", json!({ "port": port }));
-        let bench = Bench::new(&Fake::new(3, 0), vec![fault], None);
-        assert!(outcome(&bench.run().await, 1).landed);
-        let begin = bench.events.lock().unwrap()[0].1.value();
+        let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault], None);
+        assert!(outcome(&fixture.run().await, 1).landed);
+        let begin = fixture.events.lock().unwrap()[0].1.value();
         assert_eq!(begin["links"], "impaired");
         assert_eq!(begin["majority"], false);
     }
 }
 
 #[test]
-fn a_cut_of_one_port_isolates_nobody() {
-    let roster = roster(&Fake::new(3, 2));
+fn a_cut_of_one_port_is_not_a_partition() {
+    let roster = roster(&FakeCluster::new(3, 2));
     for (port, is_partition) in [("", true), ("80", false)] {
         let cut = |target| {
             let raw = raw("1s", "cut", target, "4s", json!({ "port": port }));
@@ -108,10 +112,12 @@ async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
                 _ => json!({}),
             };
             let faults = vec![
-                plain("1s", fault, "n2", "6s"),
+                simple_fault("1s", fault, "n2", "6s"),
                 raw("5s", mask, "n2", "9s", params),
             ];
-            let finished = Bench::new(&Fake::new(3, 0), faults, None).run().await;
+            let finished = Fixture::new(&FakeCluster::new(3, 0), faults, None)
+                .run()
+                .await;
             let first = outcome(&finished, 1);
             assert!(first.landed && first.healed, "under {mask}: {first:?}");
         }
@@ -121,9 +127,11 @@ async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
 #[tokio::test(start_paused = true)]
 async fn a_fault_that_is_masked_throughout_is_not_verified() {
     let faults = vec![
-        plain("1s", "cut", "n2", "9s"),
-        plain("2s", "slow", "n2", "2s"),
+        simple_fault("1s", "cut", "n2", "9s"),
+        simple_fault("2s", "slow", "n2", "2s"),
     ];
-    let finished = Bench::new(&Fake::new(3, 0), faults, None).run().await;
+    let finished = Fixture::new(&FakeCluster::new(3, 0), faults, None)
+        .run()
+        .await;
     assert_unverified(outcome(&finished, 2), "other faults cut all its links");
 }

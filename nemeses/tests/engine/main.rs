@@ -1,9 +1,9 @@
 //! Engine tests against an in-memory cluster that can fail and misreport. They use tokio's paused
 //! clock and never wait in real time.
 
-mod bench;
 mod fake;
+mod fixture;
 mod healing;
-mod landing;
 mod links;
 mod targets;
+mod verification;

@@ -15,7 +15,7 @@ const FILE: &str = "heard";
 const TIME: &str = "time";
 const TICK: Duration = Duration::from_millis(5);
 
-/// Becomes the service when the arguments say so.
+/// Runs this process as the service if its first argument is the subcommand.
 pub fn dispatch() -> bool {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.split_first() {
@@ -24,7 +24,7 @@ pub fn dispatch() -> bool {
     }
 }
 
-/// `peers` is the own name, and then every other node as `name=address`.
+/// `peers` is this node's name, followed by every other node as `name=address`.
 fn serve(peers: &[String]) -> bool {
     let (me, peers) = peers.split_first().expect("a name");
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
@@ -33,7 +33,7 @@ fn serve(peers: &[String]) -> bool {
         .iter()
         .map(|peer| peer.split_once('=').unwrap())
         .collect();
-    let mut heard: BTreeMap<String, u64> = BTreeMap::new();
+    let mut received: BTreeMap<String, u64> = BTreeMap::new();
     let mut ticks = 0_u64;
     loop {
         ticks += 1;
@@ -45,14 +45,14 @@ fn serve(peers: &[String]) -> bool {
         while monotonic_ns() < next_ns {
             if let Ok((len, _)) = socket.recv_from(&mut name) {
                 let name = String::from_utf8_lossy(&name[..len]).into_owned();
-                *heard.entry(name).or_default() += 1;
+                *received.entry(name).or_default() += 1;
             }
         }
-        let lines = heard
+        let lines = received
             .iter()
             .map(|(name, count)| format!("{name} {count}\n"));
         let text = format!("{me} {ticks}\n") + &lines.collect::<String>();
-        std::fs::write(TIME, time_of_day_ms().to_string()).expect("written");
+        std::fs::write(TIME, wall_clock_ms().to_string()).expect("written");
         std::fs::write("heard.new", text).expect("written");
         std::fs::rename("heard.new", FILE).expect("renamed");
     }
@@ -60,13 +60,13 @@ fn serve(peers: &[String]) -> bool {
 
 /// Milliseconds since 1970, as this process reads them.
 #[expect(clippy::disallowed_methods, reason = "the clock that faults move")]
-pub fn time_of_day_ms() -> u64 {
+pub fn wall_clock_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.expect("a later time").as_millis() as u64
+    now.expect("a time after 1970").as_millis() as u64
 }
 
-/// What a node's service last read as the time of day, in milliseconds.
-pub async fn time_of_day(node: &Node) -> u64 {
+/// The last wall-clock reading of a node's service, in milliseconds.
+pub async fn reported_wall_clock_ms(node: &Node) -> u64 {
     let text = node.fetch_from(TIME, 0).await.expect("a file");
     let text = String::from_utf8(text.to_vec()).expect("text");
     text.parse().unwrap_or_default()
@@ -89,8 +89,8 @@ pub fn service(node: &Node, nodes: &[Node]) -> ServiceSpec {
     }
 }
 
-/// How often a node's service ticked (under its own name) and heard the others.
-pub async fn heard(node: &Node) -> BTreeMap<String, u64> {
+/// A service's tick count (under its own node's name) and the heartbeats received from each peer.
+pub async fn read_heartbeats(node: &Node) -> BTreeMap<String, u64> {
     let Ok(file) = node.fetch_from(FILE, 0).await else {
         return BTreeMap::new();
     };

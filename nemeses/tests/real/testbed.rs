@@ -19,8 +19,8 @@ use tokio::sync::Notify;
 
 use crate::peer;
 
-/// How long something that must come is waited for.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for an expected condition.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Runtime::new()
@@ -28,24 +28,24 @@ pub fn run(test: impl Future<Output = ()>) {
         .block_on(test);
 }
 
-pub struct Lab {
+pub struct Testbed {
     cluster: Cluster,
     roster: Roster,
     _dir: TempDir,
 }
 
-/// A nemesis with a plan for a lab, and its ledger.
-pub struct Bench<'a> {
-    lab: &'a Lab,
+/// A nemesis with a plan for a test cluster, and its ledger.
+pub struct Fixture<'a> {
+    testbed: &'a Testbed,
     pub nemesis: Nemesis,
-    ledger: Shared,
+    ledger: SharedBuffer,
     begun: Arc<Notify>,
 }
 
 #[derive(Clone, Default)]
-struct Shared(Arc<Mutex<Vec<u8>>>);
+struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Shared {
+impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -55,7 +55,7 @@ impl Write for Shared {
     }
 }
 
-/// The first server leads, the first client holds.
+/// Reports the first server as leader and the first client as lock holder.
 struct Roles(Roster);
 
 #[async_trait]
@@ -93,20 +93,20 @@ pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> R
     }
 }
 
-pub fn plain(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
+pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
     raw(at, fault, target, lasts, serde_json::json!({}))
 }
 
-/// Fails unless every fault landed and is gone.
-pub fn assert_landed(finished: &NemesisOutcome) {
+/// Asserts that every fault was verified and healed.
+pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     assert_eq!(finished.unhealed, []);
     for outcome in &finished.outcomes {
         assert!(outcome.landed && outcome.healed, "{outcome:#?}");
     }
 }
 
-/// The directed links of a resolved target, with all ends apart.
-pub fn directed(resolved: &str) -> BTreeSet<(String, String)> {
+/// Expands a resolved target into directed links.
+pub fn directed_links(resolved: &str) -> BTreeSet<(String, String)> {
     let mut links = BTreeSet::new();
     for link in resolved.split(',') {
         let (sign, both) = if link.contains('>') {
@@ -123,8 +123,8 @@ pub fn directed(resolved: &str) -> BTreeSet<(String, String)> {
     links
 }
 
-impl Lab {
-    pub async fn new(servers: usize, clients: usize) -> Lab {
+impl Testbed {
+    pub async fn new(servers: usize, clients: usize) -> Testbed {
         let names = |letter: char, count: usize| -> Vec<String> {
             (1..=count).map(|at| format!("{letter}{at}")).collect()
         };
@@ -148,20 +148,20 @@ impl Lab {
                 .await
                 .expect("a service");
         }
-        let lab = Lab {
+        let testbed = Testbed {
             cluster,
             roster,
             _dir: dir,
         };
-        lab.until_all_hear_all().await;
-        lab
+        testbed.wait_until_connected().await;
+        testbed
     }
 
-    pub async fn end(self) {
-        self.cluster.destroy().await.expect("a clean end");
+    pub async fn destroy(self) {
+        self.cluster.destroy().await.expect("a clean teardown");
     }
 
-    /// What the nodes report from now on.
+    /// Subscribes to the nodes' events.
     pub fn events(&self) -> Events {
         self.cluster.events()
     }
@@ -170,7 +170,7 @@ impl Lab {
         self.cluster.node(name).expect("a node of this name")
     }
 
-    pub fn bench(&self, faults: Vec<RawFault>) -> Bench<'_> {
+    pub fn fixture(&self, faults: Vec<RawFault>) -> Fixture<'_> {
         let timing = Timing::default();
         let faults = faults
             .into_iter()
@@ -179,81 +179,83 @@ impl Lab {
         let plan = Plan::new(self.roster.clone(), 7, faults, None).unwrap();
         let began = monotonic_ns();
         let clock: Clock = Arc::new(move || monotonic_ns() - began);
-        let again = Arc::new(Restarter(self.cluster.nodes().to_vec()));
-        let ledger = Shared::default();
+        let restarter = Arc::new(Restarter(self.cluster.nodes().to_vec()));
+        let ledger = SharedBuffer::default();
         let begun = Arc::new(Notify::new());
-        let tell = Arc::clone(&begun);
+        let notify = Arc::clone(&begun);
         let nemesis = Nemesis::new(
             plan,
             timing,
-            Arc::new(OnCluster::new(&self.cluster, again, &clock)),
+            Arc::new(OnCluster::new(&self.cluster, restarter, &clock)),
             Arc::new(Roles(self.roster.clone())),
             clock,
             Ledger::new(ledger.clone()),
             Box::new(move |event| {
                 if event.phase == Phase::Begin {
-                    tell.notify_one();
+                    notify.notify_one();
                 }
             }),
         );
-        Bench {
-            lab: self,
+        Fixture {
+            testbed: self,
             nemesis,
             ledger,
             begun,
         }
     }
 
-    /// How often a node's service ticked.
+    /// The tick count of a node's service.
     pub async fn ticks(&self, node: &str) -> u64 {
-        peer::heard(self.node(node))
+        peer::read_heartbeats(self.node(node))
             .await
             .get(node)
             .copied()
             .unwrap_or_default()
     }
 
-    /// By how many minutes the clock of a node's service is ahead of the machine's, after two more
-    /// ticks: what it wrote before may be older than what was done to it.
+    /// How many minutes the service's clock is ahead of the host's. Waits two ticks first, because
+    /// an earlier reading may predate the fault.
     pub async fn minutes_ahead(&self, node: &str) -> i64 {
-        self.until_all_tick(2).await;
-        let told = peer::time_of_day(self.node(node)).await.cast_signed();
-        let ahead_ms = told - peer::time_of_day_ms().cast_signed();
+        self.wait_for_ticks(2).await;
+        let reported_ms = peer::reported_wall_clock_ms(self.node(node))
+            .await
+            .cast_signed();
+        let ahead_ms = reported_ms - peer::wall_clock_ms().cast_signed();
         (ahead_ms + 30_000).div_euclid(60_000)
     }
 
-    async fn all_heard(&self) -> BTreeMap<(String, String), u64> {
+    async fn heartbeat_counts(&self) -> BTreeMap<(String, String), u64> {
         let mut all = BTreeMap::new();
         for node in self.cluster.nodes() {
-            for (from, count) in peer::heard(node).await {
+            for (from, count) in peer::read_heartbeats(node).await {
                 all.insert((from, node.name().to_owned()), count);
             }
         }
         all
     }
 
-    /// Links on which nothing is heard while all services tick.
+    /// The links on which no heartbeat arrives while all services are running.
     pub async fn silent_links(&self) -> BTreeSet<(String, String)> {
-        // What arrived before may not have been counted yet.
-        self.until_all_tick(2).await;
-        let before = self.all_heard().await;
-        self.until_all_tick(10).await;
-        let after = self.all_heard().await;
+        // Heartbeats that arrived earlier may not have been counted yet.
+        self.wait_for_ticks(2).await;
+        let before = self.heartbeat_counts().await;
+        self.wait_for_ticks(10).await;
+        let after = self.heartbeat_counts().await;
         let count = |all: &BTreeMap<_, u64>, link: &_| all.get(link).copied().unwrap_or_default();
         let links = before.keys().chain(after.keys());
-        let heard: BTreeSet<_> = links
+        let received: BTreeSet<_> = links
             .filter(|link| count(&before, link) < count(&after, link))
             .collect();
         let names: Vec<&str> = self.roster.names().collect();
         let links = names
             .iter()
             .flat_map(|a| names.iter().map(|b| ((*a).to_owned(), (*b).to_owned())));
-        links.filter(|link| !heard.contains(link)).collect()
+        links.filter(|link| !received.contains(link)).collect()
     }
 
-    /// Waits until every service has ticked so many times.
-    async fn until_all_tick(&self, times: u64) {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+    /// Waits until every service has ticked `times` more times.
+    async fn wait_for_ticks(&self, times: u64) {
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         let mut before = Vec::new();
         for node in self.cluster.nodes() {
             before.push((node.name(), self.ticks(node.name()).await));
@@ -262,16 +264,16 @@ impl Lab {
             while self.ticks(name).await < before + times {
                 assert!(
                     tokio::time::Instant::now() < deadline,
-                    "{name} stands still"
+                    "{name} stopped ticking"
                 );
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }
     }
 
-    /// Waits until every service runs and hears every other one.
-    pub async fn until_all_hear_all(&self) {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+    /// Waits until every service is running and receives heartbeats from all others.
+    pub async fn wait_until_connected(&self) {
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             let silent = self.silent_links().await;
             if silent.is_empty() {
@@ -285,7 +287,7 @@ impl Lab {
     }
 }
 
-impl Bench<'_> {
+impl Fixture<'_> {
     pub async fn run(&self) -> NemesisOutcome {
         self.run_until(std::future::pending()).await
     }
@@ -294,19 +296,23 @@ impl Bench<'_> {
         self.nemesis.run(stop).await
     }
 
-    /// Runs the plan, looks at the lab as soon as the first fault is there, and then stops the run.
-    pub async fn watch<T>(&self, look: impl AsyncFnOnce(&Lab) -> T) -> (NemesisOutcome, T) {
+    /// Runs the plan, calls `inspect` as soon as the first fault has begun, and then stops the run.
+    pub async fn run_and_inspect<T>(
+        &self,
+        inspect: impl AsyncFnOnce(&Testbed) -> T,
+    ) -> (NemesisOutcome, T) {
         let (seen, stop) = tokio::sync::oneshot::channel();
-        let look = async {
+        let inspect = async {
             self.begun.notified().await;
-            let found = look(self.lab).await;
-            seen.send(()).expect("the run goes on until it is stopped");
+            let found = inspect(self.testbed).await;
+            seen.send(())
+                .expect("the run continues until it is stopped");
             found
         };
         let stop = async {
-            stop.await.expect("the look comes to its end");
+            stop.await.expect("the inspection finishes");
         };
-        tokio::join!(self.run_until(stop), look)
+        tokio::join!(self.run_until(stop), inspect)
     }
 
     pub fn entries(&self) -> Vec<Entry> {
@@ -318,13 +324,13 @@ impl Bench<'_> {
         let mut last = BTreeMap::new();
         for entry in self.entries() {
             let before = last.insert(entry.id, entry.t);
-            let looks = [
+            let steps = [
                 Step::Installed,
                 Step::Verified,
                 Step::Healed,
                 Step::VerifiedHealed,
             ];
-            if let (Some(before), true) = (before, looks.contains(&entry.step)) {
+            if let (Some(before), true) = (before, steps.contains(&entry.step)) {
                 let ms = (entry.t - before) as f64 / 1e6;
                 eprintln!("{what}: {:?} in {ms:.1} ms: {}", entry.step, entry.says);
             }

@@ -7,8 +7,8 @@ use params::{Param, ParamKind, Params};
 use crate::error::Error;
 use crate::strike::Strike;
 
-/// The least jump can be told from the time that it takes to look; the longest is some thirty
-/// years.
+/// The minimum is distinguishable from the latency of reading the clock; the maximum is about
+/// thirty years.
 pub(crate) const OFFSET: Param = Param {
     name: "offset",
     kind: ParamKind::Duration {
@@ -22,7 +22,7 @@ pub(crate) const OFFSET: Param = Param {
 pub(crate) const DIRECTION: Param = Param {
     name: "direction",
     kind: ParamKind::Choice(&[FORWARD, BACK]),
-    about: "whether it jumps forward or back",
+    about: "whether the clock jumps forward or back",
 };
 const FORWARD: &str = "forward";
 const BACK: &str = "back";
@@ -37,37 +37,41 @@ pub(crate) const EVERY: Param = Param {
     about: "strobe interval: alternate between skewed and true time; 0s disables it",
 };
 
-/// The least time between two jumps of one fault.
-const LEAST_EVERY: Duration = Duration::from_millis(50);
-/// How far a clock that was asked may be from what it should say, beyond what asking took.
+/// The minimum interval between two jumps of one fault.
+const EVERY_MIN: Duration = Duration::from_millis(50);
+/// The tolerated error of a clock reading, beyond the latency of reading it.
 const TOLERANCE_NS: u64 = 1_000_000;
 
-/// Refuses jumps that follow each other too fast.
+/// Rejects a strobe interval that is too short.
 pub(crate) fn check(fault: &'static str, params: &Params) -> Result<(), Error> {
     let every = Duration::from_nanos(params.duration_ns(EVERY.name));
-    if every.is_zero() || every >= LEAST_EVERY {
+    if every.is_zero() || every >= EVERY_MIN {
         return Ok(());
     }
-    let why = format!("`every` must be at least {LEAST_EVERY:?}, or 0s");
+    let why = format!("`every` must be at least {EVERY_MIN:?}, or 0s");
     Err(Error::Contradiction { fault, why })
 }
 
-/// A number that is to go where the clocks go.
-pub(crate) fn directed(params: &Params, number: u64) -> i64 {
+/// Gives a magnitude the sign of the parameter `direction`.
+pub(crate) fn with_direction(params: &Params, number: u64) -> i64 {
     match params.text(DIRECTION.name) {
         BACK => -number.cast_signed(),
         _ => number.cast_signed(),
     }
 }
 
-/// Where the clocks jump to, in nanoseconds ahead of the true time.
+/// The configured offset from the true time, in nanoseconds.
 pub(crate) fn ahead_ns(params: &Params) -> i64 {
-    directed(params, params.duration_ns(OFFSET.name))
+    with_direction(params, params.duration_ns(OFFSET.name))
 }
 
-/// Waits for the next jump of a fault that is held, and says whether there is one. `last_ns` is
-/// when the one before was due.
-pub(crate) async fn next(strike: &Strike, last_ns: &mut u64, until_ns: Option<u64>) -> bool {
+/// Waits for the next strobe jump; `false` if the fault ends first. `last_ns` is when the previous
+/// jump was due.
+pub(crate) async fn wait_for_jump(
+    strike: &Strike,
+    last_ns: &mut u64,
+    until_ns: Option<u64>,
+) -> bool {
     let every_ns = strike.params().duration_ns(EVERY.name);
     if every_ns == 0 {
         strike.wait_until(until_ns).await;
@@ -79,13 +83,14 @@ pub(crate) async fn next(strike: &Strike, last_ns: &mut u64, until_ns: Option<u6
     !strike.wait_until(wake_ns).await && !is_over
 }
 
-/// Whether a clock is where it should be: how far it is from there, and how exactly that is known.
-pub(crate) fn is_near(off_ns: i64, within_ns: u64) -> bool {
+/// Whether a clock's error `off_ns` is within the reading's uncertainty `within_ns` plus the
+/// tolerance.
+pub(crate) fn is_within_tolerance(off_ns: i64, within_ns: u64) -> bool {
     off_ns.unsigned_abs() <= within_ns.saturating_add(TOLERANCE_NS)
 }
 
-/// `60.000 s ahead of the true time`, `0.500 s behind the true time`, `at the true time`.
-pub(crate) fn relation(ahead_ns: i64) -> String {
+/// Formats `60.000 s ahead of the true time`, `0.500 s behind the true time` or `at the true time`.
+pub(crate) fn describe_offset(ahead_ns: i64) -> String {
     let word = match ahead_ns {
         0 => return "at the true time".to_owned(),
         ..0 => "behind",

@@ -12,13 +12,13 @@ use nemeses::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::fake::Fake;
+use crate::fake::FakeCluster;
 
-/// Memory that a ledger can be written to and read from.
+/// An in-memory buffer for a ledger.
 #[derive(Clone, Default)]
-pub struct Shared(Arc<Mutex<Vec<u8>>>);
+pub struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Shared {
+impl Write for SharedBuffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -28,16 +28,16 @@ impl Write for Shared {
     }
 }
 
-/// A plan on a fake cluster, and everything that came of it.
-pub struct Bench {
-    pub cluster: Arc<Fake>,
+/// A nemesis on a fake cluster, with its recorded events and ledger.
+pub struct Fixture {
+    pub cluster: Arc<FakeCluster>,
     pub nemesis: Nemesis,
     pub began: Instant,
     pub events: Arc<Mutex<Vec<(Duration, NemesisEvent)>>>,
-    pub ledger: Shared,
+    pub ledger: SharedBuffer,
 }
 
-pub fn roster(cluster: &Fake) -> Roster {
+pub fn roster(cluster: &FakeCluster) -> Roster {
     use nemeses::ClusterAccess;
     let (servers, clients) = cluster
         .nodes()
@@ -62,12 +62,16 @@ pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> R
     }
 }
 
-pub fn plain(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
+pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
     raw(at, fault, target, lasts, json!({}))
 }
 
-impl Bench {
-    pub fn new(cluster: &Arc<Fake>, faults: Vec<RawFault>, max_harmed: Option<usize>) -> Bench {
+impl Fixture {
+    pub fn new(
+        cluster: &Arc<FakeCluster>,
+        faults: Vec<RawFault>,
+        max_harmed: Option<usize>,
+    ) -> Fixture {
         let roster = roster(cluster);
         let timing = Timing::default();
         let faults = faults
@@ -76,7 +80,7 @@ impl Bench {
         let faults = faults.collect::<Result<_, _>>().unwrap();
         let plan = Plan::new(roster, 7, faults, max_harmed).unwrap();
         let began = Instant::now();
-        let (events, ledger) = (Arc::default(), Shared::default());
+        let (events, ledger) = (Arc::default(), SharedBuffer::default());
         let timing = Timing {
             ttl_ns: None,
             election_timeout_ns: Some(1_000_000_000),
@@ -93,7 +97,7 @@ impl Bench {
             Ledger::new(ledger.clone()),
             Box::new(move |event| seen.lock().unwrap().push((began.elapsed(), event.clone()))),
         );
-        Bench {
+        Fixture {
             cluster: Arc::clone(cluster),
             nemesis,
             began,
@@ -111,15 +115,15 @@ impl Bench {
     }
 
     pub fn steps(&self, id: u64) -> Vec<(Step, bool)> {
-        let of = |entry: &Entry| entry.id == Some(id);
+        let is_of_fault = |entry: &Entry| entry.id == Some(id);
         self.entries()
             .iter()
-            .filter(|e| of(e))
+            .filter(|e| is_of_fault(e))
             .map(|e| (e.step, e.ok))
             .collect()
     }
 
-    /// Events as `id phase target majority verified`.
+    /// Formats each event as `id phase target majority verified`.
     pub fn events(&self) -> Vec<String> {
         let seen = self.events.lock().unwrap();
         let line = |event: &NemesisEvent| {
@@ -137,7 +141,7 @@ impl Bench {
         seen.iter().map(|(_, event)| line(event)).collect()
     }
 
-    pub fn assert_untouched(&self) {
+    pub fn assert_restored(&self) {
         use nemeses::ClusterAccess;
         assert_eq!(
             self.cluster.cuts().last().cloned().unwrap_or_default(),
@@ -145,8 +149,8 @@ impl Bench {
         );
         for node in self.cluster.nodes() {
             assert_eq!(self.cluster.process(&node), Some('S'), "{node}");
-            assert_eq!(self.cluster.clock(&node), None, "{node}");
-            assert_eq!(self.cluster.machine(&node), None, "{node}");
+            assert_eq!(self.cluster.clock_offset(&node), None, "{node}");
+            assert_eq!(self.cluster.host_clock_offset(&node), None, "{node}");
         }
     }
 }
@@ -159,8 +163,8 @@ pub fn outcome(finished: &NemesisOutcome, id: u64) -> &FaultOutcome {
         .unwrap()
 }
 
-/// Every fault landed and was healed.
-pub fn assert_done(finished: &NemesisOutcome) {
+/// Asserts that every fault was verified and healed.
+pub fn assert_verified_and_healed(finished: &NemesisOutcome) {
     for outcome in &finished.outcomes {
         assert!(outcome.landed && outcome.healed, "{outcome:?}");
     }
