@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use params::{Param, ParamKind, Params};
 
-use crate::error::Error;
 use crate::strike::Strike;
 
 /// The minimum is distinguishable from the latency of reading the clock; the maximum is about
@@ -43,13 +42,12 @@ const EVERY_MIN: Duration = Duration::from_millis(50);
 const TOLERANCE_NS: u64 = 1_000_000;
 
 /// Rejects a strobe interval that is too short.
-pub(crate) fn check(fault: &'static str, params: &Params) -> Result<(), Error> {
+pub(crate) fn check(params: &Params) -> Result<(), String> {
     let every = Duration::from_nanos(params.duration_ns(EVERY.name));
     if every.is_zero() || every >= EVERY_MIN {
         return Ok(());
     }
-    let why = format!("`every` must be at least {EVERY_MIN:?}, or 0s");
-    Err(Error::Contradiction { fault, why })
+    Err(format!("`every` must be at least {EVERY_MIN:?}, or 0s"))
 }
 
 /// Gives a magnitude the sign of the parameter `direction`.

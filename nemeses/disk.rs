@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use params::{Param, ParamKind, Params};
 
 use crate::deployment::Requirement;
-use crate::faults::restart::SIGTERM;
+use crate::installed::SIGTERM;
 use crate::processes::Termination;
 use crate::strike::Strike;
 

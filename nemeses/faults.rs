@@ -19,7 +19,7 @@ mod remove_member;
 mod reorder;
 mod replace_member;
 mod reset;
-pub(crate) mod restart;
+mod restart;
 mod rollback;
 mod rolling_restart;
 mod slow;
@@ -32,23 +32,23 @@ use crate::fault::Fault;
 
 /// All faults, in the order in which they are listed.
 pub static FAULTS: &[&dyn Fault] = &[
-    &freeze::Freeze,
-    &kill::Kill,
-    &restart::Restart,
-    &rolling_restart::RollingRestart,
+    &freeze::FAULT,
+    &kill::FAULT,
+    &restart::FAULT,
+    &rolling_restart::FAULT,
     &add_member::FAULT,
     &remove_member::FAULT,
     &replace_member::FAULT,
-    &cut::Cut,
-    &slow::Slow,
-    &lossy::Lossy,
-    &duplicate::Duplicate,
-    &reorder::Reorder,
-    &bandwidth::Bandwidth,
+    &cut::FAULT,
+    &slow::FAULT,
+    &lossy::FAULT,
+    &duplicate::FAULT,
+    &reorder::FAULT,
+    &bandwidth::FAULT,
     &reset::FAULT,
-    &clock::Clock,
+    &clock::FAULT,
     &clock_drift::FAULT,
-    &machine_clock::MachineClock,
+    &machine_clock::FAULT,
     &suspend::FAULT,
     &power_loss::FAULT,
     &disk_slow::FAULT,

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::access::ClusterAccess;
 
 pub(crate) const SIGKILL: i32 = 9;
+pub(crate) const SIGTERM: i32 = 15;
 
 /// The interval between checks whether a signalled process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -12,7 +12,7 @@
 //! `strike.rs` is its view of the run and the cluster, and only the engine depends on everything.
 
 mod access;
-mod action_fault;
+mod actions;
 mod active_faults;
 mod capability;
 mod clock_jumps;
@@ -42,6 +42,7 @@ mod resolve;
 mod run;
 mod scripted;
 mod shapes;
+mod spec;
 mod strike;
 mod target;
 mod timing;

@@ -2,6 +2,7 @@
 //! probing is in `probe.rs`.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use async_trait::async_trait;
 use cluster::{Applied, LinkPolicy, Ports};
@@ -69,6 +70,17 @@ pub(crate) fn ports(params: &Params) -> Result<Ports, String> {
         .text(PORT.name)
         .parse()
         .map_err(|why| format!("`port`: {why}"))
+}
+
+/// Checks that the parameter `probability` is in the range that probes can verify.
+pub(crate) fn check_probability(value: f64, verifiable: RangeInclusive<f64>) -> Result<(), String> {
+    if verifiable.contains(&value) {
+        return Ok(());
+    }
+    let (least, most) = verifiable.into_inner();
+    Err(format!(
+        "`probability` must be from {least} to {most} to be verifiable"
+    ))
 }
 
 /// The effect of a policy on the fault's ports. A cut of some ports is not a partition: it only

@@ -4,101 +4,42 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use params::{Param, Params};
 use serde_json::json;
 
-use crate::deployment::Requirement;
-use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
-/// The declaration of a membership fault.
-pub(crate) struct MembershipFault {
-    pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
-    pub(crate) removes: bool,
-    pub(crate) adds: bool,
-}
+pub(crate) const EVIDENCE: &str = "\
+    Runs the system's [membership hooks](systems.md#membership). The `list` hook must report \
+    the expected members after injection, before healing and after it. A node always joins \
+    without data, and is read before it is removed. \
+    The event field `members` lists the new membership.";
 
-impl Fault for MembershipFault {
-    fn name(&self) -> &'static str {
-        self.name
-    }
+/// How long one change and its reversal usually take.
+pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);
 
-    fn about(&self) -> &'static str {
-        self.about
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Runs the system's [membership hooks](systems.md#membership). The `list` hook must report \
-         the expected members after injection, before healing and after it. A node always joins \
-         without data, and is read before it is removed. The event field `members` lists the new membership."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        self.random_targets()[0]
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        if self.removes {
-            &["follower", "leader"]
-        } else {
-            &["one"]
-        }
-    }
-
-    fn requirements(&self) -> &'static [Requirement] {
-        use Requirement::{Membership, Servers, Spare};
-        if self.adds {
-            &[Servers, Membership, Spare]
-        } else {
-            &[Servers, Membership]
-        }
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        Effect::Degraded { exits: &[] }
-    }
-
-    fn overhead(&self, _params: &Params) -> Duration {
-        Duration::from_secs(8) * (u32::from(self.adds) + u32::from(self.removes))
-    }
-
-    fn is_gradual(&self) -> bool {
-        true
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        Box::new(MembershipInjection {
-            strike,
-            removes: self.removes,
-            adds: self.adds,
-            attempted: Vec::new(),
-            has_failed: false,
-        })
-    }
+/// The injection that makes these changes for each target node.
+pub(crate) fn arm(strike: Strike, changes: &'static [Change]) -> Box<dyn Injection> {
+    Box::new(MembershipInjection {
+        strike,
+        changes,
+        attempted: Vec::new(),
+        has_failed: false,
+    })
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Change {
+pub(crate) enum Change {
+    /// Adds a spare node.
     Add,
+    /// Removes the target node.
     Remove,
 }
 
 struct MembershipInjection {
     strike: Strike,
-    removes: bool,
-    adds: bool,
+    changes: &'static [Change],
     /// The changes that may have taken effect, in order.
     attempted: Vec<(Change, String)>,
     /// Whether a change failed, so that an added node may never have started.
@@ -149,13 +90,13 @@ impl Injection for MembershipInjection {
         let mut in_use = strike.run.membership.lock().await;
         let mut changes = Vec::new();
         for node in strike.nodes() {
-            if self.removes {
+            if self.changes.contains(&Change::Remove) {
                 if in_use.contains(node) {
                     return Err(format!("another membership fault is using {node}").into());
                 }
                 changes.push((Change::Remove, node.to_owned()));
             }
-            if self.adds {
+            if self.changes.contains(&Change::Add) {
                 let is_free = |spare: &String| {
                     !in_use.contains(spare) && changes.iter().all(|(_, node)| node != spare)
                 };

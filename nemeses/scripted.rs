@@ -2,17 +2,14 @@
 //! commands, and they take the same path as built-in actions.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use params::{Param, ParamKind, Params};
 use serde_json::Value;
 
-use crate::action_fault::{ActionInjection, Services};
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::fault::{Fault, Injection};
-use crate::strike::Strike;
-use crate::target::TargetKind;
+use crate::fault::Fault;
+use crate::spec::{FaultSpec, Mechanism};
 
 /// The declaration of a user-defined fault.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,23 +28,24 @@ impl ScriptedFault {
     /// The fault for a plan. Plans refer to faults for the life of the process, so each distinct
     /// declaration is allocated once and kept.
     pub fn intern(self) -> &'static dyn Fault {
-        static ALL: Mutex<Vec<&'static InternedFault>> = Mutex::new(Vec::new());
+        static ALL: Mutex<Vec<(&ScriptedFault, &FaultSpec)>> = Mutex::new(Vec::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = all.iter().find(|known| *known.declared == self) {
-            return *known;
+        if let Some(&(_, fault)) = all.iter().find(|(declared, _)| **declared == self) {
+            return fault;
         }
         let declared: &'static ScriptedFault = Box::leak(Box::new(self));
-        let fault: &'static InternedFault = Box::leak(Box::new(InternedFault {
-            declared,
-            params: declared
-                .defaults
-                .iter()
-                .map(infer_param)
-                .collect::<Vec<_>>()
-                .leak(),
-            targets: vec![declared.target.as_str()].leak(),
+        let fault: &'static FaultSpec = Box::leak(Box::new(FaultSpec {
+            name: &declared.name,
+            about: "runs commands from the system's definition",
+            evidence: "Its `verify` command must succeed during the fault, and fail after `heal`.",
+            params: Vec::from_iter(declared.defaults.iter().map(infer_param)).leak(),
+            default_target: &declared.target,
+            random_targets: vec![declared.target.as_str()].leak(),
+            random_params: &[],
+            requirements: &[Requirement::Servers],
+            mechanism: Mechanism::Script(declared.effect),
         }));
-        all.push(fault);
+        all.push((declared, fault));
         fault
     }
 }
@@ -73,63 +71,5 @@ fn infer_param((name, default): (&'static str, &'static Value)) -> Param {
         name,
         kind,
         about: "declared in system.toml",
-    }
-}
-
-struct InternedFault {
-    declared: &'static ScriptedFault,
-    params: &'static [Param],
-    targets: &'static [&'static str],
-}
-
-impl Fault for InternedFault {
-    fn name(&self) -> &'static str {
-        &self.declared.name
-    }
-
-    fn about(&self) -> &'static str {
-        "runs commands from the system's definition"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Its `verify` command must succeed during the fault, and fail after `heal`."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        self.params
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        &self.declared.target
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        self.targets
-    }
-
-    fn requirements(&self) -> &'static [Requirement] {
-        &[Requirement::Servers]
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        self.declared.effect
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let services = match self.declared.effect {
-            Effect::Degraded { exits: [_, ..] } => Services::MayStop,
-            effect => Services::Running(effect),
-        };
-        let script = |node: &str| strike.deployment()?.script(strike.id(), node);
-        Box::new(ActionInjection::new(
-            strike.clone(),
-            services,
-            Duration::ZERO,
-            script,
-        ))
     }
 }

@@ -1,10 +1,26 @@
 //! Grows the cluster by a spare node.
 
-use crate::membership::MembershipFault;
+use crate::deployment::Requirement;
+use crate::effect::Effect;
+use crate::membership::{self, Change};
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(crate) static FAULT: MembershipFault = MembershipFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "add-member",
     about: "adds one spare node to the cluster for each target node, and removes it later",
-    removes: false,
-    adds: true,
+    evidence: membership::EVIDENCE,
+    params: &[],
+    default_target: "one",
+    random_targets: &["one"],
+    random_params: &[],
+    requirements: &[
+        Requirement::Servers,
+        Requirement::Membership,
+        Requirement::Spare,
+    ],
+    mechanism: Mechanism::Gradual {
+        effect: Effect::Degraded { exits: &[] },
+        overhead: |_| membership::CHANGE_OVERHEAD,
+        arm: |strike| membership::arm(strike, &[Change::Add]),
+    },
 };

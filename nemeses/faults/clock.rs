@@ -4,87 +4,55 @@
 use async_trait::async_trait;
 use cluster::{ClockEvidence, Error as ClusterError, ProcessClock};
 use futures_util::future::join_all;
-use params::{Param, Params};
 use serde_json::Value;
 
 use crate::clock_jumps::{
     self, DIRECTION, EVERY, OFFSET, ahead_ns, describe_offset, is_within_tolerance,
 };
 use crate::effect::Effect;
-use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::processes::{PROCESS, combine_results, describe_processes, facts};
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
-pub(crate) struct Clock;
-
-impl Fault for Clock {
-    fn name(&self) -> &'static str {
-        "clock"
-    }
-
-    fn about(&self) -> &'static str {
-        "skews the wall clock of a service or client, and restores it later"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "The host's clock is never set. Each process's vDSO clock functions are patched to add \
-         the offset to wall-clock time, which briefly stops its threads. Each process then calls \
-         them and the results are compared with the host's clock: they must agree with each \
-         other, and the monotonic clock must be unchanged. This is repeated before healing. It is \
-         healed when every vDSO matches the kernel's byte for byte.\n\n\
-         Monotonic clocks, kernel timers, file timestamps and system calls that bypass the vDSO \
-         are unaffected. Forked children inherit the offset. Programs executed during the fault, \
-         including restarted services, are patched within tens of milliseconds and counted in the \
-         evidence. Requires x86_64 and ptrace permission."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[PROCESS, OFFSET, DIRECTION, EVERY]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "leader"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["leader", "one", "minority", "all"]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[
-            r#"{"direction":"back"}"#,
-            r#"{"offset":"500ms"}"#,
-            r#"{"offset":"1h"}"#,
-            r#"{"offset":"10s","every":"500ms"}"#,
-        ]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        Effect::ClockMoved {
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "clock",
+    about: "skews the wall clock of a service or client, and restores it later",
+    evidence: "The host's clock is never set. Each process's vDSO clock functions are patched to add \
+        the offset to wall-clock time, which briefly stops its threads. Each process then calls \
+        them and the results are compared with the host's clock: they must agree with each \
+        other, and the monotonic clock must be unchanged. This is repeated before healing. It is \
+        healed when every vDSO matches the kernel's byte for byte.\n\n\
+        Monotonic clocks, kernel timers, file timestamps and system calls that bypass the vDSO \
+        are unaffected. Forked children inherit the offset. Programs executed during the fault, \
+        including restarted services, are patched within tens of milliseconds and counted in the \
+        evidence. Requires x86_64 and ptrace permission.",
+    params: &[PROCESS, OFFSET, DIRECTION, EVERY],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
+    random_params: &[
+        r#"{"direction":"back"}"#,
+        r#"{"offset":"500ms"}"#,
+        r#"{"offset":"1h"}"#,
+        r#"{"offset":"10s","every":"500ms"}"#,
+    ],
+    requirements: &[],
+    mechanism: Mechanism::Nodes {
+        check: clock_jumps::check,
+        effect: |params| Effect::ClockMoved {
             ahead_ns: ahead_ns(params),
-        }
-    }
-
-    fn check(&self, params: &Params) -> Result<(), Error> {
-        clock_jumps::check(self.name(), params)
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let ahead_ns = ahead_ns(strike.params());
-        Box::new(ClockInjection {
-            jump_ns: ahead_ns,
-            offset_ns: ahead_ns,
-            strike,
-        })
-    }
-}
+        },
+        arm: |strike| {
+            let ahead_ns = ahead_ns(strike.params());
+            Box::new(ClockInjection {
+                jump_ns: ahead_ns,
+                offset_ns: ahead_ns,
+                strike,
+            })
+        },
+    },
+};
 
 struct ClockInjection {
     strike: Strike,

@@ -5,9 +5,10 @@ use cluster::actions::Action;
 use cluster::actions::clock_drift::ClockDrift;
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::effect::Effect;
 use crate::processes::PROCESS;
+use crate::spec::{FaultSpec, Mechanism};
 
 const PERCENT: Param = Param {
     name: "percent",
@@ -20,7 +21,7 @@ const PERCENT: Param = Param {
             times as fast",
 };
 
-pub(crate) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "clock-drift",
     about: "runs the wall clock of a service or client fast or slow, and restores it later",
     evidence: "Each process's vDSO is patched as for `clock`. Its wall clock leaves the true time \
@@ -33,7 +34,8 @@ pub(crate) static FAULT: ActionFault = ActionFault {
         program executed during the fault starts from the true time, and drifts within tens of \
         milliseconds. Requires x86_64 and ptrace permission.",
     params: &[PROCESS, PERCENT],
-    targets: &["leader", "one", "minority", "all"],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
     random_params: &[
         r#"{"percent":10}"#,
         r#"{"percent":50}"#,
@@ -41,10 +43,12 @@ pub(crate) static FAULT: ActionFault = ActionFault {
         r#"{"percent":10000}"#,
     ],
     requirements: &[],
-    services: Services::Running(Effect::ClockMoved { ahead_ns: 0 }),
-    lead: None,
-    action: |params| match params.int(PERCENT.name) as u32 {
-        100 => Err("`percent` is 100, the true rate, so the fault has no effect".to_owned()),
-        percent => Ok(Action::ClockDrift(ClockDrift { percent })),
+    mechanism: Mechanism::Action {
+        services: Services::Running(Effect::ClockMoved { ahead_ns: 0 }),
+        lead: None,
+        action: |params| match params.int(PERCENT.name) as u32 {
+            100 => Err("`percent` is 100, the true rate, so the fault has no effect".to_owned()),
+            percent => Ok(Action::ClockDrift(ClockDrift { percent })),
+        },
     },
 };

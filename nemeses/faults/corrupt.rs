@@ -4,10 +4,11 @@ use cluster::actions::Action;
 use cluster::actions::damage::{Corruption, Damage};
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "corrupt",
     about: "kills the services, flips bits in data files or truncates them, and restarts the services",
     evidence: "At least one file with data matches, and every such file differs from a copy taken \
@@ -35,16 +36,19 @@ pub(super) static FAULT: ActionFault = ActionFault {
             about: "the number of bits flipped in, or bytes cut off, each file",
         },
     ],
-    targets: &["one", "leader"],
+    default_target: "one",
+    random_targets: &["one", "leader"],
     random_params: &[r#"{"amount":1}"#, r#"{"mode":"truncate","amount":100}"#],
     requirements: disk::REQUIREMENTS,
-    services: Services::OnDamagedData,
-    lead: None,
-    action: |params| {
-        let change = match params.text("mode") {
-            "flip" => Corruption::Flip(params.int("amount")),
-            _ => Corruption::Truncate(params.int("amount")),
-        };
-        Damage::corrupt(params.text("files"), change).map(Action::Damage)
+    mechanism: Mechanism::Action {
+        services: Services::OnDamagedData,
+        lead: None,
+        action: |params| {
+            let change = match params.text("mode") {
+                "flip" => Corruption::Flip(params.int("amount")),
+                _ => Corruption::Truncate(params.int("amount")),
+            };
+            Damage::corrupt(params.text("files"), change).map(Action::Damage)
+        },
     },
 };

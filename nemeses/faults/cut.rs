@@ -3,81 +3,54 @@
 
 use async_trait::async_trait;
 use cluster::LinkPolicy;
-use params::{Param, Params};
 
-use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::ledger::Step;
-use crate::links::{self, CLIENTS, DIRECTION, DOWN, LinkFault, NODE, PORT, UP};
+use crate::links::{CLIENTS, DIRECTION, DOWN, LinkFault, NODE, PORT, UP};
 use crate::probe::ExpectedState;
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
-pub(crate) struct Cut;
-
-impl Fault for Cut {
-    fn name(&self) -> &'static str {
-        "cut"
-    }
-
-    fn about(&self) -> &'static str {
-        "partitions the network: links silently drop all traffic in one or both directions"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Every cut link is probed with datagrams between the agents at its ends: none may arrive, \
-         the network must have dropped them, and probes on a healthy link must arrive. It is \
-         healed when probes pass again on every link that no other fault affects. Each change of a \
-         flapping target is verified in the same way. With `port` it is not a full partition: its \
-         events report impaired links and no majority, and the run need not show a lock takeover \
-         or a read of the isolated server."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[NODE, DIRECTION, CLIENTS, DOWN, UP, PORT]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::FlappingLinks
-    }
-
-    fn default_target(&self) -> &'static str {
-        "isolate"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &[
-            "halves",
-            "isolate",
-            "majority-ring",
-            "bridge",
-            "partial",
-            "one-way",
-            "leader-minority",
-            "flapping",
-            "holder",
-        ]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[
-            r#"{"direction":"from"}"#,
-            r#"{"clients":"with-majority"}"#,
-            r#"{"down":"500ms","up":"500ms"}"#,
-        ]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        links::effect(params, LinkPolicy::CUT)
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        Box::new(CutLinks {
-            hold: LinkFault::new(strike),
-        })
-    }
-}
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "cut",
+    about: "partitions the network: links silently drop all traffic in one or both directions",
+    evidence: "Every cut link is probed with datagrams between the agents at its ends: none may arrive, \
+        the network must have dropped them, and probes on a healthy link must arrive. It is \
+        healed when probes pass again on every link that no other fault affects. Each change of a \
+        flapping target is verified in the same way. With `port` it is not a full partition: its \
+        events report impaired links and no majority, and the run need not show a lock takeover \
+        or a read of the isolated server.",
+    params: &[NODE, DIRECTION, CLIENTS, DOWN, UP, PORT],
+    default_target: "isolate",
+    random_targets: &[
+        "halves",
+        "isolate",
+        "majority-ring",
+        "bridge",
+        "partial",
+        "one-way",
+        "leader-minority",
+        "flapping",
+        "holder",
+    ],
+    random_params: &[
+        r#"{"direction":"from"}"#,
+        r#"{"clients":"with-majority"}"#,
+        r#"{"down":"500ms","up":"500ms"}"#,
+    ],
+    requirements: &[],
+    mechanism: Mechanism::Links {
+        flaps: true,
+        check: |_| Ok(()),
+        policy: |_| LinkPolicy::CUT,
+        arm: |strike| {
+            Box::new(CutLinks {
+                hold: LinkFault::new(strike),
+            })
+        },
+    },
+};
 
 struct CutLinks {
     hold: LinkFault,

@@ -4,10 +4,11 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment, Operations};
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-error",
     about: "fails syncs, writes or reads in the data directory with EIO",
     evidence: "I/O on a probe file in the data directory fails with EIO. The services have written to \
@@ -31,33 +32,36 @@ pub(super) static FAULT: ActionFault = ActionFault {
             about: "a failed sync marks its pages as clean, as Linux does: a retry succeeds without writing them, and a later `power-loss` drops them",
         },
     ],
-    targets: &["leader", "one", "minority"],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority"],
     random_params: &[
         r#"{"operations":"write"}"#,
         r#"{"operations":"all","probability":0.1}"#,
     ],
     requirements: disk::REQUIREMENTS,
-    services: Services::MayExit,
-    lead: None,
-    action: |params| {
-        let probability = params.ratio("probability");
-        if probability == 0.0 {
-            return Err("`probability` must be greater than 0".to_owned());
-        }
-        let operations = disk::operations(params);
-        let impairment = match (params.bool("discard"), operations) {
-            (false, _) => Impairment::Error {
-                operations,
-                probability,
-            },
-            (true, Operations::Sync | Operations::All) => Impairment::Discard {
-                operations,
-                probability,
-            },
-            (true, _) => {
-                return Err("`discard` needs `operations` to be `sync` or `all`".to_owned());
+    mechanism: Mechanism::Action {
+        services: Services::MayExit,
+        lead: None,
+        action: |params| {
+            let probability = params.ratio("probability");
+            if probability == 0.0 {
+                return Err("`probability` must be greater than 0".to_owned());
             }
-        };
-        Ok(Action::Disk(Disk::Impair(impairment)))
+            let operations = disk::operations(params);
+            let impairment = match (params.bool("discard"), operations) {
+                (false, _) => Impairment::Error {
+                    operations,
+                    probability,
+                },
+                (true, Operations::Sync | Operations::All) => Impairment::Discard {
+                    operations,
+                    probability,
+                },
+                (true, _) => {
+                    return Err("`discard` needs `operations` to be `sync` or `all`".to_owned());
+                }
+            };
+            Ok(Action::Disk(Disk::Impair(impairment)))
+        },
     },
 };

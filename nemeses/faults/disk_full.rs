@@ -4,10 +4,11 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment};
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-full",
     about: "fails allocations in the data directory with ENOSPC",
     evidence: "A write to a probe file in the data directory fails with ENOSPC. The services have \
@@ -24,13 +25,16 @@ pub(super) static FAULT: ActionFault = ActionFault {
         kind: ParamKind::Bool(false),
         about: "also fail writes to allocated space, as a copy-on-write file system does; this affects preallocated logs such as etcd's",
     }],
-    targets: &["leader", "one", "minority"],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority"],
     random_params: &[r#"{"overwrites":true}"#],
     requirements: disk::REQUIREMENTS,
-    services: Services::MayExit,
-    lead: None,
-    action: |params| {
-        let overwrites = params.bool("overwrites");
-        Ok(Action::Disk(Disk::Impair(Impairment::Full { overwrites })))
+    mechanism: Mechanism::Action {
+        services: Services::MayExit,
+        lead: None,
+        action: |params| {
+            let overwrites = params.bool("overwrites");
+            Ok(Action::Disk(Disk::Impair(Impairment::Full { overwrites })))
+        },
     },
 };

@@ -6,10 +6,11 @@ use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment};
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-slow",
     about: "delays or stalls syncs, writes or reads in the data directory",
     evidence: "I/O on a probe file in the data directory is delayed, by at most 100 ms a call. The \
@@ -31,18 +32,21 @@ pub(super) static FAULT: ActionFault = ActionFault {
             about: "the delay of each call; healing releases all calls, so a delay longer than the fault, such as `1h`, is a stall",
         },
     ],
-    targets: &["leader", "one", "minority"],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority"],
     random_params: &[
         r#"{"delay":"1h"}"#,
         r#"{"operations":"all","delay":"20ms"}"#,
     ],
     requirements: disk::REQUIREMENTS,
-    services: Services::Stalled,
-    lead: None,
-    action: |params| {
-        Ok(Action::Disk(Disk::Impair(Impairment::Slow {
-            operations: disk::operations(params),
-            delay: Duration::from_nanos(params.duration_ns("delay")),
-        })))
+    mechanism: Mechanism::Action {
+        services: Services::Stalled,
+        lead: None,
+        action: |params| {
+            Ok(Action::Disk(Disk::Impair(Impairment::Slow {
+                operations: disk::operations(params),
+                delay: Duration::from_nanos(params.duration_ns("delay")),
+            })))
+        },
     },
 };

@@ -6,60 +6,37 @@ use std::time::Duration;
 use async_trait::async_trait;
 use cluster::{FreezeMethod, ProcessState};
 use futures_util::future::join_all;
-use params::{Param, Params};
 use serde_json::json;
 
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::processes::{COMMAND, PROCESS, combine_results, describe_processes, facts};
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
-pub(crate) struct Freeze;
-
-impl Fault for Freeze {
-    fn name(&self) -> &'static str {
-        "freeze"
-    }
-
-    fn about(&self) -> &'static str {
-        "pauses all processes of a service or client, and resumes them later"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "The node's agent sends SIGSTOP to every process of the tree, and \
-         waits until /proc shows every thread stopped. States are rechecked after injection and \
-         before resuming. It is healed when no process is stopped."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[PROCESS, COMMAND]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "leader"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["leader", "follower", "minority", "holder"]
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        Effect::Frozen
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        Box::new(FreezeInjection {
-            strike,
-            method: FreezeMethod::Sigstop,
-        })
-    }
-}
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "freeze",
+    about: "pauses all processes of a service or client, and resumes them later",
+    evidence: "The node's agent sends SIGSTOP to every process of the tree, and \
+        waits until /proc shows every thread stopped. States are rechecked after injection and \
+        before resuming. It is healed when no process is stopped.",
+    params: &[PROCESS, COMMAND],
+    default_target: "leader",
+    random_targets: &["leader", "follower", "minority", "holder"],
+    random_params: &[],
+    requirements: &[],
+    mechanism: Mechanism::Nodes {
+        check: |_| Ok(()),
+        effect: |_| Effect::Frozen,
+        arm: |strike| {
+            Box::new(FreezeInjection {
+                strike,
+                method: FreezeMethod::Sigstop,
+            })
+        },
+    },
+};
 
 struct FreezeInjection {
     strike: Strike,

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use params::{Param, ParamKind, Params};
+use params::{Param, ParamKind};
 
 use crate::effect::{ANY_EXIT, Effect};
 use crate::evidence::Proof;
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::installed::SIGKILL;
 use crate::processes::{COMMAND, PROCESS, Termination};
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
 const RESTART: Param = Param {
     name: "restart",
@@ -21,55 +21,35 @@ const RESTART: Param = Param {
             it stays down until the run ends",
 };
 
-pub(crate) struct Kill;
-
-impl Fault for Kill {
-    fn name(&self) -> &'static str {
-        "kill"
-    }
-
-    fn about(&self) -> &'static str {
-        "kills all processes of a service or client with SIGKILL, and restarts it later"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Processes are recorded with their start times, killed, and verified to be gone, then \
-         checked for respawns before the restart. It is healed when the service runs with only \
-         new processes."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[PROCESS, COMMAND, RESTART]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "leader"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["leader", "one", "minority", "all"]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        Effect::Ended {
-            // A service may exit in any orderly way when one of its programs is killed.
-            exits: match params.text(COMMAND.name) {
-                "" => &["signal 9"],
-                _ => &[ANY_EXIT],
-            },
-            restarted: params.bool(RESTART.name),
-        }
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let restarted = strike.params().bool(RESTART.name);
-        Box::new(KillInjection(Termination::new(strike, restarted)))
-    }
-}
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "kill",
+    about: "kills all processes of a service or client with SIGKILL, and restarts it later",
+    evidence: "Processes are recorded with their start times, killed, and verified to be gone, then \
+        checked for respawns before the restart. It is healed when the service runs with only \
+        new processes.",
+    params: &[PROCESS, COMMAND, RESTART],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
+    random_params: &[],
+    requirements: &[],
+    mechanism: Mechanism::Nodes {
+        check: |_| Ok(()),
+        effect: |params| {
+            Effect::Ended {
+                // A service may exit in any orderly way when one of its programs is killed.
+                exits: match params.text(COMMAND.name) {
+                    "" => &["signal 9"],
+                    _ => &[ANY_EXIT],
+                },
+                restarted: params.bool(RESTART.name),
+            }
+        },
+        arm: |strike| {
+            let restarted = strike.params().bool(RESTART.name);
+            Box::new(KillInjection(Termination::new(strike, restarted)))
+        },
+    },
+};
 
 struct KillInjection(Termination);
 

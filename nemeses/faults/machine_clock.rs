@@ -6,19 +6,18 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use cluster::{Error as ClusterError, MachineClock as ClockReading};
 use futures_util::future::join_all;
-use params::{Param, ParamKind, Params};
+use params::{Param, ParamKind};
 use serde_json::{Value, json};
 
 use crate::clock_jumps::{
     self, DIRECTION, EVERY, ahead_ns, describe_offset, is_within_tolerance, with_direction,
 };
 use crate::effect::Effect;
-use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::processes::combine_results;
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
 const OFFSET: Param = Param {
     kind: ParamKind::Duration {
@@ -43,87 +42,56 @@ const DRIFT: Param = Param {
             `drift` must be raised",
 };
 
-pub(crate) struct MachineClock;
-
-impl Fault for MachineClock {
-    fn name(&self) -> &'static str {
-        "machine-clock"
-    }
-
-    fn about(&self) -> &'static str {
-        "steps, strobes or drifts a node's host clock, and restores it later"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "The node's agent records the true time, then sets the clock with `adjtimex`. The clock \
-         is verified against `CLOCK_MONOTONIC_RAW`, which cannot be adjusted, after injection and \
-         before and after healing. The skew affects every program on the host, wall-clock \
-         kernel timers and file timestamps. An agent that loses its controller for ten seconds \
-         restores the clock.\n\n\
-         Requires one host per node: `--backend vm`, or `--machines` without shared hosts. \
-         Local nodes and containers share the controller's clock, which is never set. Stop NTP \
-         first: if it sets the clock, the fault fails verification."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[OFFSET, DIRECTION, EVERY, DRIFT]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "leader"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["leader", "one", "minority", "all"]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[
-            r#"{"direction":"back"}"#,
-            r#"{"offset":"500ms"}"#,
-            r#"{"offset":"1h"}"#,
-            r#"{"offset":"10s","every":"500ms"}"#,
-            r#"{"offset":"0s","drift":5000}"#,
-            r#"{"offset":"0s","drift":5000,"direction":"back"}"#,
-        ]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        Effect::MachineClockMoved {
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "machine-clock",
+    about: "steps, strobes or drifts a node's host clock, and restores it later",
+    evidence: "The node's agent records the true time, then sets the clock with `adjtimex`. The clock \
+        is verified against `CLOCK_MONOTONIC_RAW`, which cannot be adjusted, after injection and \
+        before and after healing. The skew affects every program on the host, wall-clock \
+        kernel timers and file timestamps. An agent that loses its controller for ten seconds \
+        restores the clock.\n\n\
+        Requires one host per node: `--backend vm`, or `--machines` without shared hosts. \
+        Local nodes and containers share the controller's clock, which is never set. Stop NTP \
+        first: if it sets the clock, the fault fails verification.",
+    params: &[OFFSET, DIRECTION, EVERY, DRIFT],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
+    random_params: &[
+        r#"{"direction":"back"}"#,
+        r#"{"offset":"500ms"}"#,
+        r#"{"offset":"1h"}"#,
+        r#"{"offset":"10s","every":"500ms"}"#,
+        r#"{"offset":"0s","drift":5000}"#,
+        r#"{"offset":"0s","drift":5000,"direction":"back"}"#,
+    ],
+    requirements: &[],
+    mechanism: Mechanism::Nodes {
+        check: |params| {
+            let jumps = params.duration_ns(OFFSET.name) > 0;
+            let why = match (jumps, params.int(DRIFT.name) > 0) {
+                (false, false) => "`offset` and `drift` are both zero, so the fault has no effect",
+                (false, true) if params.duration_ns(EVERY.name) > 0 => {
+                    "`every` requires a nonzero `offset`"
+                }
+                _ => return clock_jumps::check(params),
+            };
+            Err(why.to_owned())
+        },
+        effect: |params| Effect::MachineClockMoved {
             ahead_ns: ahead_ns(params),
-        }
-    }
-
-    fn check(&self, params: &Params) -> Result<(), Error> {
-        let jumps = params.duration_ns(OFFSET.name) > 0;
-        let why = match (jumps, params.int(DRIFT.name) > 0) {
-            (false, false) => "`offset` and `drift` are both zero, so the fault has no effect",
-            (false, true) if params.duration_ns(EVERY.name) > 0 => {
-                "`every` requires a nonzero `offset`"
-            }
-            _ => return clock_jumps::check(self.name(), params),
-        };
-        Err(Error::Contradiction {
-            fault: self.name(),
-            why: why.to_owned(),
-        })
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let (params, jump_ns) = (strike.params(), ahead_ns(strike.params()));
-        Box::new(MachineClockInjection {
-            jump_ns,
-            offset_ns: jump_ns,
-            fast_ppm: with_direction(params, params.int(DRIFT.name)),
-            set_ns: BTreeMap::new(),
-            strike,
-        })
-    }
-}
+        },
+        arm: |strike| {
+            let (params, jump_ns) = (strike.params(), ahead_ns(strike.params()));
+            Box::new(MachineClockInjection {
+                jump_ns,
+                offset_ns: jump_ns,
+                fast_ppm: with_direction(params, params.int(DRIFT.name)),
+                set_ns: BTreeMap::new(),
+                strike,
+            })
+        },
+    },
+};
 
 struct MachineClockInjection {
     strike: Strike,

@@ -4,10 +4,11 @@ use cluster::actions::Action;
 use cluster::actions::disk::Disk;
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "power-loss",
     about: "kills the services, drops the writes that they had not synced, and restarts them later",
     evidence: "The processes are gone, they had written to the data directory, and a probe file there \
@@ -25,13 +26,16 @@ pub(super) static FAULT: ActionFault = ActionFault {
         kind: ParamKind::Bool(false),
         about: "keep the unsynced writes before a random 512-byte boundary of each file",
     }],
-    targets: &["leader", "one", "minority", "all"],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
     random_params: &[r#"{"torn":true}"#],
     requirements: disk::REQUIREMENTS,
-    services: Services::Down,
-    lead: None,
-    action: |params| {
-        let torn = params.bool("torn");
-        Ok(Action::Disk(Disk::PowerLoss { torn }))
+    mechanism: Mechanism::Action {
+        services: Services::Down,
+        lead: None,
+        action: |params| {
+            let torn = params.bool("torn");
+            Ok(Action::Disk(Disk::PowerLoss { torn }))
+        },
     },
 };

@@ -1,10 +1,22 @@
 //! Shrinks the cluster.
 
-use crate::membership::MembershipFault;
+use crate::deployment::Requirement;
+use crate::effect::Effect;
+use crate::membership::{self, Change};
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(crate) static FAULT: MembershipFault = MembershipFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "remove-member",
     about: "removes servers from the cluster and stops them, and adds them back later",
-    removes: true,
-    adds: false,
+    evidence: membership::EVIDENCE,
+    params: &[],
+    default_target: "follower",
+    random_targets: &["follower", "leader"],
+    random_params: &[],
+    requirements: &[Requirement::Servers, Requirement::Membership],
+    mechanism: Mechanism::Gradual {
+        effect: Effect::Degraded { exits: &[] },
+        overhead: |_| membership::CHANGE_OVERHEAD,
+        arm: |strike| membership::arm(strike, &[Change::Remove]),
+    },
 };

@@ -4,15 +4,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use cluster::LinkPolicy;
-use params::{Param, ParamKind, Params};
+use params::{Param, ParamKind};
 
-use crate::effect::Effect;
-use crate::error::Error;
-use crate::fault::{Fault, Injection};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::{ExpectedState, Symptom};
-use crate::strike::Strike;
-use crate::target::TargetKind;
+use crate::spec::{FaultSpec, Mechanism};
 
 const PROBABILITY: Param = Param {
     name: "probability",
@@ -33,68 +29,30 @@ const DELAY: Param = Param {
     about: "how long a selected frame is held back",
 };
 
-pub(crate) struct Reorder;
-
-impl Fault for Reorder {
-    fn name(&self) -> &'static str {
-        "reorder"
-    }
-
-    fn about(&self) -> &'static str {
-        "reorders packets on links; TCP restores the order within each connection"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Numbered probes must arrive out of order on every affected link. It is healed when a \
-         burst of probes arrives in order. SSH hosts do not support it."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[PROBABILITY, DELAY, NODE, DIRECTION, CLIENTS, PORT]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Links
-    }
-
-    fn default_target(&self) -> &'static str {
-        "isolate"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["isolate", "halves", "one-way", "holder"]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[
-            r#"{"probability":0.5,"delay":"10ms"}"#,
-            r#"{"probability":0.1,"delay":"300ms"}"#,
-        ]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        let policy = LinkPolicy {
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "reorder",
+    about: "reorders packets on links; TCP restores the order within each connection",
+    evidence: "Numbered probes must arrive out of order on every affected link. It is healed when a \
+        burst of probes arrives in order. SSH hosts do not support it.",
+    params: &[PROBABILITY, DELAY, NODE, DIRECTION, CLIENTS, PORT],
+    default_target: "isolate",
+    random_targets: &["isolate", "halves", "one-way", "holder"],
+    random_params: &[
+        r#"{"probability":0.5,"delay":"10ms"}"#,
+        r#"{"probability":0.1,"delay":"300ms"}"#,
+    ],
+    requirements: &[],
+    mechanism: Mechanism::Links {
+        flaps: false,
+        check: |params| links::check_probability(params.ratio(PROBABILITY.name), VERIFIABLE),
+        policy: |params| LinkPolicy {
             reorder: params.ratio(PROBABILITY.name),
             reorder_delay: Duration::from_nanos(params.duration_ns(DELAY.name)),
             ..LinkPolicy::CLEAR
-        };
-        links::effect(params, policy)
-    }
-
-    fn check(&self, params: &Params) -> Result<(), Error> {
-        if VERIFIABLE.contains(&params.ratio(PROBABILITY.name)) {
-            return Ok(());
-        }
-        let (least, most) = VERIFIABLE.into_inner();
-        let why = format!("`probability` must be from {least} to {most} to be verifiable");
-        Err(Error::Contradiction {
-            fault: self.name(),
-            why,
-        })
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let expected = ExpectedState::Shows(Symptom::Reordered);
-        links::steady(strike, expected)
-    }
-}
+        },
+        arm: |strike| {
+            let expected = ExpectedState::Shows(Symptom::Reordered);
+            links::steady(strike, expected)
+        },
+    },
+};

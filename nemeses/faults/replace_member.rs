@@ -1,10 +1,26 @@
 //! Replaces a member with a spare node.
 
-use crate::membership::MembershipFault;
+use crate::deployment::Requirement;
+use crate::effect::Effect;
+use crate::membership::{self, Change};
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(crate) static FAULT: MembershipFault = MembershipFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "replace-member",
     about: "removes servers from the cluster, adds a spare node for each, and swaps them back later",
-    removes: true,
-    adds: true,
+    evidence: membership::EVIDENCE,
+    params: &[],
+    default_target: "follower",
+    random_targets: &["follower", "leader"],
+    random_params: &[],
+    requirements: &[
+        Requirement::Servers,
+        Requirement::Membership,
+        Requirement::Spare,
+    ],
+    mechanism: Mechanism::Gradual {
+        effect: Effect::Degraded { exits: &[] },
+        overhead: |_| 2 * membership::CHANGE_OVERHEAD,
+        arm: |strike| membership::arm(strike, &[Change::Remove, Change::Add]),
+    },
 };

@@ -6,9 +6,10 @@ use cluster::actions::Action;
 use cluster::actions::reset::Reset;
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::effect::Effect;
 use crate::links;
+use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
     about: "resets only connections with one of these local or remote ports, such as \
@@ -28,7 +29,7 @@ const EVERY: Param = Param {
 
 const EVERY_MIN: Duration = Duration::from_millis(10);
 
-pub(crate) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "reset",
     about: "resets the TCP connections of services, once or repeatedly; both ends get ECONNRESET",
     evidence: "The agent disconnects the connected sockets of the targeted services, including \
@@ -37,18 +38,21 @@ pub(crate) static FAULT: ActionFault = ActionFault {
                when the resets have stopped; reconnecting is up to the system. Needs Linux 5.6 \
                and ptrace permission.",
     params: &[PORT, EVERY],
-    targets: &["leader", "follower", "all"],
+    default_target: "leader",
+    random_targets: &["leader", "follower", "all"],
     random_params: &[r#"{"every":"100ms"}"#, r#"{"every":"1s"}"#],
     requirements: &[],
-    services: Services::Running(Effect::Degraded { exits: &[] }),
-    lead: None,
-    action: |params| {
-        let every = match Duration::from_nanos(params.duration_ns(EVERY.name)) {
-            every if every.is_zero() => None,
-            every if every >= EVERY_MIN => Some(every),
-            _ => return Err(format!("`every` must be 0s or at least {EVERY_MIN:?}")),
-        };
-        let ports = links::ports(params)?;
-        Ok(Action::Reset(Reset { ports, every }))
+    mechanism: Mechanism::Action {
+        services: Services::Running(Effect::Degraded { exits: &[] }),
+        lead: None,
+        action: |params| {
+            let every = match Duration::from_nanos(params.duration_ns(EVERY.name)) {
+                every if every.is_zero() => None,
+                every if every >= EVERY_MIN => Some(every),
+                _ => return Err(format!("`every` must be 0s or at least {EVERY_MIN:?}")),
+            };
+            let ports = links::ports(params)?;
+            Ok(Action::Reset(Reset { ports, every }))
+        },
     },
 };

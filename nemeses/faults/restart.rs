@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use params::{Param, ParamKind, Params};
+use params::{Param, ParamKind};
 
 use crate::effect::Effect;
 use crate::evidence::Proof;
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
+use crate::installed::SIGTERM;
 use crate::processes::{PROCESS, Termination};
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
 const GRACE: Param = Param {
     name: "grace",
@@ -22,8 +23,6 @@ const GRACE: Param = Param {
     },
     about: "shutdown timeout; after it the service is killed and the fault is unverified",
 };
-
-pub(crate) const SIGTERM: i32 = 15;
 
 /// The expected exits after SIGTERM: the unhandled signal, a clean shutdown, or the statuses with
 /// which shells and the JVM report an interruption. SIGKILL after the grace period is not a crash
@@ -36,54 +35,32 @@ pub(super) const EXITS: &[&str] = &[
     "signal 9",
 ];
 
-pub(crate) struct Restart;
-
-impl Fault for Restart {
-    fn name(&self) -> &'static str {
-        "restart"
-    }
-
-    fn about(&self) -> &'static str {
-        "stops a service gracefully with SIGTERM, and restarts it later"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Processes are recorded with their start times, signalled, and verified to exit within \
-         `grace`, then checked for respawns before the restart. It is healed when the service \
-         runs with only new processes. For an immediate restart, set `for = \"1ms\"`."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[PROCESS, GRACE]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "leader"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["leader", "one", "minority", "all"]
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        Effect::Ended {
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "restart",
+    about: "stops a service gracefully with SIGTERM, and restarts it later",
+    evidence: "Processes are recorded with their start times, signalled, and verified to exit within \
+        `grace`, then checked for respawns before the restart. It is healed when the service \
+        runs with only new processes. For an immediate restart, set `for = \"1ms\"`.",
+    params: &[PROCESS, GRACE],
+    default_target: "leader",
+    random_targets: &["leader", "one", "minority", "all"],
+    random_params: &[],
+    requirements: &[],
+    mechanism: Mechanism::Nodes {
+        check: |_| Ok(()),
+        effect: |_| Effect::Ended {
             exits: EXITS,
             restarted: true,
-        }
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let grace = Duration::from_nanos(strike.params().duration_ns(GRACE.name));
-        Box::new(RestartInjection {
-            grace,
-            programs: Termination::new(strike, true),
-        })
-    }
-}
+        },
+        arm: |strike| {
+            let grace = Duration::from_nanos(strike.params().duration_ns(GRACE.name));
+            Box::new(RestartInjection {
+                grace,
+                programs: Termination::new(strike, true),
+            })
+        },
+    },
+};
 
 struct RestartInjection {
     grace: Duration,

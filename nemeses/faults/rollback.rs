@@ -4,10 +4,11 @@ use cluster::actions::Action;
 use cluster::actions::damage::Damage;
 use params::{Param, ParamKind};
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "rollback",
     about: "kills the services and restarts them on an earlier copy of their data",
     evidence: "Before the restart, the directory equals the earlier copy and differs from the data that \
@@ -23,10 +24,13 @@ pub(super) static FAULT: ActionFault = ActionFault {
         },
         about: "the time from the copy, which is taken when the fault is due, to the rollback",
     }],
-    targets: &["one", "leader"],
+    default_target: "one",
+    random_targets: &["one", "leader"],
     random_params: &[r#"{"age":"1s"}"#, r#"{"age":"4s"}"#],
     requirements: disk::REQUIREMENTS,
-    services: Services::OnDamagedData,
-    lead: Some("age"),
-    action: |_| Ok(Action::Damage(Damage::Rollback)),
+    mechanism: Mechanism::Action {
+        services: Services::OnDamagedData,
+        lead: Some("age"),
+        action: |_| Ok(Action::Damage(Damage::Rollback)),
+    },
 };

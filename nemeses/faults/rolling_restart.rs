@@ -4,16 +4,17 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use params::{Param, ParamKind, Params};
+use params::{Param, ParamKind};
 
-use super::restart::{EXITS, SIGTERM};
+use super::restart::EXITS;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::evidence::Proof;
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
+use crate::installed::SIGTERM;
 use crate::processes::Termination;
+use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
 const GRACE: Param = Param {
     name: "grace",
@@ -35,75 +36,39 @@ const INTERVAL: Param = Param {
     about: "how long the cluster runs after one server is ready, before the next is stopped",
 };
 
-pub(crate) struct RollingRestart;
-
-impl Fault for RollingRestart {
-    fn name(&self) -> &'static str {
-        "rolling-restart"
-    }
-
-    fn about(&self) -> &'static str {
-        "restarts servers one at a time, with the fault's `system-params` applied"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "Each server is stopped with SIGTERM, its start script and the files that the new parameters \
-         change are rendered again, and it \
-         must run with only new processes and be ready within `start-within` before the next one \
-         stops. The evidence has each server's version. The new parameters stay for the rest of the \
-         run, because upgrades are often irreversible; a second rolling restart can change them \
-         back. Nodes outside the cluster are not restarted, and get the parameters when they \
-         join. `for` is the time to run after the last server.\n\n\
-         ```toml\n\
-         faults = [{ fault = \"rolling-restart\", system-params = { bin = \"/opt/etcd-3.5/etcd\" } }]\n\
-         ```"
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[GRACE, INTERVAL]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        "all"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["all"]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[r#"{"interval": "0s"}"#]
-    }
-
-    fn requirements(&self) -> &'static [Requirement] {
-        &[Requirement::Servers]
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        Effect::Degraded { exits: EXITS }
-    }
-
-    fn overhead(&self, params: &Params) -> Duration {
-        4 * (Duration::from_secs(1) + Duration::from_nanos(params.duration_ns(INTERVAL.name)))
-    }
-
-    fn is_gradual(&self) -> bool {
-        true
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        Box::new(RollingInjection {
-            strike,
-            current: None,
-            restarted: Vec::new(),
-            removed: 0,
-        })
-    }
-}
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "rolling-restart",
+    about: "restarts servers one at a time, with the fault's `system-params` applied",
+    evidence: "Each server is stopped with SIGTERM, its start script and the files that the new parameters \
+        change are rendered again, and it \
+        must run with only new processes and be ready within `start-within` before the next one \
+        stops. The evidence has each server's version. The new parameters stay for the rest of the \
+        run, because upgrades are often irreversible; a second rolling restart can change them \
+        back. Nodes outside the cluster are not restarted, and get the parameters when they \
+        join. `for` is the time to run after the last server.\n\n\
+        ```toml\n\
+        faults = [{ fault = \"rolling-restart\", system-params = { bin = \"/opt/etcd-3.5/etcd\" } }]\n\
+        ```",
+    params: &[GRACE, INTERVAL],
+    default_target: "all",
+    random_targets: &["all"],
+    random_params: &[r#"{"interval": "0s"}"#],
+    requirements: &[Requirement::Servers],
+    mechanism: Mechanism::Gradual {
+        effect: Effect::Degraded { exits: EXITS },
+        overhead: |params| {
+            4 * (Duration::from_secs(1) + Duration::from_nanos(params.duration_ns(INTERVAL.name)))
+        },
+        arm: |strike| {
+            Box::new(RollingInjection {
+                strike,
+                current: None,
+                restarted: Vec::new(),
+                removed: 0,
+            })
+        },
+    },
+};
 
 struct RollingInjection {
     strike: Strike,

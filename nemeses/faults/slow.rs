@@ -5,13 +5,9 @@ use std::time::Duration;
 use cluster::LinkPolicy;
 use params::{Param, ParamKind, Params};
 
-use crate::effect::Effect;
-use crate::error::Error;
-use crate::fault::{Fault, Injection};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::ExpectedState;
-use crate::strike::Strike;
-use crate::target::TargetKind;
+use crate::spec::{FaultSpec, Mechanism};
 
 /// With the maximum delay, probes still arrive within the step timeout.
 const DELAY: Param = Param {
@@ -37,77 +33,43 @@ const JITTER: Param = Param {
 /// The shortest delay that can be distinguished from the agents' own latency.
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
-pub(crate) struct Slow;
-
-impl Fault for Slow {
-    fn name(&self) -> &'static str {
-        "slow"
-    }
-
-    fn about(&self) -> &'static str {
-        "adds latency to links"
-    }
-
-    fn evidence(&self) -> &'static str {
-        "A probe on every affected link must arrive, but not before half the minimum delay. It is \
-         healed when probes pass on the restored links. SSH hosts do not support `port`."
-    }
-
-    fn params(&self) -> &'static [Param] {
-        &[DELAY, JITTER, NODE, DIRECTION, CLIENTS, PORT]
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Links
-    }
-
-    fn default_target(&self) -> &'static str {
-        "isolate"
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        &["isolate", "halves", "one-way", "holder"]
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        &[
-            r#"{"delay":"100ms"}"#,
-            r#"{"delay":"200ms","jitter":"100ms"}"#,
-            r#"{"delay":"500ms"}"#,
-            r#"{"direction":"from"}"#,
-        ]
-    }
-
-    fn effect(&self, params: &Params) -> Effect {
-        links::effect(
-            params,
-            LinkPolicy {
-                delay: Duration::from_nanos(params.duration_ns(DELAY.name)),
-                jitter: Duration::from_nanos(params.duration_ns(JITTER.name)),
-                ..LinkPolicy::CLEAR
-            },
-        )
-    }
-
-    fn check(&self, params: &Params) -> Result<(), Error> {
-        if min_delay(params) >= DELAY_MIN {
-            return Ok(());
-        }
-        let why = format!(
-            "`delay` minus `jitter` must be at least {DELAY_MIN:?}: lower latency cannot be \
-             verified"
-        );
-        Err(Error::Contradiction {
-            fault: self.name(),
-            why,
-        })
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let expected = ExpectedState::Slow(min_delay(strike.params()));
-        links::steady(strike, expected)
-    }
-}
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "slow",
+    about: "adds latency to links",
+    evidence: "A probe on every affected link must arrive, but not before half the minimum delay. It is \
+        healed when probes pass on the restored links. SSH hosts do not support `port`.",
+    params: &[DELAY, JITTER, NODE, DIRECTION, CLIENTS, PORT],
+    default_target: "isolate",
+    random_targets: &["isolate", "halves", "one-way", "holder"],
+    random_params: &[
+        r#"{"delay":"100ms"}"#,
+        r#"{"delay":"200ms","jitter":"100ms"}"#,
+        r#"{"delay":"500ms"}"#,
+        r#"{"direction":"from"}"#,
+    ],
+    requirements: &[],
+    mechanism: Mechanism::Links {
+        flaps: false,
+        check: |params| {
+            if min_delay(params) >= DELAY_MIN {
+                return Ok(());
+            }
+            Err(format!(
+                "`delay` minus `jitter` must be at least {DELAY_MIN:?}: lower latency cannot be \
+                 verified"
+            ))
+        },
+        policy: |params| LinkPolicy {
+            delay: Duration::from_nanos(params.duration_ns(DELAY.name)),
+            jitter: Duration::from_nanos(params.duration_ns(JITTER.name)),
+            ..LinkPolicy::CLEAR
+        },
+        arm: |strike| {
+            let expected = ExpectedState::Slow(min_delay(strike.params()));
+            links::steady(strike, expected)
+        },
+    },
+};
 
 fn min_delay(params: &Params) -> Duration {
     let ns = params

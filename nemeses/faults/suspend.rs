@@ -3,9 +3,10 @@
 
 use cluster::actions::Action;
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(crate) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "suspend",
     about: "pauses a node's whole virtual machine, and resumes it later",
     evidence: "The guest's QEMU process is stopped. Unlike with `freeze`, the guest's kernel stops \
@@ -18,10 +19,13 @@ pub(crate) static FAULT: ActionFault = ActionFault {
         fault, membership change or rolling restart on any node, because those need the guest's \
         agent: the later fault waits until the earlier one is healed.",
     params: &[],
-    targets: &["leader", "follower", "minority", "holder"],
+    default_target: "leader",
+    random_targets: &["leader", "follower", "minority", "holder"],
     random_params: &[],
     requirements: &[],
-    services: Services::Suspended,
-    lead: None,
-    action: |_| Ok(Action::Suspend),
+    mechanism: Mechanism::Action {
+        services: Services::Suspended,
+        lead: None,
+        action: |_| Ok(Action::Suspend),
+    },
 };

@@ -3,20 +3,24 @@
 use cluster::actions::Action;
 use cluster::actions::damage::Damage;
 
-use crate::action_fault::{ActionFault, Services};
+use crate::actions::Services;
 use crate::disk;
+use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: ActionFault = ActionFault {
+pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "wipe",
     about: "kills the services and restarts them on an empty data directory",
     evidence: "The directory held data, and is empty before the restart. If a service has exited when \
         the fault ends, the undamaged data is put back and the service is restarted; otherwise \
         the damage stays. Symbolic links are not followed.",
     params: &[],
-    targets: &["one", "leader"],
+    default_target: "one",
+    random_targets: &["one", "leader"],
     random_params: &[],
     requirements: disk::REQUIREMENTS,
-    services: Services::OnDamagedData,
-    lead: None,
-    action: |_| Ok(Action::Damage(Damage::Wipe)),
+    mechanism: Mechanism::Action {
+        services: Services::OnDamagedData,
+        lead: None,
+        action: |_| Ok(Action::Damage(Damage::Wipe)),
+    },
 };

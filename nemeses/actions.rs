@@ -1,25 +1,21 @@
-//! Faults that are declared as data and carried out by an agent action on each target node.
+//! The injection of a fault by an agent action on each target node.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::actions::{Action, ActionCall, Stage};
 use futures_util::future::{join_all, try_join_all};
-use params::{Param, Params};
 use serde_json::json;
 
-use crate::deployment::Requirement;
 use crate::effect::{ANY_EXIT, CRASH, Effect};
-use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::{Fault, Injection};
+use crate::fault::Injection;
 use crate::installed::SIGKILL;
 use crate::processes::{Termination, combine_results};
 use crate::strike::Strike;
-use crate::target::TargetKind;
 
 /// How long a service may take to exit after the last injected error.
-const EXIT_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const EXIT_GRACE: Duration = Duration::from_secs(1);
 
 /// How long a server may take to become ready on damaged data, or to exit.
 const START_GRACE: Duration = Duration::from_secs(15);
@@ -46,7 +42,7 @@ pub(crate) enum Services {
 }
 
 impl Services {
-    fn may_exit(self) -> bool {
+    pub(crate) fn may_exit(self) -> bool {
         matches!(
             self,
             Services::MayStop | Services::MayExit | Services::Stalled
@@ -70,107 +66,6 @@ impl Services {
                 restarted: true,
             },
         }
-    }
-}
-
-/// The declaration of a fault. The fields are documented with the methods of [`Fault`].
-pub(crate) struct ActionFault {
-    pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
-    pub(crate) evidence: &'static str,
-    pub(crate) params: &'static [Param],
-    /// The targets of random plans; the first is the default target.
-    pub(crate) targets: &'static [&'static str],
-    pub(crate) random_params: &'static [&'static str],
-    pub(crate) requirements: &'static [Requirement],
-    pub(crate) services: Services,
-    /// The duration parameter that says how long before the installation the action is armed.
-    pub(crate) lead: Option<&'static str>,
-    /// The action for these parameters, or why they are invalid.
-    pub(crate) action: fn(&Params) -> Result<Action, String>,
-}
-
-impl ActionFault {
-    fn lead(&self, params: &Params) -> Duration {
-        Duration::from_nanos(self.lead.map_or(0, |name| params.duration_ns(name)))
-    }
-}
-
-impl Fault for ActionFault {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn about(&self) -> &'static str {
-        self.about
-    }
-
-    fn evidence(&self) -> &'static str {
-        self.evidence
-    }
-
-    fn params(&self) -> &'static [Param] {
-        self.params
-    }
-
-    fn target_kind(&self) -> TargetKind {
-        TargetKind::Nodes
-    }
-
-    fn default_target(&self) -> &'static str {
-        self.targets[0]
-    }
-
-    fn random_targets(&self) -> &'static [&'static str] {
-        self.targets
-    }
-
-    fn random_params(&self) -> &'static [&'static str] {
-        self.random_params
-    }
-
-    fn requirements(&self) -> &'static [Requirement] {
-        self.requirements
-    }
-
-    fn effect(&self, _params: &Params) -> Effect {
-        self.services.effect()
-    }
-
-    fn check(&self, params: &Params) -> Result<(), Error> {
-        (self.action)(params)
-            .map(drop)
-            .map_err(|why| Error::Contradiction {
-                fault: self.name,
-                why,
-            })
-    }
-
-    fn action(&self, params: &Params) -> Option<Action> {
-        (self.action)(params).ok()
-    }
-
-    fn overhead(&self, params: &Params) -> Duration {
-        self.lead(params) + EXIT_GRACE * u32::from(self.services.may_exit())
-    }
-
-    fn is_instant(&self, params: &Params) -> bool {
-        matches!(self.action(params), Some(Action::Reset(reset)) if reset.every.is_none())
-    }
-
-    fn stops_agent(&self) -> bool {
-        self.services == Services::Suspended
-    }
-
-    fn damages_data(&self) -> bool {
-        self.services == Services::OnDamagedData
-    }
-
-    fn arm(&self, strike: Strike) -> Box<dyn Injection> {
-        let (action, lead) = ((self.action)(strike.params()), self.lead(strike.params()));
-        Box::new(ActionInjection::new(strike, self.services, lead, |_| {
-            action.clone()
-        }))
     }
 }
 
@@ -201,6 +96,16 @@ impl ActionInjection {
             lead,
             actions,
         }
+    }
+
+    /// The injection of a user-defined fault with this declared effect.
+    pub(crate) fn script(strike: &Strike, effect: Effect) -> ActionInjection {
+        let services = match effect {
+            Effect::Degraded { exits: [_, ..] } => Services::MayStop,
+            effect => Services::Running(effect),
+        };
+        let script = |node: &str| strike.deployment()?.script(strike.id(), node);
+        ActionInjection::new(strike.clone(), services, Duration::ZERO, script)
     }
 
     /// Runs a stage on all nodes at once.
