@@ -6,11 +6,13 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, Request, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
+use crate::spec::WorkloadSpec;
 use crate::transactions::{self, ISOLATION, RATE};
-use crate::{Declaration, Error, Placement, Setup, Workload};
+use crate::workload::Setup;
 
 const TRANSFER: &str = "transfer";
 const READ: &str = "read";
@@ -35,105 +37,81 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-/// The workload `bank`.
-pub(crate) struct Bank;
-
-impl Workload for Bank {
-    fn name(&self) -> &'static str {
-        "bank"
-    }
-
-    fn about(&self) -> &'static str {
-        "Transfers money between accounts and reads all balances; detects lost updates and read \
-         skew as a wrong total, and lost or repeated transfers in the final balances."
-    }
-
-    fn details(&self) -> &'static str {
-        r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 |---|---|---|
 | `transfer` | `{"from": "a0", "to": "a1", "amount": 3}` | the same |
 | `read` | null | `{"a0": 17, "a1": 23, ...}` |
 
 After healing, the balances are read through every server. See [transactions](transactions.md).
-"#
-    }
+"#;
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![(TRANSFER, Meaning::Write), (READ, Meaning::Read)]
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "bank",
+    about: "Transfers money between accounts and reads all balances; detects lost updates and read \
+        skew as a wrong total, and lost or repeated transfers in the final balances.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions: |_| vec![(TRANSFER, Meaning::Write), (READ, Meaning::Read)],
+    declaration: |_| {
+        Declaration::default()
             .steady(Access::Write, &[TRANSFER])
             .steady(Access::Read, &[READ])
             .reading_members(|_, _| final_reads::of_member([op(READ)]))
-            .tunable(&["clients", "processes", "rate", "accounts"]);
-        Some(declaration)
-    }
+            .tunable(&["clients", "processes", "rate", "accounts"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| vec!["bank", "availability", "split-brain", "coverage"],
+    header_params,
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|_, setup| final_reads::on_all_servers(&[op(READ)], setup)),
+    recovery_probe: None,
+};
 
-    fn client_checks(&self) -> Option<ClientChecks> {
-        fn transfer(amount: u64) -> Request {
-            call(
-                TRANSFER,
-                json!({"from": "a0", "to": "a1", "amount": amount}),
-            )
+fn client_checks() -> ClientChecks {
+    fn transfer(amount: u64) -> Request {
+        call(
+            TRANSFER,
+            json!({"from": "a0", "to": "a1", "amount": amount}),
+        )
+    }
+    let balances = json!({"a0": 17, "a1": 23, "a2": 20, "a3": 20, "a4": 20});
+    let steps = vec![
+        transfer(3).by(2).succeeds("transfer"),
+        transfer(18).fails("an overdraft"),
+        call(READ, Value::Null).returns("read", [balances]),
+    ];
+    ClientChecks::new(steps, |_| transfer(1)).preparing_updates()
+}
+
+fn header_params(params: &Params) -> Map<String, Value> {
+    let count = params.int("accounts");
+    let mut header = transactions::header_params(params, &[TRANSFER, READ]);
+    header.insert("accounts".to_owned(), (0..count).map(account).collect());
+    header.insert("opening_balance".to_owned(), json!(OPENING_BALANCE));
+    header.insert("total_amount".to_owned(), json!(count * OPENING_BALANCE));
+    header
+}
+
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("bank");
+    let count = params.int("accounts");
+    let mut random = seed.stream();
+    let ops = from_fn(move |_| {
+        if random.chance(0.4) {
+            return Some(op(READ));
         }
-        let balances = json!({"a0": 17, "a1": 23, "a2": 20, "a3": 20, "a4": 20});
-        let steps = vec![
-            transfer(3).by(2).succeeds("transfer"),
-            transfer(18).fails("an overdraft"),
-            call(READ, Value::Null).returns("read", [balances]),
-        ];
-        Some(ClientChecks::new(steps, |_| transfer(1)).preparing_updates())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
-        vec!["bank", "availability", "split-brain", "coverage"]
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        let count = params.int("accounts");
-        let mut header = transactions::header_params(params, &[TRANSFER, READ]);
-        header.insert("accounts".to_owned(), (0..count).map(account).collect());
-        header.insert("opening_balance".to_owned(), json!(OPENING_BALANCE));
-        header.insert("total_amount".to_owned(), json!(count * OPENING_BALANCE));
-        header
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("bank");
-        let count = params.int("accounts");
-        let mut random = seed.stream();
-        let ops = from_fn(move |_| {
-            if random.chance(0.4) {
-                return Some(op(READ));
-            }
-            let from = random.below(count);
-            let to = (from + 1 + random.below(count - 1)) % count;
-            let amount = 1 + random.below(AMOUNT_MAX);
-            let transfer = json!({"from": account(from), "to": account(to), "amount": amount});
-            Some(op(TRANSFER).value(transfer))
-        });
-        ops.rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).mapper())
-            .boxed()
-    }
-
-    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::on_all_servers(&[op(READ)], setup))
-    }
+        let from = random.below(count);
+        let to = (from + 1 + random.below(count - 1)) % count;
+        let amount = 1 + random.below(AMOUNT_MAX);
+        let transfer = json!({"from": account(from), "to": account(to), "amount": amount});
+        Some(op(TRANSFER).value(transfer))
+    });
+    ops.rate(params.int("rate"), seed)
+        .map(Route::new(params, setup).mapper())
+        .boxed()
 }
 
 fn account(index: u64) -> String {

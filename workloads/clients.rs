@@ -2,8 +2,9 @@
 
 use params::{Param, ParamKind, Params};
 
+use crate::error::Error;
 use crate::generator::Invocation;
-use crate::{Error, Placement, Setup};
+use crate::workload::{Placement, Setup};
 
 pub(crate) const CLIENTS: Param = Param {
     name: "clients",

@@ -6,13 +6,12 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::{final_reads, keep_reading};
-use crate::{Declaration, Error, Placement, Setup, Workload};
-
-/// The workload `counter`.
-pub(crate) struct Counter;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const ADD: &str = "add";
 const READ: &str = "read";
@@ -40,97 +39,73 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-impl Workload for Counter {
-    fn name(&self) -> &'static str {
-        "counter"
-    }
-
-    fn about(&self) -> &'static str {
-        "Increments and reads one counter at a steady rate; detects lost or duplicated \
-         increments, and stale reads."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `add` | n, from 1 to 9 | n |
 | `read` | null | the sum of all increments |
 
 After healing, the counter is read, with up to twenty attempts, and then through every server.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![(ADD, Meaning::Add), (READ, Meaning::Read)]
-    }
-
-    fn declaration(&self, params: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "counter",
+    about: "Increments and reads one counter at a steady rate; detects lost or duplicated \
+        increments, and stale reads.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions: |_| vec![(ADD, Meaning::Add), (READ, Meaning::Read)],
+    declaration: |params| {
+        Declaration::default()
             .steady(Access::Write, &[ADD])
             .steady(Access::Read, &[READ])
             .reading(params.ratio("read-ratio"))
             .reading_members(|_, _| final_reads::of_member([op(READ)]))
-            .tunable(&["clients", "processes", "rate", "read-ratio"]);
-        Some(declaration)
-    }
+            .tunable(&["clients", "processes", "rate", "read-ratio"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| vec!["counter", "availability", "split-brain", "coverage"],
+    header_params: |_| Map::from_iter([("required".to_owned(), json!([ADD, READ]))]),
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|_, setup| final_reads::on_all_servers(&[op(READ)], setup)),
+    recovery_probe: None,
+};
 
-    fn client_checks(&self) -> Option<ClientChecks> {
-        let steps = vec![
-            call(ADD, 2).by(2).succeeds("add"),
-            call(ADD, 3).by(3).succeeds("add by another thread"),
-            call(READ, Value::Null).returns("read of the sum", [json!(5)]),
-        ];
-        let mut checks = ClientChecks::new(steps, |number| call(ADD, number));
-        checks.resembles = Some("set");
-        Some(checks)
-    }
+fn client_checks() -> ClientChecks {
+    let steps = vec![
+        call(ADD, 2).by(2).succeeds("add"),
+        call(ADD, 3).by(3).succeeds("add by another thread"),
+        call(READ, Value::Null).returns("read of the sum", [json!(5)]),
+    ];
+    let mut checks = ClientChecks::new(steps, |number| call(ADD, number));
+    checks.resembles = Some("set");
+    checks
+}
 
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
-        vec!["counter", "availability", "split-brain", "coverage"]
-    }
-
-    fn header_params(&self, _: &Params) -> Map<String, Value> {
-        Map::from_iter([("required".to_owned(), json!([ADD, READ]))])
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("counter");
-        let read_ratio = params.ratio("read-ratio");
-        let mut random = seed.stream();
-        let ops = from_fn(move |_| {
-            Some(match random.chance(read_ratio) {
-                true => op(READ),
-                false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
-            })
-        });
-        let ops = ops.map(Route::new(params, setup).mapper());
-        keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
-            .rate(params.int("rate"), seed)
-            .boxed()
-    }
-
-    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::on_all_servers(&[op(READ)], setup))
-    }
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("counter");
+    let read_ratio = params.ratio("read-ratio");
+    let mut random = seed.stream();
+    let ops = from_fn(move |_| {
+        Some(match random.chance(read_ratio) {
+            true => op(READ),
+            false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
+        })
+    });
+    let ops = ops.map(Route::new(params, setup).mapper());
+    keep_reading(ops, (read_ratio > 0.0).then_some(READ), setup)
+        .rate(params.int("rate"), seed)
+        .boxed()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::simulate::{perfect, simulate};
+    use crate::workload::Workload;
 
     #[test]
     fn increments_are_bounded_and_reads_follow_the_ratio() {
@@ -140,7 +115,7 @@ mod tests {
             threads: 6,
             seed: 7,
         };
-        let generator = Counter.generator(&params, &setup);
+        let generator = WORKLOAD.generator(&params, &setup);
         let trace = simulate(generator, 6, 100_000_000_000, perfect(1_000_000));
         let (adds, reads): (Vec<_>, Vec<_>) = trace.invocations().partition(|op| op.f == ADD);
         let total = adds.len() + reads.len();

@@ -4,7 +4,7 @@
 use history::{Access, History, Keys, Operation, Operations};
 use params::Params;
 
-use crate::Generator;
+use crate::generator::Generator;
 
 type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
 
@@ -86,7 +86,7 @@ impl Declaration {
 }
 
 /// The declaration shared by all lease workloads, which each of them extends.
-pub(crate) fn lease_declaration() -> Declaration {
+pub(crate) fn for_leases() -> Declaration {
     Declaration::default()
         .occasional(Access::Write, &["acquire", "renew", "release"])
         .occasional(Access::Resource, &["get"])

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use params::Params;
 
-use crate::{WORKLOADS, Workload};
+use crate::WORKLOADS;
+use crate::workload::Workload;
 
 /// The list of workloads as a Markdown page.
 pub fn markdown() -> String {

@@ -2,17 +2,16 @@
 
 use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::client_checks::{ClientChecks, call, leases, one_of};
 use crate::clients::{self, ROUTE_ANY};
+use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL};
 use crate::holder::{self, Holders};
-use crate::{Declaration, Error, Placement, Setup, Vault, Workload, declaration};
-
-/// The workload `herd`.
-pub(crate) struct Herd;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const KEY_PREFIX: &str = "H";
 const WAIT: &str = "wait";
@@ -61,18 +60,7 @@ fn holder_params(params: &Params) -> Params {
     settings::derive(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
 }
 
-impl Workload for Herd {
-    fn name(&self) -> &'static str {
-        "herd"
-    }
-
-    fn about(&self) -> &'static str {
-        "100 candidates queue for leadership and watch the leader or their predecessor; counts \
-         the wake-ups per failover."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 The leader of `H0` works like a `fenced` holder in `lock`, resigns, and queues again. The other
 candidates do not poll: after a refused `acquire`, they call `wait` until their watch fires.
 
@@ -83,90 +71,70 @@ candidates do not poll: after a refused `acquire`, they call `wait` until their 
 
 `wake-ups` allows one wake-up per failover; set `max_wake_ups` in `checker-params` for another limit.
 The [client protocol](client-protocol.md#election-queues) specifies both functions.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        [holder::FUNCTIONS, &[(WAIT, Meaning::Other)]].concat()
-    }
-
-    fn checkers(&self, params: &Params) -> Vec<&'static str> {
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "herd",
+    about: "100 candidates queue for leadership and watch the leader or their predecessor; counts \
+        the wake-ups per failover.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: |params| holder::validate(&holder_params(params)),
+    functions: |_| [holder::FUNCTIONS, &[(WAIT, Meaning::Other)]].concat(),
+    declaration: |_| {
+        declaration::for_leases()
+            .steady(Access::Resource, &["put"])
+            .occasional(Access::Read, &[WAIT])
+            .tunable(&["processes", "writes-per-hold"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |params| {
         let mut checkers = vec!["wake-ups"];
         checkers.extend(holder::checkers(&holder_params(params)));
         // A queue refuses a free lock to all but its first candidate.
         checkers.retain(|&name| name != "lease-stuck");
         checkers
-    }
+    },
+    header_params: |params| holder::header_params(&holder_params(params)),
+    placement: clients::placement,
+    vault: Some(|params| holder::vault(&holder_params(params))),
+    generator: |params, setup| Candidates::new(params, setup).boxed(),
+    final_generator: Some(|params, _| {
+        holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
+    }),
+    recovery_probe: Some(|params| {
+        holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed()
+    }),
+};
 
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        holder::header_params(&holder_params(params))
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::lease_declaration()
-            .steady(Access::Resource, &["put"])
-            .occasional(Access::Read, &[WAIT])
-            .tunable(&["processes", "writes-per-hold"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        use leases::{LONG_TTL_MS, granted, granted_later, release, renew};
-        let enter = || {
-            call(
-                "acquire",
-                json!({"ttl_ms": LONG_TTL_MS, "watch": "predecessor"}),
-            )
-        };
-        let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
-        Some(leases::checks(vec![
-            enter().check("acquire", granted),
-            enter().by(2).fails("enter the queue"),
-            enter().by(3).fails("enter behind another candidate"),
-            wait(100)
-                .by(2)
-                .returns("wait while the leader stays", [Value::Null]),
-            renew().check("renew", granted),
-            release().check("release", granted),
-            wait(2000)
-                .by(2)
-                .check("the successor wakes up", |woken, results| {
-                    one_of(woken, &[json!({"token": results.of("acquire")["token"]})])
-                }),
-            wait(100)
-                .by(3)
-                .returns("the other candidate does not", [Value::Null]),
-            enter().by(2).check("the successor leads", granted_later),
-        ]))
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        holder::validate(&holder_params(params))
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        Some(holder::vault(&holder_params(params)))
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        Candidates::new(params, setup).boxed()
-    }
-
-    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
-        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
-    }
-
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(holder::final_reads(&holder_params(params), KEY_PREFIX).boxed())
-    }
+fn client_checks() -> ClientChecks {
+    use leases::{LONG_TTL_MS, granted, granted_later, release, renew};
+    let enter = || {
+        call(
+            "acquire",
+            json!({"ttl_ms": LONG_TTL_MS, "watch": "predecessor"}),
+        )
+    };
+    let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
+    leases::checks(vec![
+        enter().check("acquire", granted),
+        enter().by(2).fails("enter the queue"),
+        enter().by(3).fails("enter behind another candidate"),
+        wait(100)
+            .by(2)
+            .returns("wait while the leader stays", [Value::Null]),
+        renew().check("renew", granted),
+        release().check("release", granted),
+        wait(2000)
+            .by(2)
+            .check("the successor wakes up", |woken, results| {
+                one_of(woken, &[json!({"token": results.of("acquire")["token"]})])
+            }),
+        wait(100)
+            .by(3)
+            .returns("the other candidate does not", [Value::Null]),
+        enter().by(2).check("the successor leads", granted_later),
+    ])
 }
 
 /// Holders that wait for a watch instead of repeating `acquire`.
@@ -232,6 +200,7 @@ impl Generator for Candidates {
 mod tests {
     use super::*;
     use crate::simulate::{Completion, simulate};
+    use crate::workload::Workload;
 
     #[test]
     fn a_candidate_acquires_again_only_after_a_wake_up_or_an_error() {
@@ -250,9 +219,12 @@ mod tests {
             fail("held"),
         ]
         .into_iter();
-        let trace = simulate(Herd.generator(&params, &setup), 1, 1_000_000_000, |_, _| {
-            replies.next().unwrap_or_else(|| ok(json!({"token": 1})))
-        });
+        let trace = simulate(
+            WORKLOAD.generator(&params, &setup),
+            1,
+            1_000_000_000,
+            |_, _| replies.next().unwrap_or_else(|| ok(json!({"token": 1}))),
+        );
         let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(7).collect();
         assert_eq!(
             calls,

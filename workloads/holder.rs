@@ -11,9 +11,10 @@ use params::Params;
 use serde_json::{Map, Value, json};
 
 use crate::clients::{Route, count};
+use crate::generator::Generator;
 use crate::generator::{Context, EachOk, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
-use crate::{Generator, Setup, Vault};
+use crate::workload::{Setup, Vault};
 pub(crate) use settings::{PARAMS, validate};
 
 /// The function name of the unsolicited update that notifies a holder of an imminent fault. The

@@ -6,13 +6,12 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call, require};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Generator, op};
 use crate::random::Seed;
 use crate::readers::final_reads;
-use crate::{Declaration, Error, Placement, Setup, Workload};
-
-/// The workload `ids`.
-pub(crate) struct Ids;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const GENERATE: &str = "generate";
 
@@ -31,85 +30,61 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-impl Workload for Ids {
-    fn name(&self) -> &'static str {
-        "ids"
-    }
-
-    fn about(&self) -> &'static str {
-        "Generates ids at a steady rate; detects duplicates."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `generate` | null | the id |
 
 After the faults are healed five more ids are generated, and five through every server, so that a late failover is tested too.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![(GENERATE, Meaning::Other)]
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "ids",
+    about: "Generates ids at a steady rate; detects duplicates.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions: |_| vec![(GENERATE, Meaning::Other)],
+    declaration: |_| {
+        Declaration::default()
             .steady(Access::Write, &[GENERATE])
             .reading_members(|_, _| final_reads::of_member([op(GENERATE)]))
-            .tunable(&["clients", "processes", "rate"]);
-        Some(declaration)
-    }
+            .tunable(&["clients", "processes", "rate"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| vec!["unique-ids", "coverage"],
+    header_params: |_| Map::from_iter([("required".to_owned(), json!([GENERATE]))]),
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|_, setup| final_reads::on_all_servers(&vec![op(GENERATE); 5], setup)),
+    recovery_probe: None,
+};
 
-    fn client_checks(&self) -> Option<ClientChecks> {
-        let generate = || call(GENERATE, Value::Null);
-        let steps = vec![
-            generate().check("generate", |id, _| require(!id.is_null(), "an id")),
-            generate().check("generate again", |id, results| {
-                require(!id.is_null() && id != results.of("generate"), "another id")
-            }),
-        ];
-        Some(ClientChecks::new(steps, |_| call(GENERATE, Value::Null)))
-    }
+fn client_checks() -> ClientChecks {
+    let generate = || call(GENERATE, Value::Null);
+    let steps = vec![
+        generate().check("generate", |id, _| require(!id.is_null(), "an id")),
+        generate().check("generate again", |id, results| {
+            require(!id.is_null() && id != results.of("generate"), "another id")
+        }),
+    ];
+    ClientChecks::new(steps, |_| call(GENERATE, Value::Null))
+}
 
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
-        vec!["unique-ids", "coverage"]
-    }
-
-    fn header_params(&self, _: &Params) -> Map<String, Value> {
-        Map::from_iter([("required".to_owned(), json!([GENERATE]))])
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        op(GENERATE)
-            .repeat()
-            .rate(params.int("rate"), Seed::new(setup.seed).named("ids"))
-            .map(Route::new(params, setup).mapper())
-            .boxed()
-    }
-
-    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(final_reads::on_all_servers(&vec![op(GENERATE); 5], setup))
-    }
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    op(GENERATE)
+        .repeat()
+        .rate(params.int("rate"), Seed::new(setup.seed).named("ids"))
+        .map(Route::new(params, setup).mapper())
+        .boxed()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::simulate::{perfect, simulate};
+    use crate::workload::Workload;
 
     #[test]
     fn ids_are_requested_at_the_configured_rate() {
@@ -120,7 +95,7 @@ mod tests {
             threads: 2,
             seed: 7,
         };
-        let generator = Ids.generator(&params, &setup);
+        let generator = WORKLOAD.generator(&params, &setup);
         let trace = simulate(generator, 2, 100_000_000_000, perfect(1_000_000));
         let total = trace.invocations().count();
         assert!(total.abs_diff(2000) < 150, "{total}");

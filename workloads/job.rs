@@ -2,17 +2,16 @@
 
 use history::{Access, Meaning};
 use params::{Param, ParamKind, Params};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use crate::client_checks::{ClientChecks, leases};
+use crate::client_checks::leases;
 use crate::clients::{self, CLIENTS, ROUTE_ANY};
+use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, op};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL, UNTIL_HANDOVER};
 use crate::holder::{self, Holders};
-use crate::{Declaration, Error, Placement, Setup, Vault, Workload, declaration};
-
-/// The workload `job`.
-pub(crate) struct Job;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const KEY_PREFIX: &str = "J";
 
@@ -54,18 +53,7 @@ fn firing_key(firing: u64) -> Value {
     format!("{KEY_PREFIX}0/{firing}").into()
 }
 
-impl Workload for Job {
-    fn name(&self) -> &'static str {
-        "job"
-    }
-
-    fn about(&self) -> &'static str {
-        "Schedulers compete for a lock, and its holder runs a periodic job; detects firings that \
-         run twice or are skipped."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 Each client is a scheduler that acquires and renews the lock `J0` as in `lock`, so it needs no
 further functions and no fencing tokens. Firings are numbered from 0, starting at the first grant.
 When one is due, the holder looks it up in the protected resource, and runs it if it is absent.
@@ -77,69 +65,47 @@ When one is due, the holder looks it up in the protected resource, and runs it i
 
 `freeze` pauses the `holder` between the two. With `unique = false`, it and its successor then run
 the same firing. With `catch-up = false`, firings are skipped until a dead holder's lease expires.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "job",
+    about: "Schedulers compete for a lock, and its holder runs a periodic job; detects firings that \
+        run twice or are skipped.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: |params| holder::validate(&holder_params(params)),
+    functions: |_| {
         let mut functions = holder::FUNCTIONS.to_vec();
         functions.retain(|&(f, _)| f != "put");
         functions.push(("run", Meaning::Guarded));
         functions
-    }
-
-    fn checkers(&self, params: &Params) -> Vec<&'static str> {
+    },
+    declaration: |_| {
+        declaration::for_leases()
+            .steady(Access::Resource, &["run"])
+            .tunable(&["every"])
+    },
+    client_checks: Some(leases::single_lock_checks),
+    checkers: |params| {
         let mut checkers = vec!["job-once", "job-skipped"];
         checkers.extend(holder::checkers(&holder_params(params)));
         checkers.retain(|&name| name != "stale-writes");
         checkers
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
+    },
+    header_params: |params| {
         let mut header = holder::header_params(&holder_params(params));
         header.insert("required".to_owned(), json!(["acquire", "run"]));
         header.insert("unique".to_owned(), params.bool("unique").into());
         header
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::lease_declaration()
-            .steady(Access::Resource, &["run"])
-            .tunable(&["every"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        Some(leases::single_lock_checks())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        holder::validate(&holder_params(params))
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(&holder_params(params))
-    }
-
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        Some(holder::vault(&holder_params(params)))
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        Schedulers::new(params, setup).boxed()
-    }
-
-    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
-        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
-    }
-
-    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok([op("get").key(firing_key(0))], 10, 500_000_000).boxed())
-    }
-}
+    },
+    placement: |params| clients::placement(&holder_params(params)),
+    vault: Some(|params| holder::vault(&holder_params(params))),
+    generator: |params, setup| Schedulers::new(params, setup).boxed(),
+    final_generator: Some(|_, _| each_ok([op("get").key(firing_key(0))], 10, 500_000_000).boxed()),
+    recovery_probe: Some(|params| {
+        holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed()
+    }),
+};
 
 /// Holders whose writes are replaced by lookups and runs. Times are in nanoseconds.
 #[derive(Debug, Clone)]
@@ -234,6 +200,7 @@ impl Generator for Schedulers {
 mod tests {
     use super::*;
     use crate::simulate::{Completion, simulate};
+    use crate::workload::Workload;
 
     #[test]
     fn overdue_firings_run_only_with_catch_up() {
@@ -245,10 +212,15 @@ mod tests {
                 threads: 1,
                 seed: 1,
             };
-            let trace = simulate(Job.generator(&params, &setup), 1, 2_900_000_000, |_, op| {
-                let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
-                Completion::after(latency, Outcome::Ok)
-            });
+            let trace = simulate(
+                WORKLOAD.generator(&params, &setup),
+                1,
+                2_900_000_000,
+                |_, op| {
+                    let latency = if op.value == 1 { 1_600_000_000 } else { 1_000 };
+                    Completion::after(latency, Outcome::Ok)
+                },
+            );
             let runs: Vec<u64> = trace
                 .invocations()
                 .filter_map(|event| event.value.as_u64())

@@ -1,81 +1,18 @@
 //! `leader`: clients campaign, and the leader writes to the protected resource. See `holder.rs`.
 
-use history::{Access, Meaning};
-use params::{Param, Params};
-use serde_json::{Map, Value};
-
-use crate::client_checks::{ClientChecks, leases};
 use crate::generator::Generator;
 use crate::holder::{self, Holders};
-use crate::{Declaration, Error, Placement, Setup, Vault, Workload, clients, declaration};
-
-/// The workload `leader`.
-pub(crate) struct Leader;
+use crate::lock;
+use crate::spec::WorkloadSpec;
 
 const KEY_PREFIX: &str = "E";
 
-impl Workload for Leader {
-    fn name(&self) -> &'static str {
-        "leader"
-    }
-
-    fn about(&self) -> &'static str {
-        "Clients campaign (`acquire`), the leader writes, renews and resigns \
-         (`release`); detects concurrent leaders and stale writes."
-    }
-
-    fn details(&self) -> &'static str {
-        holder::DETAILS
-    }
-
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        holder::FUNCTIONS.to_vec()
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::lease_declaration()
-            .steady(Access::Resource, &["put"])
-            .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        Some(leases::single_lock_checks())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        holder::PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        holder::validate(params)
-    }
-
-    fn checkers(&self, params: &Params) -> Vec<&'static str> {
-        holder::checkers(params)
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        holder::header_params(params)
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        Some(holder::vault(params))
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        Holders::new(params, setup, KEY_PREFIX).boxed()
-    }
-
-    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
-        Some(holder::recovery_probe(params, KEY_PREFIX).boxed())
-    }
-
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(holder::final_reads(params, KEY_PREFIX).boxed())
-    }
-}
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "leader",
+    about: "Clients campaign (`acquire`), the leader writes, renews and resigns \
+        (`release`); detects concurrent leaders and stale writes.",
+    generator: |params, setup| Holders::new(params, setup, KEY_PREFIX).boxed(),
+    final_generator: Some(|params, _| holder::final_reads(params, KEY_PREFIX).boxed()),
+    recovery_probe: Some(|params| holder::recovery_probe(params, KEY_PREFIX).boxed()),
+    ..lock::WORKLOAD
+};

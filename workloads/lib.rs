@@ -16,6 +16,7 @@ mod bank;
 mod clients;
 mod counter;
 mod declaration;
+mod error;
 mod herd;
 mod holder;
 mod ids;
@@ -28,51 +29,42 @@ mod queue;
 mod readers;
 mod register;
 mod set;
+mod spec;
 mod status;
 mod tablets;
 mod transactions;
 mod watch;
+mod workload;
 mod wr;
-
-use history::Meaning;
-use params::{Param, Params};
-use serde_json::{Map, Value};
 
 pub use declaration::Declaration;
 pub use driver::{Driver, Step};
+pub use error::Error;
 pub use generator::Generator;
 pub use holder::{CLIENT_EXITED, TARGETED, is_grant, is_loss};
 pub use random;
+pub use workload::{HOLDER_KEY, OBSERVED, Placement, STATUS, Setup, Vault, Workload};
 
 /// All workloads, in the order in which they are listed.
 pub static WORKLOADS: &[&dyn Workload] = &[
-    &lock::Lock,
-    &leader::Leader,
-    &job::Job,
-    &tablets::Tablets,
-    &herd::Herd,
-    &register::Register,
-    &set::Set,
-    &ids::Ids,
-    &counter::Counter,
-    &watch::Watch,
-    &append::Append,
-    &wr::Wr,
-    &bank::Bank,
-    &queue::Queue,
-    &message_log::MessageLog,
-    &observed::Observed,
-    &status::Status,
+    &lock::WORKLOAD,
+    &leader::WORKLOAD,
+    &job::WORKLOAD,
+    &tablets::WORKLOAD,
+    &herd::WORKLOAD,
+    &register::WORKLOAD,
+    &set::WORKLOAD,
+    &ids::WORKLOAD,
+    &counter::WORKLOAD,
+    &watch::WORKLOAD,
+    &append::WORKLOAD,
+    &wr::WORKLOAD,
+    &bank::WORKLOAD,
+    &queue::WORKLOAD,
+    &message_log::WORKLOAD,
+    &observed::WORKLOAD,
+    &status::WORKLOAD,
 ];
-
-/// The workload that has no clients, for systems that report their own operations.
-pub const OBSERVED: &str = "observed";
-
-/// The default workload of a cell: it only records the leaders that servers report.
-pub const STATUS: &str = "status";
-
-/// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
-pub const HOLDER_KEY: &str = "holder_key";
 
 /// The workloads that send requests through a client.
 pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {
@@ -90,126 +82,10 @@ pub fn find(name: &str) -> Option<&'static dyn Workload> {
         .find(|workload| workload.name() == name)
 }
 
-/// The operations that clients perform, and the properties that their histories are checked for.
-pub trait Workload: Sync {
-    /// The name used in suites.
-    fn name(&self) -> &'static str;
-
-    /// A description of its operations and purpose, in one or two sentences.
-    fn about(&self) -> &'static str;
-
-    /// Its operations and how to interpret them in a history, as Markdown.
-    fn details(&self) -> &'static str;
-
-    /// The functions that its operations call, each with its meaning, which is all that reports,
-    /// charts and the nemesis use. A client must implement them all.
-    fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)>;
-
-    /// Which of its functions read and write, its units of progress, and what a suite may derive
-    /// or vary. Every registered workload has one.
-    fn declaration(&self, _params: &Params) -> Option<Declaration> {
-        None
-    }
-
-    /// The steps with which `schism client-test` tests a client. Every workload of [`driven`] has
-    /// them.
-    fn client_checks(&self) -> Option<client_checks::ClientChecks> {
-        None
-    }
-
-    /// The parameters that a suite may set.
-    fn params(&self) -> &'static [Param];
-
-    /// Checks the constraints between the parameters.
-    ///
-    /// # Errors
-    /// [`Error::Param`] that names the parameter to change.
-    fn validate(&self, params: &Params) -> Result<(), Error>;
-
-    /// The properties that its histories are checked for.
-    fn checkers(&self, params: &Params) -> Vec<&'static str>;
-
-    /// The derived parameters for checkers and clients (`ttl_ms`, `holder`, ...), which are stored
-    /// in the history header.
-    fn header_params(&self, params: &Params) -> Map<String, Value>;
-
-    /// The number of client nodes, and of logical processes on each. A lock holder has its own node
-    /// and process, so that it can be paused alone.
-    fn placement(&self, params: &Params) -> Placement;
-
-    /// The configuration of the protected resource (conclave's vault, on its own node), if the
-    /// workload needs one.
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        let _ = params;
-        None
-    }
-
-    /// The main generator, which runs until the test's time limit.
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator>;
-
-    /// The generator that runs after healing, typically final reads on every node.
-    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        let _ = (params, setup);
-        None
-    }
-
-    /// A request that shows whether the system works again after healing, for workloads whose
-    /// final reads do not reach the system.
-    fn recovery_probe(&self, _params: &Params) -> Option<Box<dyn Generator>> {
-        None
-    }
-}
-
-/// The number of client nodes and processes of a workload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Placement {
-    /// Client nodes `c1`, `c2`, ...; each runs one client program.
-    pub client_nodes: usize,
-    /// Logical processes that each client program multiplexes.
-    pub processes_per_node: usize,
-}
-
-impl Placement {
-    /// The total number of client threads.
-    pub fn threads(&self) -> usize {
-        self.client_nodes * self.processes_per_node
-    }
-}
-
-/// The configuration of the protected resource.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Vault {
-    /// Whether the resource rejects tokens older than one that it has seen.
-    pub fencing: bool,
-}
-
-/// The run's servers, threads and seed, from which a generator is built.
-#[derive(Debug, Clone)]
-pub struct Setup {
-    /// The server nodes by name.
-    pub servers: Vec<String>,
-    /// How many client threads there are; a thread runs one process at a time.
-    pub threads: usize,
-    /// The seed of the stream `workload`.
-    pub seed: u64,
-}
-
-/// Why a workload's parameters are invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// A well-formed parameter value that violates a constraint.
-    #[error("`{name}`: {reason}")]
-    Param {
-        /// The parameter to change.
-        name: &'static str,
-        /// The violated constraint.
-        reason: String,
-    },
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use params::Params;
     use std::collections::BTreeSet;
 
     #[test]
@@ -221,7 +97,7 @@ mod tests {
             .filter(|path| {
                 let text = std::fs::read_to_string(path).unwrap();
                 text.lines()
-                    .any(|line| line.starts_with("impl Workload for "))
+                    .any(|line| line.starts_with("pub(crate) static WORKLOAD:"))
             })
             .map(|path| {
                 path.file_stem()

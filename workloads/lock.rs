@@ -1,81 +1,34 @@
 //! `lock`: clients acquire a leased lock and write to the protected resource. See `holder.rs`.
 
-use history::{Access, Meaning};
-use params::{Param, Params};
-use serde_json::{Map, Value};
+use history::Access;
 
-use crate::client_checks::{ClientChecks, leases};
+use crate::client_checks::leases;
 use crate::generator::Generator;
 use crate::holder::{self, Holders};
-use crate::{Declaration, Error, Placement, Setup, Vault, Workload, clients, declaration};
-
-/// The workload `lock`.
-pub(crate) struct Lock;
+use crate::spec::WorkloadSpec;
+use crate::{clients, declaration};
 
 const KEY_PREFIX: &str = "L";
 
-impl Workload for Lock {
-    fn name(&self) -> &'static str {
-        "lock"
-    }
-
-    fn about(&self) -> &'static str {
-        "Clients acquire a leased lock, write to the protected resource, renew and release; \
-         detects concurrent holders and stale writes."
-    }
-
-    fn details(&self) -> &'static str {
-        holder::DETAILS
-    }
-
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        holder::FUNCTIONS.to_vec()
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::lease_declaration()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "lock",
+    about: "Clients acquire a leased lock, write to the protected resource, renew and release; \
+        detects concurrent holders and stale writes.",
+    details: holder::DETAILS,
+    params: holder::PARAMS,
+    validate: holder::validate,
+    functions: |_| holder::FUNCTIONS.to_vec(),
+    declaration: |_| {
+        declaration::for_leases()
             .steady(Access::Resource, &["put"])
-            .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        Some(leases::single_lock_checks())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        holder::PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        holder::validate(params)
-    }
-
-    fn checkers(&self, params: &Params) -> Vec<&'static str> {
-        holder::checkers(params)
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        holder::header_params(params)
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        Some(holder::vault(params))
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        Holders::new(params, setup, KEY_PREFIX).boxed()
-    }
-
-    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
-        Some(holder::recovery_probe(params, KEY_PREFIX).boxed())
-    }
-
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(holder::final_reads(params, KEY_PREFIX).boxed())
-    }
-}
+            .tunable(&["keys", "writes-per-hold", "write-every", "get-ratio"])
+    },
+    client_checks: Some(leases::single_lock_checks),
+    checkers: holder::checkers,
+    header_params: holder::header_params,
+    placement: clients::placement,
+    vault: Some(holder::vault),
+    generator: |params, setup| Holders::new(params, setup, KEY_PREFIX).boxed(),
+    final_generator: Some(|params, _| holder::final_reads(params, KEY_PREFIX).boxed()),
+    recovery_probe: Some(|params| holder::recovery_probe(params, KEY_PREFIX).boxed()),
+};

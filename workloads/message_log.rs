@@ -13,9 +13,11 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, Request, Results, call, one_of};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Op, Outcome, Update, any, each_ok, op, phases};
 use crate::random::{Random, Seed};
-use crate::{Declaration, Error, Placement, Setup, Workload};
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 use replay::Replay;
 
 const SEND: &str = "send";
@@ -57,134 +59,116 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-/// The workload `message-log`.
-pub(crate) struct MessageLog;
-
-impl Workload for MessageLog {
-    fn name(&self) -> &'static str {
-        "message-log"
-    }
-
-    fn about(&self) -> &'static str {
-        "Sends unique messages to logs that every client consumes; detects lost, duplicated and \
-         reordered messages."
-    }
-
-    fn details(&self) -> &'static str {
-        r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 |---|---|---|
 | `send` | `[["send", log, v]]` | `[["send", log, [offset, v]]]` |
 | `poll` | `[["poll", log, offset]]` | `[["poll", {log: [[offset, v], ...]}]]` |
 | `assign` | null | null |
 
 After healing, the message 0 is sent to each log, and all logs are read from the start: once through any server, then through every server. See [messaging](messaging.md).
-"#
-    }
+"#;
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![
-            (SEND, Meaning::Add),
-            (POLL, Meaning::Read),
-            (ASSIGN, Meaning::Other),
-        ]
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "message-log",
+    about: "Sends unique messages to logs that every client consumes; detects lost, duplicated and \
+        reordered messages.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions,
+    declaration: |_| {
+        Declaration::default()
             .steady(Access::Write, &[SEND])
             .steady(Access::Read, &[POLL])
             .occasional(Access::Read, &[ASSIGN])
             .keys(Keys::FirstStep)
             .reading_members(Replay::of_member)
-            .tunable(&["clients", "processes", "rate", "logs"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        fn send(message: u64) -> Request {
-            call(SEND, json!([[SEND, "log0", message]]))
-        }
-        fn sent_messages(results: &Results) -> [Value; 2] {
-            [("send", 7), ("send again", 8)].map(|(step, v)| json!([results.of(step)[0][2][0], v]))
-        }
-        // A poll may return only the first of the remaining messages.
-        let polled_from = |first: usize| {
-            move |polled: &Value, results: &Results| {
-                let sent = sent_messages(results);
-                let batches = [&sent[first..], &sent[first..=first]];
-                one_of(
-                    polled,
-                    &batches.map(|batch| json!([[POLL, {"log0": batch}]])),
-                )
-            }
-        };
-        let poll = || call(POLL, json!([[POLL, "log0", 0]]));
-        let steps = vec![
-            send(7).by(2).succeeds("send"),
-            send(8).by(2).succeeds("send again"),
-            call(ASSIGN, Value::Null).succeeds("assign"),
-            poll().check("poll from the start", polled_from(0)),
-            poll()
-                .check("poll from an offset", polled_from(1))
-                .with_argument(|results| json!([[POLL, "log0", sent_messages(results)[1][0]]])),
-        ];
-        Some(ClientChecks::new(steps, send).preparing_updates())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
-        vec!["message-log", "availability", "split-brain", "coverage"]
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
+            .tunable(&["clients", "processes", "rate", "logs"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| vec!["message-log", "availability", "split-brain", "coverage"],
+    header_params: |params| {
         Map::from_iter([
             ("required".to_owned(), json!([SEND, POLL])),
             ("resend".to_owned(), json!(params.text("resend"))),
         ])
-    }
+    },
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(final_generator),
+    recovery_probe: None,
+};
 
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
+fn functions(_: &Params) -> Vec<(&'static str, Meaning)> {
+    vec![
+        (SEND, Meaning::Add),
+        (POLL, Meaning::Read),
+        (ASSIGN, Meaning::Other),
+    ]
+}
 
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("message-log");
-        let traffic = Traffic {
-            random: seed.stream(),
-            logs: params.int("logs"),
-            positions: vec![Positions::default(); setup.threads],
-            log: 0,
-            message: 1,
-            is_send: true,
-        };
-        traffic
-            .rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).mapper())
-            .boxed()
+fn client_checks() -> ClientChecks {
+    fn send(message: u64) -> Request {
+        call(SEND, json!([[SEND, "log0", message]]))
     }
+    fn sent_messages(results: &Results) -> [Value; 2] {
+        [("send", 7), ("send again", 8)].map(|(step, v)| json!([results.of(step)[0][2][0], v]))
+    }
+    // A poll may return only the first of the remaining messages.
+    let polled_from = |first: usize| {
+        move |polled: &Value, results: &Results| {
+            let sent = sent_messages(results);
+            let batches = [&sent[first..], &sent[first..=first]];
+            one_of(
+                polled,
+                &batches.map(|batch| json!([[POLL, {"log0": batch}]])),
+            )
+        }
+    };
+    let poll = || call(POLL, json!([[POLL, "log0", 0]]));
+    let steps = vec![
+        send(7).by(2).succeeds("send"),
+        send(8).by(2).succeeds("send again"),
+        call(ASSIGN, Value::Null).succeeds("assign"),
+        poll().check("poll from the start", polled_from(0)),
+        poll()
+            .check("poll from an offset", polled_from(1))
+            .with_argument(|results| json!([[POLL, "log0", sent_messages(results)[1][0]]])),
+    ];
+    ClientChecks::new(steps, send).preparing_updates()
+}
 
-    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        let markers = (0..params.int("logs")).map(|log| send(log, END_MARKER));
-        let start = [
-            each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
-            Replay::on_any_server(params).boxed(),
-        ];
-        let servers: Vec<usize> = (0..setup.servers.len()).collect();
-        let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
-            let threads = servers.iter().enumerate();
-            any(threads
-                .map(|(thread, &server)| Replay::on_server_thread(server, thread, params).boxed()))
-            .boxed()
-        });
-        Some(phases(start.into_iter().chain(replicas)).boxed())
-    }
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("message-log");
+    let traffic = Traffic {
+        random: seed.stream(),
+        logs: params.int("logs"),
+        positions: vec![Positions::default(); setup.threads],
+        log: 0,
+        message: 1,
+        is_send: true,
+    };
+    traffic
+        .rate(params.int("rate"), seed)
+        .map(Route::new(params, setup).mapper())
+        .boxed()
+}
+
+fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let markers = (0..params.int("logs")).map(|log| send(log, END_MARKER));
+    let start = [
+        each_ok(markers, ATTEMPTS, PAUSE_NS).boxed(),
+        Replay::on_any_server(params).boxed(),
+    ];
+    let servers: Vec<usize> = (0..setup.servers.len()).collect();
+    let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
+        let threads = servers.iter().enumerate();
+        any(threads
+            .map(|(thread, &server)| Replay::on_server_thread(server, thread, params).boxed()))
+        .boxed()
+    });
+    phases(start.into_iter().chain(replicas)).boxed()
 }
 
 fn log_name(log: u64) -> String {

@@ -6,9 +6,11 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::{Declaration, Error, Placement, Setup, Workload};
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const ENQUEUE: &str = "enqueue";
 const DEQUEUE: &str = "dequeue";
@@ -41,68 +43,33 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-/// The workload `queue`.
-pub(crate) struct Queue;
-
-impl Workload for Queue {
-    fn name(&self) -> &'static str {
-        "queue"
-    }
-
-    fn about(&self) -> &'static str {
-        "Enqueues and dequeues unique messages, then drains the queue; detects lost messages and, \
-         on request, duplicate deliveries."
-    }
-
-    fn details(&self) -> &'static str {
-        r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 |---|---|---|
 | `enqueue` | a unique v | v |
 | `dequeue` | null | v |
 | `drain`, after healing | null | [v, ...], all remaining messages |
 
 Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. See [messaging](messaging.md).
-"#
-    }
+"#;
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![
-            (ENQUEUE, Meaning::Add),
-            (DEQUEUE, Meaning::Other),
-            (DRAIN, Meaning::Read),
-        ]
-    }
-
-    fn declaration(&self, params: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "queue",
+    about: "Enqueues and dequeues unique messages, then drains the queue; detects lost messages and, \
+        on request, duplicate deliveries.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions,
+    declaration: |params| {
+        Declaration::default()
             .steady(Access::Write, &[ENQUEUE, DEQUEUE])
             .occasional(Access::Read, &[DRAIN])
             // `drain` waits for unacknowledged messages.
             .waiting_up_to(2 * params.duration_ns("redeliver-after"))
-            .tunable(&["clients", "processes", "rate"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        let steps = vec![
-            call(ENQUEUE, 1).by(2).succeeds("enqueue"),
-            call(DEQUEUE, Value::Null).returns("dequeue", [json!(1)]),
-            call(ENQUEUE, 2).by(2).succeeds("enqueue again"),
-            call(ENQUEUE, 3).succeeds("enqueue by another thread"),
-            call(DRAIN, Value::Null).returns("drain", [json!([2, 3]), json!([3, 2])]),
-        ];
-        Some(ClientChecks::new(steps, |number| call(ENQUEUE, number)).preparing_updates())
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+            .tunable(&["clients", "processes", "rate"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| {
         vec![
             "total-queue",
             "queue",
@@ -110,40 +77,57 @@ Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. 
             "split-brain",
             "coverage",
         ]
-    }
+    },
+    header_params,
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|_, _| each_ok([op(DRAIN)], 20, 500_000_000).boxed()),
+    recovery_probe: None,
+};
 
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        Map::from_iter([
-            ("required".to_owned(), json!([ENQUEUE, DEQUEUE, DRAIN])),
-            ("delivery".to_owned(), json!("at-least-once")),
-            (
-                "redeliver_after_ms".to_owned(),
-                json!(params.duration_ms("redeliver-after")),
-            ),
-        ])
-    }
+fn functions(_: &Params) -> Vec<(&'static str, Meaning)> {
+    vec![
+        (ENQUEUE, Meaning::Add),
+        (DEQUEUE, Meaning::Other),
+        (DRAIN, Meaning::Read),
+    ]
+}
 
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
+fn client_checks() -> ClientChecks {
+    let steps = vec![
+        call(ENQUEUE, 1).by(2).succeeds("enqueue"),
+        call(DEQUEUE, Value::Null).returns("dequeue", [json!(1)]),
+        call(ENQUEUE, 2).by(2).succeeds("enqueue again"),
+        call(ENQUEUE, 3).succeeds("enqueue by another thread"),
+        call(DRAIN, Value::Null).returns("drain", [json!([2, 3]), json!([3, 2])]),
+    ];
+    ClientChecks::new(steps, |number| call(ENQUEUE, number)).preparing_updates()
+}
 
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("queue");
-        let mut random = seed.stream();
-        let mut last = 0_u64;
-        let ops = from_fn(move |_| {
-            if random.chance(DEQUEUES) {
-                return Some(op(DEQUEUE));
-            }
-            last += 1;
-            Some(op(ENQUEUE).value(last))
-        });
-        ops.rate(params.int("rate"), seed)
-            .map(Route::new(params, setup).mapper())
-            .boxed()
-    }
+fn header_params(params: &Params) -> Map<String, Value> {
+    Map::from_iter([
+        ("required".to_owned(), json!([ENQUEUE, DEQUEUE, DRAIN])),
+        ("delivery".to_owned(), json!("at-least-once")),
+        (
+            "redeliver_after_ms".to_owned(),
+            json!(params.duration_ms("redeliver-after")),
+        ),
+    ])
+}
 
-    fn final_generator(&self, _: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(each_ok([op(DRAIN)], 20, 500_000_000).boxed())
-    }
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("queue");
+    let mut random = seed.stream();
+    let mut last = 0_u64;
+    let ops = from_fn(move |_| {
+        if random.chance(DEQUEUES) {
+            return Some(op(DEQUEUE));
+        }
+        last += 1;
+        Some(op(ENQUEUE).value(last))
+    });
+    ops.rate(params.int("rate"), seed)
+        .map(Route::new(params, setup).mapper())
+        .boxed()
 }

@@ -9,8 +9,8 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::Setup;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
+use crate::workload::Setup;
 
 /// A write that has been open this long may be stuck.
 const STUCK_NS: u64 = 20_000_000;

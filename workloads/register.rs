@@ -6,13 +6,13 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route, count};
+use crate::declaration::Declaration;
+use crate::error::Error;
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
 use crate::readers::{final_reads, keep_reading};
-use crate::{Declaration, Error, Placement, Setup, Workload};
-
-/// The workload `register`.
-pub(crate) struct Register;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const READ: &str = "read";
 const READ_SERIALIZABLE: &str = "read-serializable";
@@ -71,18 +71,7 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-impl Workload for Register {
-    fn name(&self) -> &'static str {
-        "register"
-    }
-
-    fn about(&self) -> &'static str {
-        "Reads, writes and compare-and-set of a few keys at a steady rate; detects stale reads \
-         and lost updates, and measures each server's availability under faults."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `read` | null | v, or null if never written |
@@ -101,77 +90,19 @@ isolated leader is still read.
 `asserts` can also name `read-your-writes`, `monotonic-reads`, `monotonic-writes`,
 `writes-follow-reads`, `causal` and `sequential`, which need `values = \"unique\"`. They always
 check serializable reads too. The suite `consistency` has examples.
-"
-    }
+";
 
-    fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)> {
-        // The final reads are linearizable regardless of `read-kind`.
-        let mut functions = vec![(READ, Meaning::Read), ("write", Meaning::Write)];
-        if params.text("read-kind") != "linearizable" {
-            functions.push((READ_SERIALIZABLE, Meaning::Read));
-        }
-        if params.ratio("cas-ratio") > 0.0 {
-            functions.push(("cas", Meaning::CompareAndSet));
-        }
-        functions
-    }
-
-    fn declaration(&self, params: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
-            .steady(Access::Write, &["write", "cas"])
-            .steady(Access::Read, &[READ, READ_SERIALIZABLE])
-            .keys(Keys::Key)
-            .reading(params.ratio("read-ratio"))
-            .reading_members(|params, _| {
-                final_reads::of_member((0..params.int("keys")).map(|key| op(READ).key(key)))
-            })
-            .tunable(&[
-                "clients",
-                "processes",
-                "rate",
-                "keys",
-                "read-ratio",
-                "cas-ratio",
-            ]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        let read = || call(READ, Value::Null);
-        let steps = vec![
-            read().returns("read of an unwritten key", [Value::Null]),
-            call("write", 1).succeeds("write"),
-            read().by(2).returns("read by another thread", [json!(1)]),
-            call("cas", [1, 2]).by(2).succeeds("cas"),
-            call("cas", [1, 3]).by(2).fails("cas that does not match"),
-            read()
-                .returns("read after cas", [json!(2)])
-                .requiring("cas"),
-            read()
-                .key("y")
-                .returns("read of another key", [Value::Null]),
-        ];
-        Some(ClientChecks::new(steps, |number| call("write", number)).reading_back(READ))
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)?;
-        let sum = params.ratio("read-ratio") + params.ratio("cas-ratio");
-        // The ratios are decimal fractions, whose sum need not be exact.
-        if sum > 1.0 + 1e-9 {
-            return Err(Error::Param {
-                name: "cas-ratio",
-                reason: format!("`cas-ratio` plus `read-ratio` is {sum}, which is more than 1"),
-            });
-        }
-        Ok(())
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "register",
+    about: "Reads, writes and compare-and-set of a few keys at a steady rate; detects stale reads \
+        and lost updates, and measures each server's availability under faults.",
+    details: DETAILS,
+    params: PARAMS,
+    validate,
+    functions,
+    declaration,
+    client_checks: Some(client_checks),
+    checkers: |_| {
         vec![
             "linearizable",
             "availability",
@@ -179,61 +110,125 @@ check serializable reads too. The suite `consistency` has examples.
             "split-brain",
             "coverage",
         ]
-    }
+    },
+    header_params,
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(final_generator),
+    recovery_probe: None,
+};
 
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        let mut reads = vec![READ];
-        if params.text("check-reads") == "all" {
-            reads.push(READ_SERIALIZABLE);
-        }
-        let header = json!({ "reads": reads, "required": [READ, "write"] });
-        let Value::Object(header) = header else {
-            unreachable!("the literal is an object");
-        };
-        header
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("register");
-        let keys = count(params, "keys");
-        let ops = Ops {
-            random: seed.stream(),
-            route: Route::new(params, setup),
-            read_ratio: params.ratio("read-ratio"),
-            write_ratio: 1.0 - params.ratio("read-ratio") - params.ratio("cas-ratio"),
-            small: params.text("values") == "small",
-            read_kind: match params.text("read-kind") {
-                "serializable" => ReadKind::Serializable,
-                "both" => ReadKind::Both,
-                _ => ReadKind::Linearizable,
-            },
-            next_value: 1,
-            seen: vec![None; keys],
-            drawn: None,
-        };
-        let read = (ops.read_ratio > 0.0).then_some(match ops.read_kind {
-            ReadKind::Linearizable => READ,
-            ReadKind::Serializable | ReadKind::Both => READ_SERIALIZABLE,
+fn validate(params: &Params) -> Result<(), Error> {
+    clients::validate(params)?;
+    let sum = params.ratio("read-ratio") + params.ratio("cas-ratio");
+    // The ratios are decimal fractions, whose sum need not be exact.
+    if sum > 1.0 + 1e-9 {
+        return Err(Error::Param {
+            name: "cas-ratio",
+            reason: format!("`cas-ratio` plus `read-ratio` is {sum}, which is more than 1"),
         });
-        keep_reading(ops, read, setup)
-            .rate(params.int("rate"), seed)
-            .boxed()
     }
+    Ok(())
+}
 
-    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        let keys = 0..params.int("keys");
-        let anywhere = keys.clone().map(|key| op(READ).key(key));
-        let everywhere = (0..setup.servers.len()).flat_map(|server| {
-            let keys = keys.clone();
-            keys.map(move |key| op(READ).key(key).on_server(server))
-        });
-        let anywhere = each_ok(anywhere, 10, 500_000_000);
-        Some(anywhere.then(each_ok(everywhere, 2, 200_000_000)).boxed())
+fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
+    // The final reads are linearizable regardless of `read-kind`.
+    let mut functions = vec![(READ, Meaning::Read), ("write", Meaning::Write)];
+    if params.text("read-kind") != "linearizable" {
+        functions.push((READ_SERIALIZABLE, Meaning::Read));
     }
+    if params.ratio("cas-ratio") > 0.0 {
+        functions.push(("cas", Meaning::CompareAndSet));
+    }
+    functions
+}
+
+fn declaration(params: &Params) -> Declaration {
+    Declaration::default()
+        .steady(Access::Write, &["write", "cas"])
+        .steady(Access::Read, &[READ, READ_SERIALIZABLE])
+        .keys(Keys::Key)
+        .reading(params.ratio("read-ratio"))
+        .reading_members(|params, _| {
+            final_reads::of_member((0..params.int("keys")).map(|key| op(READ).key(key)))
+        })
+        .tunable(&[
+            "clients",
+            "processes",
+            "rate",
+            "keys",
+            "read-ratio",
+            "cas-ratio",
+        ])
+}
+
+fn client_checks() -> ClientChecks {
+    let read = || call(READ, Value::Null);
+    let steps = vec![
+        read().returns("read of an unwritten key", [Value::Null]),
+        call("write", 1).succeeds("write"),
+        read().by(2).returns("read by another thread", [json!(1)]),
+        call("cas", [1, 2]).by(2).succeeds("cas"),
+        call("cas", [1, 3]).by(2).fails("cas that does not match"),
+        read()
+            .returns("read after cas", [json!(2)])
+            .requiring("cas"),
+        read()
+            .key("y")
+            .returns("read of another key", [Value::Null]),
+    ];
+    ClientChecks::new(steps, |number| call("write", number)).reading_back(READ)
+}
+
+fn header_params(params: &Params) -> Map<String, Value> {
+    let mut reads = vec![READ];
+    if params.text("check-reads") == "all" {
+        reads.push(READ_SERIALIZABLE);
+    }
+    let header = json!({ "reads": reads, "required": [READ, "write"] });
+    let Value::Object(header) = header else {
+        unreachable!("the literal is an object");
+    };
+    header
+}
+
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("register");
+    let keys = count(params, "keys");
+    let ops = Ops {
+        random: seed.stream(),
+        route: Route::new(params, setup),
+        read_ratio: params.ratio("read-ratio"),
+        write_ratio: 1.0 - params.ratio("read-ratio") - params.ratio("cas-ratio"),
+        small: params.text("values") == "small",
+        read_kind: match params.text("read-kind") {
+            "serializable" => ReadKind::Serializable,
+            "both" => ReadKind::Both,
+            _ => ReadKind::Linearizable,
+        },
+        next_value: 1,
+        seen: vec![None; keys],
+        drawn: None,
+    };
+    let read = (ops.read_ratio > 0.0).then_some(match ops.read_kind {
+        ReadKind::Linearizable => READ,
+        ReadKind::Serializable | ReadKind::Both => READ_SERIALIZABLE,
+    });
+    keep_reading(ops, read, setup)
+        .rate(params.int("rate"), seed)
+        .boxed()
+}
+
+fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let keys = 0..params.int("keys");
+    let anywhere = keys.clone().map(|key| op(READ).key(key));
+    let everywhere = (0..setup.servers.len()).flat_map(|server| {
+        let keys = keys.clone();
+        keys.map(move |key| op(READ).key(key).on_server(server))
+    });
+    let anywhere = each_ok(anywhere, 10, 500_000_000);
+    anywhere.then(each_ok(everywhere, 2, 200_000_000)).boxed()
 }
 
 /// Generates the register operations, without pacing.
@@ -364,6 +359,7 @@ impl Generator for Ops {
 mod tests {
     use super::*;
     use crate::simulate::{Completion, Trace, perfect, simulate};
+    use crate::workload::Workload;
     use std::collections::{BTreeMap, BTreeSet};
 
     const S: u64 = 1_000_000_000;
@@ -381,7 +377,7 @@ mod tests {
     }
 
     fn simulate_register(given: Value) -> Trace {
-        let generator = Register.generator(&params(given), &setup(6));
+        let generator = WORKLOAD.generator(&params(given), &setup(6));
         simulate(generator, 6, 100 * S, perfect(1_000_000))
     }
 
@@ -467,7 +463,7 @@ mod tests {
                 assert_eq!(count(&trace, f) > 0, functions.contains(&f), "{kind} {f}");
             }
             assert_eq!(
-                Register.header_params(&params(given))["reads"],
+                WORKLOAD.header_params(&params(given))["reads"],
                 json!(reads)
             );
         }
@@ -482,7 +478,7 @@ mod tests {
             let outcome = if first { Outcome::Info } else { Outcome::Ok };
             Completion::after(1_000_000, outcome)
         };
-        let generator = Register
+        let generator = WORKLOAD
             .final_generator(&params(json!({})), &setup(6))
             .unwrap();
         let trace = simulate(generator, 6, 100 * S, model);
@@ -503,10 +499,10 @@ mod tests {
             (json!({"clients": 100, "processes": 101}), "processes"),
             (json!({"read-ratio": 0.7, "cas-ratio": 0.4}), "cas-ratio"),
         ] {
-            let Error::Param { name: refused, .. } = Register.validate(&params(given)).unwrap_err();
+            let Error::Param { name: refused, .. } = WORKLOAD.validate(&params(given)).unwrap_err();
             assert_eq!(refused, name);
         }
         let exact = params(json!({"read-ratio": 0.7, "cas-ratio": 0.3}));
-        Register.validate(&exact).unwrap();
+        WORKLOAD.validate(&exact).unwrap();
     }
 }

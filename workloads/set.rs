@@ -8,13 +8,12 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, from_fn, op};
 use crate::random::Seed;
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
-use crate::{Declaration, Error, Placement, Setup, Workload};
-
-/// The workload `set`.
-pub(crate) struct Set;
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 
 const ADD: &str = "add";
 const FINAL_READ: &str = "final-read";
@@ -34,58 +33,32 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-impl Workload for Set {
-    fn name(&self) -> &'static str {
-        "set"
-    }
-
-    fn about(&self) -> &'static str {
-        "Adds elements at a steady rate, then reads the set from every server; detects lost \
-         acknowledged writes and divergent replicas."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 | f | value of the invocation | value when ok |
 |---|---|---|
 | `add` | a unique v | v |
 | `final-read`, with its node | null | [v, ...], everything that this node stores |
 
 After healing, every server is read, with up to twenty attempts.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        vec![(ADD, Meaning::Add), (FINAL_READ, Meaning::Read)]
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "set",
+    about: "Adds elements at a steady rate, then reads the set from every server; detects lost \
+        acknowledged writes and divergent replicas.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: clients::validate,
+    functions: |_| vec![(ADD, Meaning::Add), (FINAL_READ, Meaning::Read)],
+    declaration: |_| {
+        Declaration::default()
             .steady(Access::Write, &[ADD])
             .occasional(Access::Read, &[FINAL_READ])
             .reading_members(CatchUp::from_history)
-            .tunable(&["clients", "processes", "rate"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        let steps = vec![
-            call(ADD, 1).succeeds("add"),
-            call(ADD, 2).by(2).succeeds("add by another thread"),
-            call(FINAL_READ, Value::Null).returns("final-read", [json!([1, 2]), json!([2, 1])]),
-        ];
-        Some(ClientChecks::new(steps, |number| call(ADD, number + 2)))
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
+            .tunable(&["clients", "processes", "rate"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |_| {
         vec![
             "lost-writes",
             "convergence",
@@ -93,31 +66,36 @@ After healing, every server is read, with up to twenty attempts.
             "split-brain",
             "coverage",
         ]
-    }
-
-    fn header_params(&self, _: &Params) -> Map<String, Value> {
-        Map::from_iter([("required".to_owned(), json!([ADD, FINAL_READ]))])
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
-    }
-
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let mut next = 0_u64;
-        let adds = from_fn(move |_| {
-            next += 1;
-            Some(op(ADD).value(next))
-        });
-        adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
-            .map(Route::new(params, setup).mapper())
-            .boxed()
-    }
-
-    fn final_generator(&self, _: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+    },
+    header_params: |_| Map::from_iter([("required".to_owned(), json!([ADD, FINAL_READ]))]),
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|_, setup| {
         let reads = (0..setup.servers.len()).map(|server| op(FINAL_READ).on_server(server));
-        Some(each_ok(reads, 20, 500_000_000).boxed())
-    }
+        each_ok(reads, 20, 500_000_000).boxed()
+    }),
+    recovery_probe: None,
+};
+
+fn client_checks() -> ClientChecks {
+    let steps = vec![
+        call(ADD, 1).succeeds("add"),
+        call(ADD, 2).by(2).succeeds("add by another thread"),
+        call(FINAL_READ, Value::Null).returns("final-read", [json!([1, 2]), json!([2, 1])]),
+    ];
+    ClientChecks::new(steps, |number| call(ADD, number + 2))
+}
+
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let mut next = 0_u64;
+    let adds = from_fn(move |_| {
+        next += 1;
+        Some(op(ADD).value(next))
+    });
+    adds.rate(params.int("rate"), Seed::new(setup.seed).named("set"))
+        .map(Route::new(params, setup).mapper())
+        .boxed()
 }
 
 /// Reads a departing member until it has every element acknowledged before these reads began.
@@ -173,6 +151,7 @@ impl Generator for CatchUp {
 mod tests {
     use super::*;
     use crate::simulate::{StopReason, imperfect, perfect, simulate};
+    use crate::workload::Workload;
 
     const S: u64 = 1_000_000_000;
 
@@ -188,7 +167,7 @@ mod tests {
     fn elements_are_distinct_and_follow_the_rate() {
         let params = Params::resolve(PARAMS, []).unwrap();
         let trace = simulate(
-            Set.generator(&params, &setup()),
+            WORKLOAD.generator(&params, &setup()),
             6,
             60 * S,
             perfect(1_000_000),
@@ -210,7 +189,7 @@ mod tests {
     #[test]
     fn at_the_end_every_server_is_read() {
         let params = Params::resolve(PARAMS, []).unwrap();
-        let generator = Set.final_generator(&params, &setup()).unwrap();
+        let generator = WORKLOAD.final_generator(&params, &setup()).unwrap();
         let trace = simulate(generator, 6, 60 * S, imperfect(1_000_000));
         assert_eq!(trace.ended, StopReason::Done);
         let mut read: Vec<Option<usize>> = trace

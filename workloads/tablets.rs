@@ -2,23 +2,23 @@
 
 mod server;
 
-use history::{Access, Meaning};
+use history::Access;
 use params::{Param, ParamKind, Params};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use crate::client_checks::{ClientChecks, leases};
 use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, count};
+use crate::declaration;
+use crate::error::Error;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{
     self, BACKOFF, DRIFT, HANDOVERS, HOLDER, NOTICE_BOUND, TTL, UNTIL_HANDOVER,
 };
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
-use crate::{Declaration, Error, HOLDER_KEY, Placement, Setup, Vault, Workload, declaration};
+use crate::spec::WorkloadSpec;
+use crate::workload::{HOLDER_KEY, Setup};
 use server::TabletServer;
-
-/// The workload `tablets`.
-pub(crate) struct Tablets;
 
 const KEY_PREFIX: &str = "M";
 /// The most tablets in one assignment.
@@ -83,18 +83,7 @@ fn tablet_ttl_ms(params: &Params) -> u64 {
     }
 }
 
-impl Workload for Tablets {
-    fn name(&self) -> &'static str {
-        "tablets"
-    }
-
-    fn about(&self) -> &'static str {
-        "An elected master assigns tablets to servers, which hold a lease for each; detects \
-         tablets with two owners, and accepted assignments of a deposed master."
-    }
-
-    fn details(&self) -> &'static str {
-        "\
+const DETAILS: &str = "\
 It needs only the functions of `lock`, from a client that can hold several locks per thread.
 
 **The master** holds the lock `M0`, and is the `holder` that faults target. An assignment is a `put`
@@ -108,84 +97,70 @@ releases a moved tablet when the new server has been refused, or instead of the 
 `mutual-exclusion` checks that no tablet has two owners.
 
 A run is inconclusive unless every tablet was leased. Raise `time-limit` for thousands of tablets.
-"
-    }
+";
 
-    fn functions(&self, _: &Params) -> Vec<(&'static str, Meaning)> {
-        holder::FUNCTIONS.to_vec()
-    }
-
-    fn checkers(&self, params: &Params) -> Vec<&'static str> {
-        holder::checkers(&holder_params(params))
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "tablets",
+    about: "An elected master assigns tablets to servers, which hold a lease for each; detects \
+        tablets with two owners, and accepted assignments of a deposed master.",
+    details: DETAILS,
+    params: PARAMS,
+    validate,
+    functions: |_| holder::FUNCTIONS.to_vec(),
+    declaration: |_| {
+        declaration::for_leases()
+            .steady(Access::Resource, &["put"])
+            .steady(Access::Write, &["renew"])
+            .tunable(&["processes", "tablets"])
+    },
+    client_checks: Some(client_checks),
+    checkers: |params| holder::checkers(&holder_params(params)),
+    header_params: |params| {
         let mut header = holder::header_params(&holder_params(params));
         header.insert("tablets".to_owned(), params.int("tablets").into());
         header.insert(HOLDER_KEY.to_owned(), format!("{KEY_PREFIX}0").into());
         header
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = declaration::lease_declaration()
-            .steady(Access::Resource, &["put"])
-            .steady(Access::Write, &["renew"])
-            .tunable(&["processes", "tablets"]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        use leases::{acquire, granted, granted_later, release, renew};
-        Some(leases::checks(vec![
-            acquire().check("acquire", granted),
-            acquire().key("y").check("acquire a second lock", granted),
-            renew().check("renew the first of two locks", granted),
-            release().check("release the first of two locks", granted),
-            renew().key("y").check("renew the remaining lock", granted),
-            acquire().by(2).key("y").fails("acquire a held lock"),
-            acquire()
-                .by(2)
-                .check("acquire a released lock", granted_later),
-        ]))
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        if tablet_ttl_ms(params) < params.duration_ms("ttl") {
-            let reason = "must be at least `ttl`, or 0s for the default".to_owned();
-            return Err(Error::Param {
-                name: "tablet-ttl",
-                reason,
-            });
-        }
-        holder::validate(&holder_params(params))
-    }
-
-    fn placement(&self, params: &Params) -> Placement {
+    },
+    placement: |params| {
         let mut placement = clients::placement(params);
         // Without a second candidate, the master could never be replaced.
         placement.processes_per_node += usize::from(placement.client_nodes == 1);
         placement
-    }
+    },
+    vault: Some(|params| holder::vault(&holder_params(params))),
+    generator: |params, setup| TabletCluster::new(params, setup).boxed(),
+    final_generator: Some(|params, _| {
+        holder::final_reads(&holder_params(params), KEY_PREFIX).boxed()
+    }),
+    recovery_probe: Some(|params| {
+        holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed()
+    }),
+};
 
-    fn vault(&self, params: &Params) -> Option<Vault> {
-        Some(holder::vault(&holder_params(params)))
+fn validate(params: &Params) -> Result<(), Error> {
+    if tablet_ttl_ms(params) < params.duration_ms("ttl") {
+        let reason = "must be at least `ttl`, or 0s for the default".to_owned();
+        return Err(Error::Param {
+            name: "tablet-ttl",
+            reason,
+        });
     }
+    holder::validate(&holder_params(params))
+}
 
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        TabletCluster::new(params, setup).boxed()
-    }
-
-    fn recovery_probe(&self, params: &Params) -> Option<Box<dyn Generator>> {
-        Some(holder::recovery_probe(&holder_params(params), KEY_PREFIX).boxed())
-    }
-
-    fn final_generator(&self, params: &Params, _: &Setup) -> Option<Box<dyn Generator>> {
-        Some(holder::final_reads(&holder_params(params), KEY_PREFIX).boxed())
-    }
+fn client_checks() -> ClientChecks {
+    use leases::{acquire, granted, granted_later, release, renew};
+    leases::checks(vec![
+        acquire().check("acquire", granted),
+        acquire().key("y").check("acquire a second lock", granted),
+        renew().check("renew the first of two locks", granted),
+        release().check("release the first of two locks", granted),
+        renew().key("y").check("renew the remaining lock", granted),
+        acquire().by(2).key("y").fails("acquire a held lock"),
+        acquire()
+            .by(2)
+            .check("acquire a released lock", granted_later),
+    ])
 }
 
 /// The candidates for master on the first threads, and tablet servers on the others.
@@ -337,6 +312,7 @@ mod tests {
 
     use super::*;
     use crate::simulate::{Completion, simulate};
+    use crate::workload::Workload;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -351,7 +327,7 @@ mod tests {
         };
         let (mut expiries, mut grants) = (BTreeMap::new(), Vec::new());
         simulate(
-            Tablets.generator(&params, &setup),
+            WORKLOAD.generator(&params, &setup),
             15,
             8 * SECOND,
             |now, op| {

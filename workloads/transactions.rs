@@ -11,10 +11,11 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{self, call};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
+use crate::declaration::Declaration;
 use crate::generator::{Context, Generator, Invocation, Next, Op, Outcome, Update, op};
 use crate::random::{Random, Seed};
 use crate::readers::{KeepReading, final_reads};
-use crate::{Declaration, Setup};
+use crate::workload::Setup;
 
 pub(crate) const TXN: &str = "txn";
 const READ: &str = "r";

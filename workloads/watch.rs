@@ -2,6 +2,7 @@
 
 mod departure;
 mod end_marker;
+mod protocol;
 mod watchers;
 
 use history::{Access, Keys, Meaning};
@@ -10,24 +11,15 @@ use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, Repeat, Results, call, one_of, require};
 use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
-use crate::generator::{Generator, Outcome, Update, any, from_fn, op};
+use crate::declaration::Declaration;
+use crate::error::Error;
+use crate::generator::{Generator, any, from_fn, op};
 use crate::random::Seed;
-use crate::{Declaration, Error, Placement, Setup, Workload};
+use crate::spec::WorkloadSpec;
+use crate::workload::Setup;
 use end_marker::EndMarker;
+use protocol::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE};
 use watchers::Watchers;
-
-/// The workload `watch`.
-pub(crate) struct Watch;
-
-const WRITE: &str = "write";
-const WATCH: &str = "watch";
-const POLL: &str = "poll";
-const MULTI_WATCH: &str = "multi-watch";
-const REQUEST_PROGRESS: &str = "request-progress";
-const COMPACT: &str = "compact";
-
-/// The time between two polls, in case a client does not wait for messages.
-const POLL_AFTER_NS: u64 = 10_000_000;
 
 const fn int(default: u64, least: u64, most: u64) -> ParamKind {
     ParamKind::Int {
@@ -96,18 +88,7 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-impl Workload for Watch {
-    fn name(&self) -> &'static str {
-        "watch"
-    }
-
-    fn about(&self) -> &'static str {
-        "Writes and deletes keys while watchers follow the changes and reconnect; detects missing, \
-         repeated and reordered events and wrong progress notifications."
-    }
-
-    fn details(&self) -> &'static str {
-        r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 |---|---|---|
 | `write`, with its key | a unique v, or null to delete | {"revision"}, or null if nothing changed |
 | `watch`, with its node | {"from"}: the first revision to deliver | null; replaces the thread's previous watch |
@@ -130,185 +111,147 @@ Before a watcher leaves an open watch, it waits for the latest acknowledged writ
 
 After healing, the value 0 is written. Each open watch, and a new one on each server, is polled until it
 delivers that write. One that makes no progress for 10 s is abandoned: see the [checker](checkers/watch.md).
-"#
-    }
+"#;
 
-    fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)> {
-        // Multiplexing is a function of its own, so that a client without it is refused before the run.
-        let watch = match params.int("extra-watches") {
-            0 => WATCH,
-            _ => MULTI_WATCH,
-        };
-        let mut functions = vec![
-            (WRITE, Meaning::Write),
-            (watch, Meaning::Other),
-            (POLL, Meaning::Other),
-        ];
-        if params.bool(REQUEST_PROGRESS) {
-            functions.push((REQUEST_PROGRESS, Meaning::Other));
-        }
-        if params.duration_ns("compact-every") > 0 {
-            functions.push((COMPACT, Meaning::Other));
-        }
-        functions
-    }
-
-    fn declaration(&self, _: &Params) -> Option<Declaration> {
-        let declaration = Declaration::default()
-            .steady(Access::Write, &[WRITE])
-            .steady(Access::Read, &[POLL])
-            .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
-            .occasional(Access::Write, &[COMPACT])
-            .keys(Keys::Key)
-            .reading_members(departure::member_reads)
-            .tunable(&[
-                "clients",
-                "processes",
-                "rate",
-                "keys",
-                "delete-ratio",
-                "reconnect-every",
-                "rewind",
-                "skip",
-                "compact-every",
-                REQUEST_PROGRESS,
-                "extra-watches",
-            ]);
-        Some(declaration)
-    }
-
-    fn client_checks(&self) -> Option<ClientChecks> {
-        fn both_events(messages: &Value, results: &Results) -> Result<(), String> {
-            let messages = messages.as_array().into_iter().flatten();
-            let events = messages.filter_map(|message| message["events"].as_array());
-            let fields = |event: &Value| {
-                json!(["revision", "key", "type", "value"].map(|field| &event[field]))
-            };
-            let (key, revision) = (results.key("x"), |step| &results.of(step)["revision"]);
-            let expected = json!([
-                [revision("write"), key, "put", 7],
-                [revision("delete"), key, "delete", null]
-            ]);
-            one_of(&events.flatten().map(fields).collect(), &[expected]).map_err(|expected| {
-                format!("events whose revision, key, type and value are {expected}")
-            })
-        }
-        let steps = vec![
-            call(WRITE, 7).check("write", |put, _| {
-                require(put["revision"].is_u64(), "a `revision`")
-            }),
-            call(WRITE, Value::Null).check("delete", |delete, results| {
-                let grows = delete["revision"].as_u64() > results.of("write")["revision"].as_u64();
-                require(grows, "a larger `revision`")
-            }),
-            call(WATCH, Value::Null)
-                .succeeds("watch")
-                .with_argument(|results| json!({"from": results.of("write")["revision"]})),
-            call(POLL, Value::Null)
-                .check("poll", both_events)
-                .repeated(Repeat::Collecting),
-        ];
-        Some(ClientChecks::new(steps, |number| call(WRITE, number)))
-    }
-
-    fn params(&self) -> &'static [Param] {
-        PARAMS
-    }
-
-    fn validate(&self, params: &Params) -> Result<(), Error> {
-        if clients::placement(params).threads() < 2 {
-            return Err(Error::Param {
-                name: PROCESSES.name,
-                reason: "a watcher and a writer need two threads; raise `processes` or `clients`"
-                    .to_owned(),
-            });
-        }
-        clients::validate(params)
-    }
-
-    fn checkers(&self, _: &Params) -> Vec<&'static str> {
-        vec!["watch", "availability", "split-brain", "coverage"]
-    }
-
-    fn header_params(&self, params: &Params) -> Map<String, Value> {
-        let required: Vec<&str> = self.functions(params).into_iter().map(|(f, _)| f).collect();
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: "watch",
+    about: "Writes and deletes keys while watchers follow the changes and reconnect; detects missing, \
+        repeated and reordered events and wrong progress notifications.",
+    details: DETAILS,
+    params: PARAMS,
+    validate,
+    functions,
+    declaration,
+    client_checks: Some(client_checks),
+    checkers: |_| vec!["watch", "availability", "split-brain", "coverage"],
+    header_params: |params| {
+        let required: Vec<&str> = functions(params).into_iter().map(|(f, _)| f).collect();
         Map::from_iter([("required".to_owned(), json!(required))])
-    }
+    },
+    placement: clients::placement,
+    vault: None,
+    generator,
+    final_generator: Some(|params, setup| {
+        EndMarker::new(params, setup, watcher_count(setup)).boxed()
+    }),
+    recovery_probe: None,
+};
 
-    fn placement(&self, params: &Params) -> Placement {
-        clients::placement(params)
+fn validate(params: &Params) -> Result<(), Error> {
+    if clients::placement(params).threads() < 2 {
+        return Err(Error::Param {
+            name: PROCESSES.name,
+            reason: "a watcher and a writer need two threads; raise `processes` or `clients`"
+                .to_owned(),
+        });
     }
+    clients::validate(params)
+}
 
-    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator> {
-        let seed = Seed::new(setup.seed).named("watch");
-        let watchers = watcher_count(setup);
-        let (keys, delete_ratio) = (params.int("keys"), params.ratio("delete-ratio"));
-        let mut random = seed.named("writes").stream();
-        let mut value = 0_u64;
-        let writes = from_fn(move |_| {
-            value += 1;
-            let write = op(WRITE).key(format!("k{}", random.below(keys)));
-            Some(write.value((!random.chance(delete_ratio)).then_some(value)))
+fn functions(params: &Params) -> Vec<(&'static str, Meaning)> {
+    // Multiplexing is a function of its own, so that a client without it is refused before the run.
+    let watch = match params.int("extra-watches") {
+        0 => WATCH,
+        _ => MULTI_WATCH,
+    };
+    let mut functions = vec![
+        (WRITE, Meaning::Write),
+        (watch, Meaning::Other),
+        (POLL, Meaning::Other),
+    ];
+    if params.bool(REQUEST_PROGRESS) {
+        functions.push((REQUEST_PROGRESS, Meaning::Other));
+    }
+    if params.duration_ns("compact-every") > 0 {
+        functions.push((COMPACT, Meaning::Other));
+    }
+    functions
+}
+
+fn declaration(_: &Params) -> Declaration {
+    Declaration::default()
+        .steady(Access::Write, &[WRITE])
+        .steady(Access::Read, &[POLL])
+        .occasional(Access::Read, &[WATCH, MULTI_WATCH, REQUEST_PROGRESS])
+        .occasional(Access::Write, &[COMPACT])
+        .keys(Keys::Key)
+        .reading_members(departure::member_reads)
+        .tunable(&[
+            "clients",
+            "processes",
+            "rate",
+            "keys",
+            "delete-ratio",
+            "reconnect-every",
+            "rewind",
+            "skip",
+            "compact-every",
+            REQUEST_PROGRESS,
+            "extra-watches",
+        ])
+}
+
+fn client_checks() -> ClientChecks {
+    fn both_events(messages: &Value, results: &Results) -> Result<(), String> {
+        let messages = messages.as_array().into_iter().flatten();
+        let events = messages.filter_map(|message| message["events"].as_array());
+        let fields =
+            |event: &Value| json!(["revision", "key", "type", "value"].map(|field| &event[field]));
+        let (key, revision) = (results.key("x"), |step| &results.of(step)["revision"]);
+        let expected = json!([
+            [revision("write"), key, "put", 7],
+            [revision("delete"), key, "delete", null]
+        ]);
+        one_of(&events.flatten().map(fields).collect(), &[expected]).map_err(|expected| {
+            format!("events whose revision, key, type and value are {expected}")
         })
-        .rate(params.int("rate"), seed.named("rate"))
-        .map(Route::new(params, setup).mapper())
-        .on_threads((watchers..setup.threads).collect());
-        let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
-        any([writes.boxed(), watchers.boxed()]).boxed()
     }
+    let steps = vec![
+        call(WRITE, 7).check("write", |put, _| {
+            require(put["revision"].is_u64(), "a `revision`")
+        }),
+        call(WRITE, Value::Null).check("delete", |delete, results| {
+            let grows = delete["revision"].as_u64() > results.of("write")["revision"].as_u64();
+            require(grows, "a larger `revision`")
+        }),
+        call(WATCH, Value::Null)
+            .succeeds("watch")
+            .with_argument(|results| json!({"from": results.of("write")["revision"]})),
+        call(POLL, Value::Null)
+            .check("poll", both_events)
+            .repeated(Repeat::Collecting),
+    ];
+    ClientChecks::new(steps, |number| call(WRITE, number))
+}
 
-    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
-        Some(EndMarker::new(params, setup, watcher_count(setup)).boxed())
-    }
+fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
+    let seed = Seed::new(setup.seed).named("watch");
+    let watchers = watcher_count(setup);
+    let (keys, delete_ratio) = (params.int("keys"), params.ratio("delete-ratio"));
+    let mut random = seed.named("writes").stream();
+    let mut value = 0_u64;
+    let writes = from_fn(move |_| {
+        value += 1;
+        let write = op(WRITE).key(format!("k{}", random.below(keys)));
+        Some(write.value((!random.chance(delete_ratio)).then_some(value)))
+    })
+    .rate(params.int("rate"), seed.named("rate"))
+    .map(Route::new(params, setup).mapper())
+    .on_threads((watchers..setup.threads).collect());
+    let watchers = Watchers::new(params, setup, watchers, seed.named("watchers"));
+    any([writes.boxed(), watchers.boxed()]).boxed()
 }
 
 fn watcher_count(setup: &Setup) -> usize {
     setup.servers.len().max(3).min(setup.threads / 2)
 }
 
-/// The function and argument that open a watch.
-fn open_watch(from: u64, extra: Option<u64>) -> (&'static str, Value) {
-    match extra {
-        None => (WATCH, json!({ "from": from })),
-        Some(extra) => (MULTI_WATCH, json!({ "from": from, "extra": extra })),
-    }
-}
-
-/// The state of a watch after a poll.
-struct PollResult {
-    /// The highest revision of an event or progress notification; 0 if there is none.
-    revision: u64,
-    /// The oldest remaining revision, if a compaction ended the watch.
-    oldest: Option<u64>,
-    is_open: bool,
-}
-
-impl PollResult {
-    fn from_update(update: &Update<'_>) -> PollResult {
-        let messages = || update.value.as_array().into_iter().flatten();
-        let revisions = messages().filter_map(|message| match message["events"].as_array() {
-            Some(events) => events.last()?["revision"].as_u64(),
-            None => message["progress"].as_u64(),
-        });
-        let oldest = messages().find_map(|message| message["oldest"].as_u64());
-        let is_empty = update.error.and_then(|error| error.split(':').next()) == Some("empty");
-        PollResult {
-            revision: revisions.max().unwrap_or(0),
-            oldest,
-            is_open: match update.outcome {
-                Outcome::Ok => oldest.is_none(),
-                Outcome::Fail => is_empty,
-                _ => false,
-            },
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generator::Invocation;
+    use crate::generator::{Invocation, Outcome};
     use crate::simulate::{Completion, simulate};
+    use crate::workload::Workload;
 
     /// The first two watches of thread 0, as (first revision, server), if every poll completes like
     /// `poll`.
@@ -325,7 +268,7 @@ mod tests {
             WRITE => ok(json!({"revision": 10})),
             _ => ok(Value::Null),
         };
-        simulate(Watch.generator(&params, &setup), 6, 5_000_000_000, model)
+        simulate(WORKLOAD.generator(&params, &setup), 6, 5_000_000_000, model)
             .invocations()
             .filter(|event| event.f == WATCH && event.thread == 0)
             .map(|event| (event.value["from"].as_u64().unwrap(), event.server.unwrap()))

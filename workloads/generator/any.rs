@@ -1,7 +1,7 @@
 //! `any`: takes the earliest operation of several generators.
 
+use super::interface::{Context, Generator, Next, Update};
 use super::parts::Parts;
-use super::{Context, Generator, Next, Update};
 
 /// The earliest operation of several generators; see [`any`].
 #[derive(Debug, Clone)]

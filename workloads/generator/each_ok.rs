@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::{Context, Generator, Next, Op, Outcome, Update};
+use super::interface::{Context, Generator, Next, Outcome, Update};
+use super::op::Op;
 
 /// Operations that are retried until they succeed; see [`each_ok`].
 #[derive(Debug, Clone)]

@@ -2,7 +2,8 @@
 
 use std::fmt::Debug;
 
-use super::{Context, Generator, Next, Op, Update};
+use super::interface::{Context, Generator, Next, Update};
+use super::op::Op;
 
 /// Operations returned by a function; see [`from_fn`].
 #[derive(Clone)]

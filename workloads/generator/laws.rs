@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::{any, *};
+use crate::random::Seed;
 use crate::simulate::{Completion, Trace, simulate};
 
 const END: u64 = 20_000;

@@ -1,6 +1,6 @@
 //! `mix`: chooses randomly among several generators.
 
-use super::{Context, Generator, Next, Update};
+use super::interface::{Context, Generator, Next, Update};
 use crate::random::{Random, Seed};
 
 /// A weighted random choice among generators; see [`mix`].

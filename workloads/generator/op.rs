@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Context, Generator, Invocation, Next, Update};
+use super::interface::{Context, Generator, Invocation, Next, Update};
 
 /// A single operation; see [`op`].
 #[derive(Debug, Clone, PartialEq)]

@@ -1,7 +1,7 @@
 //! Selects the earliest operation of several generators. Shared by `any`, `reserve` and
 //! `each_thread`.
 
-use super::{Context, Generator, Next, Threads, Update};
+use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
 
 /// Concurrent generators that share all threads or each have their own.
 #[derive(Debug, Clone)]
@@ -49,7 +49,7 @@ impl Parts {
     }
 
     pub(super) fn next(&mut self, context: &Context) -> Next {
-        let mut soonest: Option<(u64, super::Invocation)> = None;
+        let mut soonest: Option<(u64, Invocation)> = None;
         let mut until = u64::MAX;
         let mut alive = false;
         let count = self.parts.len();

@@ -1,7 +1,7 @@
-//! `reserve` and `each_thread`: assign threads to dedicated generators.
+//! `reserve`: assigns threads to dedicated generators.
 
+use super::interface::{Context, Generator, Next, Threads, Update};
 use super::parts::Parts;
-use super::{Context, Generator, Next, Threads, Update};
 
 /// Threads partitioned among generators; see [`reserve`].
 #[derive(Debug, Clone)]
@@ -44,46 +44,6 @@ impl Reserve {
 impl Generator for Reserve {
     fn next(&mut self, context: &Context) -> Next {
         self.parts(&context.all).next(context)
-    }
-
-    fn accept(&mut self) {
-        if let Some(parts) = &mut self.parts {
-            parts.accept();
-        }
-    }
-
-    fn update(&mut self, update: &Update<'_>) {
-        if let Some(parts) = &mut self.parts {
-            parts.update(update);
-        }
-    }
-}
-
-/// A copy of a generator for each thread; see [`Generator::each_thread`].
-#[derive(Debug, Clone)]
-pub struct EachThread<G> {
-    template: G,
-    parts: Option<Parts>,
-}
-
-impl<G> EachThread<G> {
-    pub(super) fn new(template: G) -> EachThread<G> {
-        EachThread {
-            template,
-            parts: None,
-        }
-    }
-}
-
-impl<G: Generator + Clone + 'static> Generator for EachThread<G> {
-    fn next(&mut self, context: &Context) -> Next {
-        let parts = self.parts.get_or_insert_with(|| {
-            let copies = context.all.ones();
-            Parts::partitioned(
-                copies.map(|thread| (Threads::from_iter([thread]), self.template.boxed_clone())),
-            )
-        });
-        parts.next(context)
     }
 
     fn accept(&mut self) {

@@ -1,6 +1,6 @@
 //! `sleep`: generates no operations for a duration.
 
-use super::{Context, Generator, Next, Update};
+use super::interface::{Context, Generator, Next, Update};
 
 /// A pause; see [`sleep`].
 #[derive(Debug, Clone)]

@@ -3,8 +3,8 @@
 use params::{Param, ParamKind, Params};
 use serde_json::Value;
 
-use crate::Error;
 use crate::clients::{self, CLIENTS, ROUTE_ANY, count};
+use crate::error::Error;
 
 pub(crate) const TTL: Param = Param {
     name: "ttl",

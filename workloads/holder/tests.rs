@@ -1,7 +1,7 @@
 //! Tests holders against a simulated lock service and protected resource, with a process pause.
 
 use super::*;
-use crate::Error;
+use crate::error::Error;
 use crate::simulate::{Completion, Event, StopReason, Trace, crashing, simulate};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};

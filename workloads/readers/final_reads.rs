@@ -1,7 +1,7 @@
 //! Reads of each server's own state: at the end of a run, and before a member is removed.
 
-use crate::Setup;
 use crate::generator::{Generator, Op, each_ok};
+use crate::workload::Setup;
 
 /// The number of attempts on one server, which may reject reads because it is a follower.
 pub(crate) const ATTEMPTS: u64 = 3;

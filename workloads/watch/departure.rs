@@ -3,7 +3,7 @@
 use history::History;
 use params::Params;
 
-use super::{POLL, POLL_AFTER_NS, PollResult, WRITE, open_watch};
+use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WRITE, open_watch};
 use crate::generator::{Context, Generator, Next, Outcome, Update, op};
 use crate::readers::final_reads::{ATTEMPTS, PAUSE_NS};
 

@@ -4,9 +4,9 @@
 use params::Params;
 use serde_json::Value;
 
-use super::{POLL, POLL_AFTER_NS, PollResult, WATCH, WRITE, open_watch};
-use crate::Setup;
+use super::protocol::{POLL, POLL_AFTER_NS, PollResult, WATCH, WRITE, open_watch};
 use crate::generator::{Context, EachOk, Generator, Next, Outcome, Update, each_ok, op};
+use crate::workload::Setup;
 
 /// The value of the final write. The workload's own values start at 1.
 const MARKER: u64 = 0;

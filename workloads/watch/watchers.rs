@@ -4,13 +4,14 @@
 use params::Params;
 use serde_json::{Value, json};
 
-use super::{
+use super::protocol::{
     COMPACT, MULTI_WATCH, POLL, POLL_AFTER_NS, PollResult, REQUEST_PROGRESS, WATCH, WRITE,
     open_watch,
 };
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
+use crate::holder::CLIENT_EXITED;
 use crate::random::{Random, Seed};
-use crate::{CLIENT_EXITED, Setup};
+use crate::workload::Setup;
 
 /// The time between two watches, in which changes accumulate for the second to catch up on.
 const RESUME_AFTER_NS: u64 = 100_000_000;

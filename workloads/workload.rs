@@ -1,0 +1,123 @@
+//! The interface of a workload, and the names that the controller shares with workloads.
+
+use history::Meaning;
+use params::{Param, Params};
+use serde_json::{Map, Value};
+
+use crate::client_checks::ClientChecks;
+use crate::declaration::Declaration;
+use crate::error::Error;
+use crate::generator::Generator;
+
+/// The workload that has no clients, for systems that report their own operations.
+pub const OBSERVED: &str = "observed";
+
+/// The default workload of a cell: it only records the leaders that servers report.
+pub const STATUS: &str = "status";
+
+/// The header parameter that restricts the target `holder` and the trigger `grant` to one lock.
+pub const HOLDER_KEY: &str = "holder_key";
+
+/// The operations that clients perform, and the properties that their histories are checked for.
+pub trait Workload: Sync {
+    /// The name used in suites.
+    fn name(&self) -> &'static str;
+
+    /// A description of its operations and purpose, in one or two sentences.
+    fn about(&self) -> &'static str;
+
+    /// Its operations and how to interpret them in a history, as Markdown.
+    fn details(&self) -> &'static str;
+
+    /// The functions that its operations call, each with its meaning, which is all that reports,
+    /// charts and the nemesis use. A client must implement them all.
+    fn functions(&self, params: &Params) -> Vec<(&'static str, Meaning)>;
+
+    /// Which of its functions read and write, its units of progress, and what a suite may derive
+    /// or vary. Every registered workload has one.
+    fn declaration(&self, _params: &Params) -> Option<Declaration> {
+        None
+    }
+
+    /// The steps with which `schism client-test` tests a client. Every workload of [`driven`](crate::driven) has
+    /// them.
+    fn client_checks(&self) -> Option<ClientChecks> {
+        None
+    }
+
+    /// The parameters that a suite may set.
+    fn params(&self) -> &'static [Param];
+
+    /// Checks the constraints between the parameters.
+    ///
+    /// # Errors
+    /// [`Error::Param`] that names the parameter to change.
+    fn validate(&self, params: &Params) -> Result<(), Error>;
+
+    /// The properties that its histories are checked for.
+    fn checkers(&self, params: &Params) -> Vec<&'static str>;
+
+    /// The derived parameters for checkers and clients (`ttl_ms`, `holder`, ...), which are stored
+    /// in the history header.
+    fn header_params(&self, params: &Params) -> Map<String, Value>;
+
+    /// The number of client nodes, and of logical processes on each. A lock holder has its own node
+    /// and process, so that it can be paused alone.
+    fn placement(&self, params: &Params) -> Placement;
+
+    /// The configuration of the protected resource (conclave's vault, on its own node), if the
+    /// workload needs one.
+    fn vault(&self, params: &Params) -> Option<Vault> {
+        let _ = params;
+        None
+    }
+
+    /// The main generator, which runs until the test's time limit.
+    fn generator(&self, params: &Params, setup: &Setup) -> Box<dyn Generator>;
+
+    /// The generator that runs after healing, typically final reads on every node.
+    fn final_generator(&self, params: &Params, setup: &Setup) -> Option<Box<dyn Generator>> {
+        let _ = (params, setup);
+        None
+    }
+
+    /// A request that shows whether the system works again after healing, for workloads whose
+    /// final reads do not reach the system.
+    fn recovery_probe(&self, _params: &Params) -> Option<Box<dyn Generator>> {
+        None
+    }
+}
+
+/// The number of client nodes and processes of a workload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Placement {
+    /// Client nodes `c1`, `c2`, ...; each runs one client program.
+    pub client_nodes: usize,
+    /// Logical processes that each client program multiplexes.
+    pub processes_per_node: usize,
+}
+
+impl Placement {
+    /// The total number of client threads.
+    pub fn threads(&self) -> usize {
+        self.client_nodes * self.processes_per_node
+    }
+}
+
+/// The configuration of the protected resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Vault {
+    /// Whether the resource rejects tokens older than one that it has seen.
+    pub fencing: bool,
+}
+
+/// The run's servers, threads and seed, from which a generator is built.
+#[derive(Debug, Clone)]
+pub struct Setup {
+    /// The server nodes by name.
+    pub servers: Vec<String>,
+    /// How many client threads there are; a thread runs one process at a time.
+    pub threads: usize,
+    /// The seed of the stream `workload`.
+    pub seed: u64,
+}
