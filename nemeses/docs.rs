@@ -7,9 +7,12 @@ use params::{Param, Params};
 use crate::event::effect_fields;
 use crate::fault::Fault;
 use crate::faults::{ALIASES, COMMON, FAULTS, declared};
+use crate::links::{CLIENTS, DIRECTION, NODE, PORT};
 use crate::target::{ROLE_DOCS, SHAPES, TargetKind};
 
-/// The page, in Markdown.
+const LINK_PARAMS: &[Param] = &[NODE, DIRECTION, CLIENTS, PORT];
+
+/// The fault reference page, in Markdown.
 pub fn markdown() -> String {
     let mut page = String::from(INTRODUCTION);
     page.push_str("## Aliases\n\n| alias | canonical name, used in results |\n|---|---|\n");
@@ -29,6 +32,8 @@ pub fn markdown() -> String {
     page.push_str(TRIGGERS);
     page.push_str("## Parameters of every fault\n\n");
     push_param_table(&mut page, COMMON);
+    page.push_str("\n## Link parameters\n\nEvery fault that targets links also takes these.\n\n");
+    push_param_table(&mut page, LINK_PARAMS);
     for fault in FAULTS {
         let takes = match fault.target_kind() {
             TargetKind::Nodes => "nodes",
@@ -44,9 +49,26 @@ pub fn markdown() -> String {
             "\n## {name}\n\nIt {about}.\n\nTargets: {takes}; by default `{default}`. Event fields: \
              `{events}`. {contact}\n\n{evidence}\n\n"
         );
-        push_param_table(&mut page, fault.params());
+        push_fault_params(&mut page, *fault);
     }
     page
+}
+
+/// Appends a fault's own parameters, and a reference to the link parameters if it takes them.
+fn push_fault_params(page: &mut String, fault: &dyn Fault) {
+    let (shared, own): (Vec<Param>, Vec<Param>) = fault.params().iter().partition(|param| {
+        fault.target_kind() != TargetKind::Nodes
+            && LINK_PARAMS.iter().any(|link| link.name == param.name)
+    });
+    push_param_table(page, &own);
+    if !shared.is_empty() {
+        let names: Vec<String> = shared.iter().map(|param| as_code(param.name)).collect();
+        let _ = writeln!(
+            page,
+            "\n[Link parameters](#link-parameters): {}.",
+            names.join(", ")
+        );
+    }
 }
 
 /// The effect fields in a fault's history events, with default parameters.
@@ -58,7 +80,7 @@ fn event_fields(fault: &dyn Fault) -> String {
 }
 
 const INTRODUCTION: &str = "\
-<!-- Written by the tests of the crate `nemeses` from its registry; see its docs.rs. -->
+<!-- Generated from the registry in `nemeses/faults.rs` by `schism docs --write docs`. -->
 
 # Faults
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use params::Params;
+use params::{Param, Params};
 
 use crate::WORKLOADS;
 use crate::workload::Workload;
@@ -15,16 +15,17 @@ pub fn markdown() -> String {
          `log-pattern`: processes are monitored and server logs scanned. Every workload with \
          clients is checked for `availability`.\n",
     );
-    for workload in WORKLOADS {
-        describe(&mut page, *workload);
+    for (index, workload) in WORKLOADS.iter().enumerate() {
+        push_section(&mut page, *workload, &WORKLOADS[..index]);
     }
     page
 }
 
-fn describe(page: &mut String, workload: &dyn Workload) {
+/// Appends a workload's section, which refers to an `earlier` one instead of repeating it.
+fn push_section(page: &mut String, workload: &dyn Workload, earlier: &[&dyn Workload]) {
     let params = Params::resolve(workload.params(), [])
         .unwrap_or_else(|error| panic!("{}: {error}", workload.name()));
-    let words = |names: &[&str]| {
+    let code_list = |names: &[&str]| {
         let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
         names.join(", ")
     };
@@ -41,23 +42,33 @@ fn describe(page: &mut String, workload: &dyn Workload) {
     ));
     line(format!(
         "Functions: {}. Checked for: {}.\n",
-        words(&functions),
-        words(&workload.checkers(&params))
+        code_list(&functions),
+        code_list(&workload.checkers(&params))
     ));
-    line(workload.details().to_owned());
-    line("| parameter | default | type | description |\n|---|---|---|---|".to_owned());
-    for param in workload.params() {
-        let mut row = String::new();
-        let _ = write!(
-            row,
-            "| `{}` | `{}` | {} | {} |",
-            param.name,
-            param.default(),
-            param.expects(),
-            param.about
-        );
-        line(row);
+    let details = details_and_params(workload);
+    match earlier
+        .iter()
+        .find(|other| details_and_params(**other) == details)
+    {
+        Some(other) => line(format!(
+            "Its operations and parameters are those of [{0}](#{0}): `schism list workloads {0}`.",
+            other.name()
+        )),
+        None => line(details),
     }
+}
+
+fn details_and_params(workload: &dyn Workload) -> String {
+    let mut text = format!(
+        "{}\n| parameter | default | type | description |\n|---|---|---|---|",
+        workload.details()
+    );
+    for param in workload.params() {
+        let Param { name, about, .. } = param;
+        let (default, kind) = (param.default(), param.expects());
+        let _ = write!(text, "\n| `{name}` | `{default}` | {kind} | {about} |");
+    }
+    text
 }
 
 /// Compares a text with a committed file, or writes that file when `SCHISM_BLESS` is set.
