@@ -1,8 +1,8 @@
 //! A fault's effect on its target: the one declaration from which other modules derive the fault's
 //! consequences.
 //!
-//! It tells the engine whether a majority remains, capability checks what the cluster must support,
-//! random plans whether the target becomes unresponsive, and suites whether the target is
+//! The effect tells the engine whether a majority remains, capability checks what the cluster must
+//! support, random plans whether the target becomes unresponsive, and suites whether the target is
 //! restarted. Checkers and reports read it from history events.
 
 use cluster::LinkPolicy;

@@ -57,7 +57,8 @@ pub trait Fault: Send + Sync {
         None
     }
 
-    /// How its effect on the system under test is counted, or why there is nothing to count.
+    /// How the fault's effect on the system under test is counted, or why there is nothing to
+    /// count.
     fn contact(&self, params: &Params) -> Contact {
         Contact::from_effect(self.effect(params), self.action(params).as_ref())
     }

@@ -126,7 +126,7 @@ impl Installed {
     }
 
     /// The current policy of every link for one port.
-    pub(crate) async fn merged(&self, port: Option<u16>) -> Result<LinkSnapshot, Error> {
+    pub(crate) async fn link_snapshot(&self, port: Option<u16>) -> Result<LinkSnapshot, Error> {
         let links = self.links.lock().await;
         let matrix = merge(&self.access.nodes(), links.by_fault.values())?;
         Ok(LinkSnapshot {

@@ -245,7 +245,7 @@ impl LinkFault {
 }
 
 /// The injection of a link fault that stays the same until it is healed.
-pub(crate) fn steady(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
+pub(crate) fn steady_injection(strike: Strike, expected: ExpectedState) -> Box<dyn Injection> {
     let hold = LinkFault::new(strike);
     Box::new(SteadyLinks {
         hold,

@@ -199,7 +199,7 @@ impl PlannedFault {
         }
     }
 
-    /// How long injecting and healing it usually take, beyond its duration.
+    /// How long injecting and healing usually take, beyond the fault's duration.
     pub fn overhead_ns(&self) -> u64 {
         self.fault.overhead(&self.params).as_nanos() as u64
     }

@@ -129,7 +129,7 @@ async fn verify_port(
 ) -> Proof {
     let probe_error = |error: Error| Evidence::says(format!("cannot probe the links: {error}"));
     for _ in 0..ROUNDS_MAX {
-        let merged = installed.merged(port).await.map_err(probe_error)?;
+        let merged = installed.link_snapshot(port).await.map_err(probe_error)?;
         let proof = match expected {
             ExpectedState::Cut => probe_cut(installed, links, &merged).await,
             ExpectedState::Lossy(loss) => probe_lossy(installed, links, &merged, loss).await,
@@ -144,7 +144,7 @@ async fn verify_port(
         };
         let proof = proof.map_err(probe_error)?;
         if installed
-            .merged(port)
+            .link_snapshot(port)
             .await
             .map_err(probe_error)?
             .generation

@@ -177,7 +177,7 @@ impl Resolver<'_> {
                     .now
                     .holder
                     .clone()
-                    .filter(|name| self.roster.knows(name));
+                    .filter(|name| self.roster.has_node(name));
                 (
                     vec![holder.ok_or_else(|| "no client is known to hold the lock".to_owned())?],
                     1,

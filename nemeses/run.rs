@@ -52,7 +52,7 @@ pub(crate) struct Record {
     pub(crate) outcome: FaultOutcome,
     /// Whether its `begin` was reported and its `end` was not.
     pub(crate) open: bool,
-    /// When its installation began.
+    /// When the fault's installation began.
     pub(crate) since_ns: Option<u64>,
     /// Why healing could not be verified.
     pub(crate) remains: Option<String>,

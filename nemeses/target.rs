@@ -120,7 +120,7 @@ impl Roster {
         }
     }
 
-    pub(crate) fn knows(&self, name: &str) -> bool {
+    pub(crate) fn has_node(&self, name: &str) -> bool {
         self.names().any(|known| known == name)
     }
 
@@ -447,7 +447,7 @@ impl Parser<'_> {
         }
         let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
         let distinct = (1..names.len()).all(|at| !names[..at].contains(&names[at]));
-        let known = names.iter().all(|name| self.roster.knows(name));
+        let known = names.iter().all(|name| self.roster.has_node(name));
         (known && distinct)
             .then_some(NodeTarget::Named(names))
             .or_else(|| self.role_target(text))

@@ -57,7 +57,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         Declaration::default()
             .steady(Access::Write, &[TRANSFER])
             .steady(Access::Read, &[READ])
-            .reading_members(|_, _| final_reads::of_member([op(READ)]))
+            .reading_members(|_, _| final_reads::on_departing_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "accounts"])
     },
     client_checks: Some(client_checks),

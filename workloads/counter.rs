@@ -61,7 +61,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Write, &[ADD])
             .steady(Access::Read, &[READ])
             .reading(params.ratio("read-ratio"))
-            .reading_members(|_, _| final_reads::of_member([op(READ)]))
+            .reading_members(|_, _| final_reads::on_departing_member([op(READ)]))
             .tunable(&["clients", "processes", "rate", "read-ratio"])
     },
     client_checks: Some(client_checks),

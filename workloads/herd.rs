@@ -108,7 +108,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
 };
 
 fn client_checks() -> ClientChecks {
-    use leases::{LONG_TTL_MS, granted, granted_later, release, renew};
+    use leases::{LONG_TTL_MS, check_grant, check_later_grant, release, renew};
     let enter = || {
         call(
             "acquire",
@@ -117,14 +117,14 @@ fn client_checks() -> ClientChecks {
     };
     let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));
     leases::checks(vec![
-        enter().check("acquire", granted),
+        enter().check("acquire", check_grant),
         enter().by(2).fails("enter the queue"),
         enter().by(3).fails("enter behind another candidate"),
         wait(100)
             .by(2)
             .returns("wait while the leader stays", [Value::Null]),
-        renew().check("renew", granted),
-        release().check("release", granted),
+        renew().check("renew", check_grant),
+        release().check("release", check_grant),
         wait(2000)
             .by(2)
             .check("the successor wakes up", |woken, results| {
@@ -133,7 +133,9 @@ fn client_checks() -> ClientChecks {
         wait(100)
             .by(3)
             .returns("the other candidate does not", [Value::Null]),
-        enter().by(2).check("the successor leads", granted_later),
+        enter()
+            .by(2)
+            .check("the successor leads", check_later_grant),
     ])
 }
 

@@ -48,7 +48,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     declaration: |_| {
         Declaration::default()
             .steady(Access::Write, &[GENERATE])
-            .reading_members(|_, _| final_reads::of_member([op(GENERATE)]))
+            .reading_members(|_, _| final_reads::on_departing_member([op(GENERATE)]))
             .tunable(&["clients", "processes", "rate"])
     },
     client_checks: Some(client_checks),

@@ -82,7 +82,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
             .steady(Access::Read, &[POLL])
             .occasional(Access::Read, &[ASSIGN])
             .keys(Keys::FirstStep)
-            .reading_members(Replay::of_member)
+            .reading_members(Replay::on_departing_member)
             .tunable(&["clients", "processes", "rate", "logs"])
     },
     client_checks: Some(client_checks),
@@ -164,9 +164,8 @@ fn final_generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let servers: Vec<usize> = (0..setup.servers.len()).collect();
     let replicas = servers.chunks(setup.threads.max(1)).map(|servers| {
         let threads = servers.iter().enumerate();
-        any(threads
-            .map(|(thread, &server)| Replay::on_server_thread(server, thread, params).boxed()))
-        .boxed()
+        any(threads.map(|(thread, &server)| Replay::on_server(server, thread, params).boxed()))
+            .boxed()
     });
     phases(start.into_iter().chain(replicas)).boxed()
 }

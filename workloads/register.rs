@@ -151,7 +151,7 @@ fn declaration(params: &Params) -> Declaration {
         .keys(Keys::Key)
         .reading(params.ratio("read-ratio"))
         .reading_members(|params, _| {
-            final_reads::of_member((0..params.int("keys")).map(|key| op(READ).key(key)))
+            final_reads::on_departing_member((0..params.int("keys")).map(|key| op(READ).key(key)))
         })
         .tunable(&[
             "clients",

@@ -149,17 +149,21 @@ fn validate(params: &Params) -> Result<(), Error> {
 }
 
 fn client_checks() -> ClientChecks {
-    use leases::{acquire, granted, granted_later, release, renew};
+    use leases::{acquire, check_grant, check_later_grant, release, renew};
     leases::checks(vec![
-        acquire().check("acquire", granted),
-        acquire().key("y").check("acquire a second lock", granted),
-        renew().check("renew the first of two locks", granted),
-        release().check("release the first of two locks", granted),
-        renew().key("y").check("renew the remaining lock", granted),
+        acquire().check("acquire", check_grant),
+        acquire()
+            .key("y")
+            .check("acquire a second lock", check_grant),
+        renew().check("renew the first of two locks", check_grant),
+        release().check("release the first of two locks", check_grant),
+        renew()
+            .key("y")
+            .check("renew the remaining lock", check_grant),
         acquire().by(2).key("y").fails("acquire a held lock"),
         acquire()
             .by(2)
-            .check("acquire a released lock", granted_later),
+            .check("acquire a released lock", check_later_grant),
     ])
 }
 
@@ -176,7 +180,7 @@ struct TabletCluster {
     random: Random,
     /// The tablet to move if no other needs a server.
     next_move: usize,
-    /// Where the search for the next assignment's server begins.
+    /// The index of the first server to consider for the next assignment.
     next_server: usize,
     proposed: usize,
 }
@@ -318,7 +322,7 @@ mod tests {
 
     /// The grants of tablet leases by a correct lock service, as time, thread and key. The server
     /// on thread 3 hangs after two seconds.
-    fn grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
+    fn simulate_grants(assignments: Outcome) -> Vec<(u64, usize, String)> {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup {
             servers: Vec::new(),
@@ -355,7 +359,7 @@ mod tests {
 
     #[test]
     fn all_tablets_are_leased_and_leave_a_server_that_hangs() {
-        let grants = grants(Outcome::Ok);
+        let grants = simulate_grants(Outcome::Ok);
         assert!(grants.iter().any(|grant| grant.1 == 3));
         assert!(grants.iter().any(|grant| grant.0 > 7 * SECOND));
         let owners: BTreeMap<_, _> = grants
@@ -368,6 +372,6 @@ mod tests {
 
     #[test]
     fn a_refused_assignment_has_no_effect() {
-        assert!(grants(Outcome::Fail).is_empty());
+        assert!(simulate_grants(Outcome::Fail).is_empty());
     }
 }

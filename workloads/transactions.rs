@@ -165,7 +165,7 @@ fn member_reads(params: &Params, history: &History) -> Box<dyn Generator> {
     let committed = history.ops_of(&[TXN]).rev().filter(|txn| txn.is_ok());
     let latest = committed.map(|txn| txn.input().to_json()).find(has_write);
     let key = latest.and_then(|steps| steps[0][1].as_u64()).unwrap_or(0);
-    final_reads::of_member([0, key].map(|key| read_group(key, params.int("keys"))))
+    final_reads::on_departing_member([0, key].map(|key| read_group(key, params.int("keys"))))
 }
 
 /// A transaction that reads the group of `size` keys that contains `key`.
@@ -318,7 +318,7 @@ mod tests {
     use crate::simulate::{Completion, simulate};
 
     /// The keys and values that each transaction writes, if only the first `commits` succeed.
-    fn writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
+    fn simulate_writes(commits: usize) -> Vec<Vec<(u64, u64)>> {
         let params = Params::resolve(PARAMS, []).unwrap();
         let setup = Setup {
             servers: vec!["n1".to_owned()],
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn writes_are_unique_and_limited_per_key() {
-        let writes = writes(usize::MAX).concat();
+        let writes = simulate_writes(usize::MAX).concat();
         assert!(writes.len() > 500);
         assert_eq!(writes.iter().collect::<BTreeSet<_>>().len(), writes.len());
         assert_eq!(writes.iter().map(|write| write.1).max(), Some(32));
@@ -347,11 +347,11 @@ mod tests {
 
     #[test]
     fn keys_are_not_replaced_during_an_outage() {
-        assert_eq!(writes(5).concat().len(), 4 * 32);
+        assert_eq!(simulate_writes(5).concat().len(), 4 * 32);
     }
 
     #[test]
     fn every_transaction_writes_until_one_commits() {
-        assert_eq!(writes(0).iter().map(Vec::len).min(), Some(1));
+        assert_eq!(simulate_writes(0).iter().map(Vec::len).min(), Some(1));
     }
 }

@@ -21,7 +21,7 @@ use end_marker::EndMarker;
 use protocol::{COMPACT, MULTI_WATCH, POLL, REQUEST_PROGRESS, WATCH, WRITE};
 use watchers::Watchers;
 
-const fn int(default: u64, least: u64, most: u64) -> ParamKind {
+const fn int_kind(default: u64, least: u64, most: u64) -> ParamKind {
     ParamKind::Int {
         default,
         least,
@@ -29,7 +29,7 @@ const fn int(default: u64, least: u64, most: u64) -> ParamKind {
     }
 }
 
-const fn interval(default: &'static str) -> ParamKind {
+const fn interval_kind(default: &'static str) -> ParamKind {
     ParamKind::Duration {
         default,
         least: "0s",
@@ -43,12 +43,12 @@ const PARAMS: &[Param] = &[
     ROUTE_FIXED,
     Param {
         name: "rate",
-        kind: int(50, 0, 100_000),
+        kind: int_kind(50, 0, 100_000),
         about: "writes per second across all clients, at random intervals; 0 is unlimited",
     },
     Param {
         name: "keys",
-        kind: int(5, 1, 100_000),
+        kind: int_kind(5, 1, 100_000),
         about: "number of keys; every watch covers all of them",
     },
     Param {
@@ -58,22 +58,22 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "reconnect-every",
-        kind: interval("1s"),
+        kind: interval_kind("1s"),
         about: "mean time after which a watcher catches up and moves to the next server; with 0s it stays until its watch ends",
     },
     Param {
         name: "rewind",
-        kind: int(0, 0, 1_000_000),
+        kind: int_kind(0, 0, 1_000_000),
         about: "a watch resumes up to this many revisions early",
     },
     Param {
         name: "skip",
-        kind: int(0, 0, 1_000_000),
+        kind: int_kind(0, 0, 1_000_000),
         about: "a watch resumes up to this many revisions late, possibly in the future",
     },
     Param {
         name: "compact-every",
-        kind: interval("0s"),
+        kind: interval_kind("0s"),
         about: "interval between compactions, each at the latest new delete or else the latest write; 0s disables them",
     },
     Param {
@@ -83,7 +83,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "extra-watches",
-        kind: int(0, 0, 10_000),
+        kind: int_kind(0, 0, 10_000),
         about: "identical, unrecorded watches that compete with each watch for its connection",
     },
 ];
@@ -192,7 +192,7 @@ fn declaration(_: &Params) -> Declaration {
 }
 
 fn client_checks() -> ClientChecks {
-    fn both_events(messages: &Value, results: &Results) -> Result<(), String> {
+    fn check_write_and_delete_events(messages: &Value, results: &Results) -> Result<(), String> {
         let messages = messages.as_array().into_iter().flatten();
         let events = messages.filter_map(|message| message["events"].as_array());
         let fields =
@@ -218,7 +218,7 @@ fn client_checks() -> ClientChecks {
             .succeeds("watch")
             .with_argument(|results| json!({"from": results.of("write")["revision"]})),
         call(POLL, Value::Null)
-            .check("poll", both_events)
+            .check("poll", check_write_and_delete_events)
             .repeated(Repeat::Collecting),
     ];
     ClientChecks::new(steps, |number| call(WRITE, number))
@@ -255,7 +255,7 @@ mod tests {
 
     /// The first two watches of thread 0, as (first revision, server), if every poll completes like
     /// `poll`.
-    fn watches(reconnect_every: &str, poll: &Completion) -> Vec<(u64, usize)> {
+    fn simulate_watches(reconnect_every: &str, poll: &Completion) -> Vec<(u64, usize)> {
         let given = [("reconnect-every".to_owned(), json!(reconnect_every))];
         let params = Params::resolve(PARAMS, given).unwrap();
         let setup = Setup {
@@ -292,7 +292,7 @@ mod tests {
             ("0s", json!({"oldest": 30}), 30),
         ] {
             assert_eq!(
-                watches(reconnect_every, &ok(json!([message]))),
+                simulate_watches(reconnect_every, &ok(json!([message]))),
                 [(10, 0), (from, 1)]
             );
         }
@@ -301,14 +301,20 @@ mod tests {
     #[test]
     fn a_watch_is_not_replaced_before_it_has_caught_up() {
         let empty = Completion::after(1_000_000, Outcome::Fail).error("empty");
-        assert_eq!(watches("1s", &empty), [(10, 0)]);
-        assert_eq!(watches("1s", &ok(json!([{"progress": 9}]))), [(10, 0)]);
+        assert_eq!(simulate_watches("1s", &empty), [(10, 0)]);
+        assert_eq!(
+            simulate_watches("1s", &ok(json!([{"progress": 9}]))),
+            [(10, 0)]
+        );
     }
 
     #[test]
     fn only_an_empty_poll_fails_without_ending_the_watch() {
         let fail = |error| Completion::after(1_000_000, Outcome::Fail).error(error);
-        assert_eq!(watches("0s", &fail("empty")), [(10, 0)]);
-        assert_eq!(watches("0s", &fail("no-watch")), [(10, 0), (10, 1)]);
+        assert_eq!(simulate_watches("0s", &fail("empty")), [(10, 0)]);
+        assert_eq!(
+            simulate_watches("0s", &fail("no-watch")),
+            [(10, 0), (10, 1)]
+        );
     }
 }

@@ -69,7 +69,7 @@ impl Nemesis {
                 changed.await;
             };
         }
-        self.occurrences.first(&trigger.on, from_ns).await
+        self.occurrences.wait_for_first(&trigger.on, from_ns).await
     }
 
     /// Whether another fault may explain that there is no leader or holder: one is being injected, is active, or
@@ -206,7 +206,7 @@ impl Nemesis {
         if let (ResolvedTarget::Nodes(nodes), Target::Nodes(_)) = (&resolved, target) {
             let selector = optional_text(params, &PROCESS);
             for node in nodes {
-                if !roster.knows(node) {
+                if !roster.has_node(node) {
                     return Err(format!("{node} is not a member of the cluster"));
                 }
                 let mut here = self.targets.processes(node);

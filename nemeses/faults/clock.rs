@@ -159,9 +159,9 @@ impl ClockInjection {
             0 => String::new(),
             late => format!("; {late} started during the fault"),
         };
-        let describe_offset = describe_offset(self.offset_ns);
+        let offset = describe_offset(self.offset_ns);
         format!(
-            "the clocks of {} are {describe_offset}{late}",
+            "the clocks of {} are {offset}{late}",
             describe_processes(done)
         )
     }

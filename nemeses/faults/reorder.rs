@@ -52,7 +52,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let expected = ExpectedState::Shows(Symptom::Reordered);
-            links::steady(strike, expected)
+            links::steady_injection(strike, expected)
         },
     },
 };

@@ -76,7 +76,7 @@ struct RollingInjection {
     current: Option<Termination>,
     /// The servers that were verified as restarted, with their versions.
     restarted: Vec<String>,
-    /// How many targets had left the cluster when their turn came.
+    /// The number of targets that left the cluster before their restart was due.
     removed: usize,
 }
 

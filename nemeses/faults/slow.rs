@@ -66,7 +66,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         arm: |strike| {
             let expected = ExpectedState::Slow(min_delay(strike.params()));
-            links::steady(strike, expected)
+            links::steady_injection(strike, expected)
         },
     },
 };

@@ -23,13 +23,13 @@ pub(crate) fn release() -> Request {
 }
 
 /// Accepts every result that a run counts as a grant.
-pub(crate) fn granted(result: &Value, _: &Results) -> Result<(), String> {
+pub(crate) fn check_grant(result: &Value, _: &Results) -> Result<(), String> {
     require(*result != json!(false), "a grant, not false")
 }
 
 /// Accepts a grant whose fencing token, if it has one, exceeds that of the step `acquire`.
-pub(crate) fn granted_later(result: &Value, results: &Results) -> Result<(), String> {
-    granted(result, results)?;
+pub(crate) fn check_later_grant(result: &Value, results: &Results) -> Result<(), String> {
+    check_grant(result, results)?;
     match (
         results.of("acquire")["token"].as_i64(),
         result["token"].as_i64(),
@@ -53,16 +53,16 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
         ttl_ms: SHORT_TTL_MS,
     };
     checks(vec![
-        acquire().check("acquire", granted),
+        acquire().check("acquire", check_grant),
         acquire().by(2).fails("acquire a held lock"),
-        renew().check("renew", granted),
-        release().check("release", granted),
+        renew().check("renew", check_grant),
+        release().check("release", check_grant),
         acquire()
             .by(2)
-            .check("acquire a released lock", granted_later),
-        short_acquire().by(3).key("y").check(SHORT, granted),
+            .check("acquire a released lock", check_later_grant),
+        short_acquire().by(3).key("y").check(SHORT, check_grant),
         (acquire().by(4).key("y"))
-            .check("an unrenewed lease expires", granted)
+            .check("an unrenewed lease expires", check_grant)
             .repeated(expiry),
     ])
 }

@@ -10,7 +10,7 @@ pub struct Any(Parts);
 /// Takes the earliest operation of several generators, breaking ties in round-robin order. All of
 /// them receive all events. It is exhausted when all are.
 pub fn any(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Any {
-    Any(Parts::sharing(generators))
+    Any(Parts::sharing_threads(generators))
 }
 
 impl Generator for Any {

@@ -22,7 +22,9 @@ struct Part {
 
 impl Parts {
     /// Generators that share all threads.
-    pub(super) fn sharing(generators: impl IntoIterator<Item = Box<dyn Generator>>) -> Parts {
+    pub(super) fn sharing_threads(
+        generators: impl IntoIterator<Item = Box<dyn Generator>>,
+    ) -> Parts {
         Parts::new(generators.into_iter().map(|generator| (None, generator)))
     }
 

@@ -26,7 +26,7 @@ pub fn reserve(
 }
 
 impl Reserve {
-    fn parts(&mut self, all: &Threads) -> &mut Parts {
+    fn assign_threads(&mut self, all: &Threads) -> &mut Parts {
         self.parts.get_or_insert_with(|| {
             let mut threads = all.ones();
             let mut parts: Vec<(Threads, Box<dyn Generator>)> = Vec::new();
@@ -43,7 +43,7 @@ impl Reserve {
 
 impl Generator for Reserve {
     fn next(&mut self, context: &Context) -> Next {
-        self.parts(&context.all).next(context)
+        self.assign_threads(&context.all).next(context)
     }
 
     fn accept(&mut self) {

@@ -49,7 +49,7 @@ impl Replay {
     }
 
     /// Replays all logs through one server, which may reject requests because it is a follower.
-    pub(super) fn on_server_thread(server: usize, thread: usize, params: &Params) -> Replay {
+    pub(super) fn on_server(server: usize, thread: usize, params: &Params) -> Replay {
         Replay {
             thread,
             server: Some(server),
@@ -63,7 +63,7 @@ impl Replay {
     }
 
     /// Replays the logs on a departing member, up to the latest acknowledged messages.
-    pub(super) fn of_member(params: &Params, history: &History) -> Box<dyn Generator> {
+    pub(super) fn on_departing_member(params: &Params, history: &History) -> Box<dyn Generator> {
         let mut ends: BTreeMap<&str, u64> = BTreeMap::new();
         let sent = history.ops_of(&[SEND]).filter_map(|send| {
             let mut part = send.output()?.as_list()?.next()?.as_list()?;
@@ -159,7 +159,7 @@ mod tests {
     }
 
     /// The offsets that a consumer requests when it receives these batches, then nothing.
-    fn offsets(replay: Replay, batches: Vec<Value>) -> Vec<u64> {
+    fn polled_offsets(replay: Replay, batches: Vec<Value>) -> Vec<u64> {
         let (server, mut batches) = (replay.server, batches.into_iter());
         let model = move |_: u64, op: &Invocation| {
             assert_eq!(op.server, server);
@@ -177,11 +177,11 @@ mod tests {
     fn the_final_consumers_wait_for_the_end_marker() {
         let batches = vec![json!([[1, 1], [4, 2]]), json!([]), json!([[6, END_MARKER]])];
         assert_eq!(
-            offsets(Replay::on_any_server(&params()), batches.clone()),
+            polled_offsets(Replay::on_any_server(&params()), batches.clone()),
             [0, 5, 5, 7]
         );
         assert_eq!(
-            offsets(Replay::on_server_thread(2, 1, &params()), batches),
+            polled_offsets(Replay::on_server(2, 1, &params()), batches),
             [0, 5, 5]
         );
     }
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn the_final_consumer_gives_up_on_an_empty_log() {
         assert_eq!(
-            offsets(Replay::on_any_server(&params()), Vec::new()),
+            polled_offsets(Replay::on_any_server(&params()), Vec::new()),
             [0; 20]
         );
     }

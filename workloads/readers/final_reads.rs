@@ -17,6 +17,6 @@ pub(crate) fn on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
 }
 
 /// The reads of a departing member, for workloads whose checker knows the expected results.
-pub(crate) fn of_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
+pub(crate) fn on_departing_member(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
     each_ok(ops, ATTEMPTS, PAUSE_NS).boxed()
 }

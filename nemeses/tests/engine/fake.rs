@@ -170,7 +170,7 @@ fn processes((pid, state): (i32, char)) -> Vec<ProcessState> {
     }]
 }
 
-fn refused(node: &str, kind: RefusalKind, message: &str) -> Error {
+fn refusal_error(node: &str, kind: RefusalKind, message: &str) -> Error {
     let refusal = Refusal {
         kind,
         message: message.to_owned(),
@@ -181,8 +181,8 @@ fn refused(node: &str, kind: RefusalKind, message: &str) -> Error {
     }
 }
 
-fn not_running(node: &str) -> Error {
-    refused(node, RefusalKind::NotRunning, "db has no living process")
+fn not_running_error(node: &str) -> Error {
+    refusal_error(node, RefusalKind::NotRunning, "db has no living process")
 }
 
 #[async_trait]
@@ -275,7 +275,7 @@ impl ClusterAccess for FakeCluster {
         state.calls.push(format!("freeze {node}"));
         let misbehavior = state.misbehavior.freeze_ignored;
         let service = state.services.get_mut(node).unwrap();
-        let (pid, letter) = service.as_mut().ok_or_else(|| not_running(node))?;
+        let (pid, letter) = service.as_mut().ok_or_else(|| not_running_error(node))?;
         if !misbehavior {
             *letter = 'T';
         }
@@ -294,7 +294,7 @@ impl ClusterAccess for FakeCluster {
             return Err(Error::Closed(node.to_owned()));
         }
         let service = state.services.get_mut(node).unwrap();
-        let (pid, letter) = service.as_mut().ok_or_else(|| not_running(node))?;
+        let (pid, letter) = service.as_mut().ok_or_else(|| not_running_error(node))?;
         *letter = 'S';
         let processes = processes((*pid, 'S'));
         Ok(ThawEvidence {
@@ -315,7 +315,7 @@ impl ClusterAccess for FakeCluster {
             let mut state = self.state.lock().unwrap();
             state.calls.push(format!("skew {node} {offset_ns}"));
             let error_ns = state.misbehavior.clock_error_ns;
-            state.services[node].ok_or_else(|| not_running(node))?;
+            state.services[node].ok_or_else(|| not_running_error(node))?;
             state.clocks.insert(node.to_owned(), offset_ns - error_ns);
         }
         self.clocks(node, process).await
@@ -410,7 +410,7 @@ impl ClusterAccess for FakeCluster {
         let ignored = state.misbehavior.term_ignored && signal != 9;
         let misbehavior = state.misbehavior.kill_ignored || ignored;
         let service = state.services.get_mut(node).unwrap();
-        let killed = service.ok_or_else(|| not_running(node))?;
+        let killed = service.ok_or_else(|| not_running_error(node))?;
         if !misbehavior {
             *service = None;
         }

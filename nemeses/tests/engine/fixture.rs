@@ -50,7 +50,7 @@ pub fn roster(cluster: &FakeCluster) -> Roster {
     }
 }
 
-pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
+pub fn raw_fault(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
     let params: BTreeMap<String, Value> = serde_json::from_value(params).unwrap();
     let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     RawFault {
@@ -63,7 +63,7 @@ pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> R
 }
 
 pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
-    raw(at, fault, target, lasts, json!({}))
+    raw_fault(at, fault, target, lasts, json!({}))
 }
 
 impl Fixture {

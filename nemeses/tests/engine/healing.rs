@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw, simple_fault};
+use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw_fault, simple_fault};
 
 #[tokio::test(start_paused = true)]
 async fn clocks_are_restored_when_the_run_is_dropped() {
@@ -106,7 +106,7 @@ async fn a_stopped_run_heals_active_faults_and_injects_no_more() {
 #[tokio::test(start_paused = true)]
 async fn an_untimed_fault_ends_with_the_last_timed_fault() {
     let cluster = FakeCluster::new(3, 0);
-    let stays = raw("1s", "kill", "n3", "", json!({ "restart": false }));
+    let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
     let fixture = Fixture::new(
         &cluster,
         vec![stays, simple_fault("3s", "freeze", "n1", "2s")],
@@ -201,7 +201,7 @@ async fn failed_heals_are_reported() {
 #[tokio::test(start_paused = true)]
 async fn with_a_workload_untimed_faults_last_until_it_stops() {
     let cluster = FakeCluster::new(3, 0);
-    let stays = raw("1s", "kill", "n3", "", json!({ "restart": false }));
+    let stays = raw_fault("1s", "kill", "n3", "", json!({ "restart": false }));
     let fixture = Fixture::new(
         &cluster,
         vec![stays, simple_fault("1s", "cut", "n1-n2", "end")],

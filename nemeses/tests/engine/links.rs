@@ -4,7 +4,9 @@ use nemeses::{FaultOutcome, PlannedFault, Timing};
 use serde_json::json;
 
 use crate::fake::{FakeCluster, Misbehavior};
-use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw, roster, simple_fault};
+use crate::fixture::{
+    Fixture, assert_verified_and_healed, outcome, raw_fault, roster, simple_fault,
+};
 
 /// Each link fault, with its verification error when it has no effect.
 const FAULTS: [(&str, &str); 6] = [
@@ -19,7 +21,7 @@ const FAULTS: [(&str, &str); 6] = [
 async fn inject(fault: &str, port: &str, defect: fn(&mut Misbehavior)) -> FaultOutcome {
     let cluster = FakeCluster::new(3, 0);
     cluster.misbehave(defect);
-    let fault = raw("1s", fault, "n1-n2", "4s", json!({ "port": port }));
+    let fault = raw_fault("1s", fault, "n1-n2", "4s", json!({ "port": port }));
     Fixture::new(&cluster, vec![fault], None)
         .run()
         .await
@@ -66,8 +68,8 @@ async fn a_link_fault_that_persists_is_not_healed() {
 async fn a_cut_of_one_port_does_not_hide_other_faults() {
     for (fault, _) in FAULTS {
         let faults = vec![
-            raw("1s", "cut", "n1-n2", "6s", json!({ "port": "80" })),
-            raw("2s", fault, "n1-n2", "1s", json!({ "port": "81" })),
+            raw_fault("1s", "cut", "n1-n2", "6s", json!({ "port": "80" })),
+            raw_fault("2s", fault, "n1-n2", "1s", json!({ "port": "81" })),
             simple_fault("5s", fault, "n1-n2", "6s"),
         ];
         assert_verified_and_healed(
@@ -81,7 +83,7 @@ async fn a_cut_of_one_port_does_not_hide_other_faults() {
 #[tokio::test(start_paused = true)]
 async fn port_cuts_and_bandwidth_limits_promise_no_majority() {
     for (fault, port) in [("cut", "80"), ("bandwidth", "")] {
-        let fault = raw("1s", fault, "isolate", "4s", json!({ "port": port }));
+        let fault = raw_fault("1s", fault, "isolate", "4s", json!({ "port": port }));
         let fixture = Fixture::new(&FakeCluster::new(3, 0), vec![fault], None);
         assert!(outcome(&fixture.run().await, 1).landed);
         let begin = fixture.events.lock().unwrap()[0].1.value();
@@ -95,7 +97,7 @@ fn a_cut_of_one_port_is_not_a_partition() {
     let roster = roster(&FakeCluster::new(3, 2));
     for (port, is_partition) in [("", true), ("80", false)] {
         let cut = |target| {
-            let raw = raw("1s", "cut", target, "4s", json!({ "port": port }));
+            let raw = raw_fault("1s", "cut", target, "4s", json!({ "port": port }));
             PlannedFault::resolve(raw, &roster, &Timing::default()).unwrap()
         };
         assert_eq!(cut("isolate").isolates_server(), is_partition);
@@ -113,7 +115,7 @@ async fn a_fault_that_was_verified_before_another_masks_it_took_effect() {
             };
             let faults = vec![
                 simple_fault("1s", fault, "n2", "6s"),
-                raw("5s", mask, "n2", "9s", params),
+                raw_fault("5s", mask, "n2", "9s", params),
             ];
             let finished = Fixture::new(&FakeCluster::new(3, 0), faults, None)
                 .run()

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw, simple_fault};
+use crate::fixture::{Fixture, assert_verified_and_healed, outcome, raw_fault, simple_fault};
 
 #[tokio::test(start_paused = true)]
 async fn an_unresolved_target_times_out_with_a_reason() {
@@ -16,7 +16,7 @@ async fn an_unresolved_target_times_out_with_a_reason() {
         &cluster,
         vec![
             simple_fault("1s", "freeze", "holder", "1s"),
-            raw("1s", "freeze", "holder", "1s", json!({ "wait": "10s" })),
+            raw_fault("1s", "freeze", "holder", "1s", json!({ "wait": "10s" })),
         ],
         None,
     );
@@ -133,8 +133,8 @@ async fn clients_can_be_restricted_to_one_side_of_a_partition() {
     let fixture = Fixture::new(
         &cluster,
         vec![
-            raw("1s", "cut", "isolate", "1s", side("with-minority")),
-            raw("5s", "cut", "isolate", "1s", side("with-majority")),
+            raw_fault("1s", "cut", "isolate", "1s", side("with-minority")),
+            raw_fault("5s", "cut", "isolate", "1s", side("with-majority")),
             simple_fault("9s", "cut", "c1", "1s"),
         ],
         None,
@@ -152,7 +152,7 @@ async fn a_resolved_target_can_be_replayed_as_a_target() {
     let cluster = FakeCluster::new(5, 1);
     cluster.set_holder(Some("c1"));
     let faults = vec![
-        raw(
+        raw_fault(
             "1s",
             "cut",
             "halves",
@@ -162,7 +162,7 @@ async fn a_resolved_target_can_be_replayed_as_a_target() {
         simple_fault("5s", "cut", "flapping", "4s"),
         simple_fault("12s", "freeze", "minority", "2s"),
         simple_fault("15s", "kill", "holder", "1s"),
-        raw("16s", "kill", "one", "", json!({ "restart": false })),
+        raw_fault("16s", "kill", "one", "", json!({ "restart": false })),
     ];
     let fixture = Fixture::new(&cluster, faults, None);
     let first = fixture.run().await;

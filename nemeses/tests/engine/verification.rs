@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
-use crate::fixture::{Fixture, outcome, raw, simple_fault};
+use crate::fixture::{Fixture, outcome, raw_fault, simple_fault};
 
 const LIFECYCLE: [(Step, bool); 6] = [
     (Step::Asked, true),
@@ -184,7 +184,7 @@ async fn a_wrong_offset_is_unverified_and_a_remaining_one_is_unhealed() {
     let back = json!({ "offset": "500ms", "direction": "back" });
     let fixture = Fixture::new(
         &cluster,
-        vec![raw("1s", "clock", "n1", "1s", back.clone())],
+        vec![raw_fault("1s", "clock", "n1", "1s", back.clone())],
         None,
     );
     let finished = fixture.run().await;
@@ -198,7 +198,11 @@ async fn a_wrong_offset_is_unverified_and_a_remaining_one_is_unhealed() {
 
     cluster
         .misbehave(|misbehavior| (misbehavior.clock_error_ns, misbehavior.clock_stays) = (0, true));
-    let fixture = Fixture::new(&cluster, vec![raw("1s", "clock", "n2", "1s", back)], None);
+    let fixture = Fixture::new(
+        &cluster,
+        vec![raw_fault("1s", "clock", "n2", "1s", back)],
+        None,
+    );
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed && !outcome(&finished, 1).healed);
     assert_eq!(finished.unhealed.len(), 1, "{:?}", finished.unhealed);
@@ -209,7 +213,11 @@ async fn a_wrong_offset_is_unverified_and_a_remaining_one_is_unhealed() {
 async fn a_clock_strobes_at_the_configured_interval() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
-    let fixture = Fixture::new(&cluster, vec![raw("1s", "clock", "n3", "1s", params)], None);
+    let fixture = Fixture::new(
+        &cluster,
+        vec![raw_fault("1s", "clock", "n3", "1s", params)],
+        None,
+    );
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed, "{:?}", outcome(&finished, 1));
     let skew = "skew n3 2000000000";
@@ -225,7 +233,7 @@ async fn a_clock_strobes_at_the_configured_interval() {
 async fn host_clock_drift_is_verified_only_at_the_requested_rate() {
     let run = async |cluster: &Arc<FakeCluster>| {
         let params = json!({ "offset": "0s", "drift": 5_000, "direction": "back" });
-        let fault = raw("1s", "machine-clock", "n1,n2", "30s", params);
+        let fault = raw_fault("1s", "machine-clock", "n1,n2", "30s", params);
         let fixture = Fixture::new(cluster, vec![fault], None);
         let finished = fixture.run().await;
         fixture.assert_restored();
@@ -251,7 +259,7 @@ async fn host_clock_drift_is_verified_only_at_the_requested_rate() {
 async fn a_host_clock_strobes_and_a_remaining_offset_is_unhealed() {
     let cluster = FakeCluster::new(3, 0);
     let params = json!({ "offset": "2s", "every": "300ms" });
-    let jumping = raw("1s", "machine-clock", "n3", "1s", params);
+    let jumping = raw_fault("1s", "machine-clock", "n3", "1s", params);
     let fixture = Fixture::new(&cluster, vec![jumping], None);
     let finished = fixture.run().await;
     assert!(outcome(&finished, 1).landed, "{:?}", outcome(&finished, 1));

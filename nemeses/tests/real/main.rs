@@ -14,7 +14,7 @@ use libtest_mimic::{Arguments, Trial};
 use nemeses::Step;
 use serde_json::json;
 
-use testbed::{Testbed, raw, simple_fault};
+use testbed::{Testbed, raw_fault, simple_fault};
 
 fn main() -> ExitCode {
     if let Some(code) = cluster::dispatch() {
@@ -108,7 +108,7 @@ async fn one_program_of_a_service_can_be_frozen_or_killed() {
     testbed.wait_until_connected().await;
 
     let part = |command| json!({ "command": command });
-    let fixture = testbed.fixture(vec![raw("0ms", "freeze", "n1", "60s", part("sleep"))]);
+    let fixture = testbed.fixture(vec![raw_fault("0ms", "freeze", "n1", "60s", part("sleep"))]);
     let (finished, asleep) = fixture
         .run_and_inspect(async |testbed: &Testbed| {
             // The other program keeps ticking.
@@ -120,7 +120,7 @@ async fn one_program_of_a_service_can_be_frozen_or_killed() {
     assert_eq!((asleep.len(), asleep[0].state), (1, 'T'));
 
     let peer = peer.to_str().unwrap();
-    let fixture = testbed.fixture(vec![raw("0ms", "kill", "n1", "60s", part(peer))]);
+    let fixture = testbed.fixture(vec![raw_fault("0ms", "kill", "n1", "60s", part(peer))]);
     let (finished, left) = fixture
         .run_and_inspect(async |testbed: &Testbed| {
             testbed.node("n1").processes("peer").await.unwrap()
@@ -131,7 +131,7 @@ async fn one_program_of_a_service_can_be_frozen_or_killed() {
     assert_eq!(left, ["sleep"]);
     testbed.wait_until_connected().await;
 
-    let fixture = testbed.fixture(vec![raw("0ms", "freeze", "n1", "1s", part("nobody"))]);
+    let fixture = testbed.fixture(vec![raw_fault("0ms", "freeze", "n1", "1s", part("nobody"))]);
     let outcome = fixture.run().await.outcomes.remove(0);
     assert!(!outcome.landed);
     assert!(
@@ -166,7 +166,7 @@ async fn a_clock_jumps_for_its_process_only() {
     let testbed = Testbed::new(3, 0).await;
     for (direction, sign) in [("forward", 1), ("back", -1)] {
         let params = json!({ "offset": "1h", "direction": direction });
-        let fixture = testbed.fixture(vec![raw("0ms", "clock", "leader", "60s", params)]);
+        let fixture = testbed.fixture(vec![raw_fault("0ms", "clock", "leader", "60s", params)]);
         let (finished, ahead) = fixture
             .run_and_inspect(async |testbed: &Testbed| {
                 testbed.wait_until_connected().await;
@@ -183,7 +183,7 @@ async fn a_clock_jumps_for_its_process_only() {
         assert_eq!(testbed.minutes_ahead("n1").await, 0);
     }
     let every = json!({ "offset": "1h", "every": "100ms" });
-    let fixture = testbed.fixture(vec![raw("0ms", "clock", "all", "1s", every)]);
+    let fixture = testbed.fixture(vec![raw_fault("0ms", "clock", "all", "1s", every)]);
     testbed::assert_verified_and_healed(&fixture.run().await);
     testbed.destroy().await;
 }
@@ -191,7 +191,7 @@ async fn a_clock_jumps_for_its_process_only() {
 async fn a_client_can_be_the_target() {
     let testbed = Testbed::new(3, 1).await;
     let freeze = simple_fault("0ms", "freeze", "holder", "400ms");
-    let gone = raw("1s", "kill", "clients", "", json!({ "restart": false }));
+    let gone = raw_fault("1s", "kill", "clients", "", json!({ "restart": false }));
     let fixture = testbed.fixture(vec![freeze, gone]);
     let finished = fixture.run().await;
     testbed::assert_verified_and_healed(&finished);
@@ -231,15 +231,15 @@ async fn every_shape_cuts_its_links_and_no_others() {
 
 async fn latency_and_packet_loss_are_verified() {
     let testbed = Testbed::new(3, 0).await;
-    let slow = raw(
+    let slow = raw_fault(
         "0ms",
         "slow",
         "n1-n2",
         "500ms",
         json!({ "delay": "60ms", "jitter": "10ms" }),
     );
-    let lossy = raw("0ms", "lossy", "n2-n3", "500ms", json!({ "loss": 0.3 }));
-    let both = raw("0ms", "lossy", "n1>n2", "500ms", json!({ "loss": 0.5 }));
+    let lossy = raw_fault("0ms", "lossy", "n2-n3", "500ms", json!({ "loss": 0.3 }));
+    let both = raw_fault("0ms", "lossy", "n1>n2", "500ms", json!({ "loss": 0.5 }));
     let fixture = testbed.fixture(vec![slow, lossy]);
     testbed::assert_verified_and_healed(&fixture.run().await);
     fixture.print_times("slow and lossy");
@@ -251,7 +251,7 @@ async fn latency_and_packet_loss_are_verified() {
 async fn links_with_seconds_of_latency_heal_immediately() {
     let testbed = Testbed::new(3, 0).await;
     let delay = json!({ "delay": "3s" });
-    let fixture = testbed.fixture(vec![raw("0ms", "slow", "isolate", "1ms", delay)]);
+    let fixture = testbed.fixture(vec![raw_fault("0ms", "slow", "isolate", "1ms", delay)]);
     testbed::assert_verified_and_healed(&fixture.run().await);
     fixture.print_times("seconds slow");
     testbed.destroy().await;
@@ -260,7 +260,13 @@ async fn links_with_seconds_of_latency_heal_immediately() {
 async fn a_flapping_link_flaps() {
     let testbed = Testbed::new(3, 0).await;
     let times = json!({ "down": "300ms", "up": "200ms" });
-    let fixture = testbed.fixture(vec![raw("0ms", "cut", "flapping n1-n3", "1500ms", times)]);
+    let fixture = testbed.fixture(vec![raw_fault(
+        "0ms",
+        "cut",
+        "flapping n1-n3",
+        "1500ms",
+        times,
+    )]);
     let finished = fixture.run().await;
     testbed::assert_verified_and_healed(&finished);
     let flaps = fixture

@@ -83,7 +83,7 @@ impl Restart for Restarter {
     }
 }
 
-pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
+pub fn raw_fault(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> RawFault {
     RawFault {
         at: at.to_owned(),
         fault: fault.to_owned(),
@@ -94,7 +94,7 @@ pub fn raw(at: &str, fault: &str, target: &str, lasts: &str, params: Value) -> R
 }
 
 pub fn simple_fault(at: &str, fault: &str, target: &str, lasts: &str) -> RawFault {
-    raw(at, fault, target, lasts, serde_json::json!({}))
+    raw_fault(at, fault, target, lasts, serde_json::json!({}))
 }
 
 /// Asserts that every fault was verified and healed.
