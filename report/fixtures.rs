@@ -28,14 +28,11 @@ pub fn all() -> Vec<(RunResult, History)> {
 
 /// A suite run that consists of exactly these runs.
 pub fn night(runs: Vec<RunResult>) -> Night {
-    let planned = SuitePlan {
-        suite: "first".to_owned(),
-        started: DateTime::<Utc>::from_timestamp(1_796_000_000, 0).expect("a time"),
-        cells: runs.iter().map(|run| run.cell.clone()).collect(),
-        without: Default::default(),
-        shard: None,
-        deadline: None,
-    };
+    let planned = SuitePlan::starting_at(
+        DateTime::<Utc>::from_timestamp(1_796_000_000, 0).expect("a time"),
+        "first",
+        runs.iter().map(|run| run.cell.clone()).collect(),
+    );
     let place = |result: RunResult| Run {
         dir: result.cell.clone(),
         result,

@@ -130,11 +130,23 @@ impl SuitePlan {
     /// Creates a plan that starts now.
     pub fn now(suite: &str, cells: Vec<String>, shard: Option<Shard>) -> SuitePlan {
         SuitePlan {
+            shard,
+            ..SuitePlan::starting_at(wall_clock(), suite, cells)
+        }
+    }
+
+    /// Creates a plan without shards, exclusions or a deadline.
+    pub(crate) fn starting_at(
+        started: DateTime<Utc>,
+        suite: &str,
+        cells: Vec<String>,
+    ) -> SuitePlan {
+        SuitePlan {
             suite: suite.to_owned(),
-            started: wall_clock(),
+            started,
             cells,
             without: BTreeMap::new(),
-            shard,
+            shard: None,
             deadline: None,
         }
     }
@@ -280,14 +292,11 @@ impl Night {
         // Without `night.json`, as in earlier releases, the plan is the cells that have results.
         let planned = planned.or_else(|| {
             let first = runs.iter().min_by_key(|run| run.result.started)?;
-            Some(SuitePlan {
-                suite: first.result.suite.clone(),
-                started: first.result.started,
-                cells: runs.iter().map(|run| run.result.cell.clone()).collect(),
-                without: BTreeMap::new(),
-                shard: None,
-                deadline: None,
-            })
+            Some(SuitePlan::starting_at(
+                first.result.started,
+                &first.result.suite,
+                runs.iter().map(|run| run.result.cell.clone()).collect(),
+            ))
         });
         // Resolve `.` and `latest` to the directory's real name.
         let name = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
@@ -307,14 +316,8 @@ impl Night {
             return Night::read(dir);
         };
         let result = RunResult::from_json(&text).ok()?;
-        let planned = SuitePlan {
-            suite: result.suite.clone(),
-            started: result.started,
-            cells: vec![result.cell.clone()],
-            without: BTreeMap::new(),
-            shard: None,
-            deadline: None,
-        };
+        let planned =
+            SuitePlan::starting_at(result.started, &result.suite, vec![result.cell.clone()]);
         let dir = String::new();
         Some(Night::of(
             result.id.clone(),

@@ -125,14 +125,11 @@ mod tests {
             run.id = format!("run-of-{day}");
             run.digests.clear();
             write_result(&night.join("a"), &run).unwrap();
-            let planned = SuitePlan {
-                suite: "s".to_owned(),
-                started: format!("2026-12-{day:02}T03:00:00Z").parse().unwrap(),
-                cells: vec!["a".to_owned()],
-                without: Default::default(),
-                shard: None,
-                deadline: None,
-            };
+            let planned = SuitePlan::starting_at(
+                format!("2026-12-{day:02}T03:00:00Z").parse().unwrap(),
+                "s",
+                vec!["a".to_owned()],
+            );
             planned.write(&night).unwrap();
             fs::write(night.join("summary.json"), "{}").unwrap();
             name

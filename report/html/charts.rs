@@ -117,15 +117,8 @@ impl Page<'_> {
 }
 
 fn band_label(band: &Band) -> String {
-    let end = band
-        .end
-        .map_or_else(|| "end unknown".to_owned(), text::clock);
     let landed = if band.landed { "" } else { ", not verified" };
-    format!(
-        "{} {}–{end} s{landed}",
-        band.name(),
-        text::clock(band.begin)
-    )
+    format!("{} {}{landed}", band.name(), band.time_range())
 }
 
 fn count_by_kind(bands: &[Band]) -> Vec<(&str, usize)> {

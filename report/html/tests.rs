@@ -110,14 +110,7 @@ fn a_report_shows_first_occurrence_frequency_and_log_links() {
         .expect("the directories are created");
     std::fs::write(&log, format!("{logged_at:?} n2 leads\n")).expect("a log");
     // A run's page is written after `night.json` and before `result.json`.
-    let planned = SuitePlan {
-        suite: "first".to_owned(),
-        started: last.started,
-        cells: vec![cell.clone()],
-        without: Default::default(),
-        shard: None,
-        deadline: None,
-    };
+    let planned = SuitePlan::starting_at(last.started, "first", vec![cell.clone()]);
     planned.write(&dir(4).join("../..")).expect("a plan");
 
     let page = render(&last, &history, Some(&dir(4)));

@@ -161,20 +161,12 @@ pub(super) fn chart(height: f64, about: &str, axis: &Axis<'_>, content: &Markup)
 }
 
 fn band_title(band: &Band) -> String {
-    let end = band
-        .end
-        .map_or_else(|| "end unknown".to_owned(), text::clock);
     let landed = if band.landed {
         "verified"
     } else {
         "not verified"
     };
-    format!(
-        "{}: {}–{} s, {landed}",
-        band.name(),
-        text::clock(band.begin),
-        end
-    )
+    format!("{}: {}, {landed}", band.name(), band.time_range())
 }
 
 /// For each label at these x positions, whether it fits without overlapping the previous one.

@@ -9,7 +9,8 @@ use maud::html;
 use super::document;
 use super::facts::{About, Facts};
 use super::layout::RUNS;
-use crate::result::{Outcome, Property, RunResult};
+use crate::night::rates::is_decided;
+use crate::result::{Property, RunResult};
 use crate::story::Story;
 use crate::{html as page, text};
 
@@ -56,9 +57,7 @@ impl PublishedRun {
 
     /// Whether the run is conclusive and not excluded.
     pub(super) fn is_decided(&self) -> bool {
-        let decided = [Outcome::Passed, Outcome::Violation, Outcome::KnownViolation];
-        self.exclusion_reason().is_none()
-            && (decided.contains(&self.run.outcome) || self.is_violated())
+        self.exclusion_reason().is_none() && (is_decided(&self.run) || self.is_violated())
     }
 
     /// Why the run is excluded, regardless of its outcome.

@@ -36,6 +36,12 @@ impl Band {
         format!("#{} {} {}", self.id, self.fault, self.target)
     }
 
+    /// The begin and end in seconds: `4.00–11.30 s`.
+    pub fn time_range(&self) -> String {
+        let end = self.end.map_or("end unknown".to_owned(), text::clock);
+        format!("{}–{end} s", text::clock(self.begin))
+    }
+
     /// The end of the fault, or its begin if no end was recorded.
     pub fn last_known(&self) -> u64 {
         self.end.unwrap_or(self.begin)
