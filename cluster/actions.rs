@@ -17,7 +17,7 @@ use serde_json::Value;
 pub enum Action {
     /// Shell commands from a system definition.
     Script(script::Script),
-    /// A wrong rate of the wall clock of services.
+    /// Drift of the wall clock of services.
     ClockDrift(clock_drift::ClockDrift),
     /// A pause of a whole virtual machine. [`Guest`](crate::Guest) carries it out.
     Suspend,
@@ -32,7 +32,7 @@ pub enum Action {
 impl Action {
     /// The action to prepare on a node when its server first becomes ready, if this one needs any.
     pub fn at_readiness(&self) -> Option<Action> {
-        // A real server is installed long before it loses power.
+        // On a real server, the installed files are durable long before a power loss.
         matches!(self, Action::Disk(disk::Disk::PowerLoss { .. }))
             .then_some(Action::Disk(disk::Disk::Sync))
     }
@@ -47,15 +47,15 @@ pub enum Stage {
     Prepare,
     /// Some time before the installation, for actions that need an earlier state.
     Arm,
-    /// Puts the fault in place.
+    /// Injects the fault.
     Install,
-    /// Looks for evidence of the fault, after the installation.
+    /// Verifies that the fault took effect, after the installation.
     Verify,
-    /// Looks for evidence that the fault held, before it is healed.
+    /// Verifies that the fault held, before it is healed.
     Recheck,
     /// Undoes the fault. It is safe where nothing, or only a part, was installed.
     Heal,
-    /// Looks for evidence that the fault is gone.
+    /// Verifies that the fault is gone.
     VerifyHealed,
 }
 
@@ -64,7 +64,7 @@ pub enum Stage {
 pub struct ActionCall {
     /// The fault's number in the plan.
     pub fault: u64,
-    /// What to do now.
+    /// The stage to run.
     pub stage: Stage,
     /// The action.
     pub action: Action,
@@ -77,7 +77,7 @@ pub struct ActionCall {
 /// The evidence of a stage that succeeded. A stage that fails returns a [`Refusal`](crate::Refusal).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ActionReport {
-    /// What was done or observed, in words.
+    /// A description of the change or observation.
     pub summary: String,
     /// The supporting data; `null` if there is none.
     pub facts: Value,

@@ -44,7 +44,7 @@ pub struct Inspection {
     pub listening: BTreeSet<std::net::SocketAddr>,
 }
 
-/// What a node attaches to.
+/// The services that a node attaches to, and the cleanup after the run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Attachment {
     /// The services.

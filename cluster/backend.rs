@@ -12,16 +12,16 @@ use crate::links::{Applied, LinkCounters, LinkMatrix};
 use crate::node::Node;
 use crate::traffic::Traffic;
 
-/// The nodes of one cluster, whatever they are made of.
+/// A backend's resources for the nodes of one cluster.
 #[async_trait]
 pub(crate) trait Nodes: Debug + Send + Sync {
-    /// The network between the nodes, which are these.
+    /// The network between `nodes`.
     fn fabric(&self, nodes: &[Node]) -> std::sync::Arc<dyn Fabric>;
 
     /// Called once, when all agents are ready.
     fn started(&self, _nodes: &[Node]) {}
 
-    /// Where nodes see a shared file of this machine, or this program.
+    /// The path at which nodes see a shared file or the executable of the controller.
     fn seen(&self, path: &Path) -> PathBuf {
         path.to_owned()
     }
@@ -36,11 +36,11 @@ pub(crate) trait Nodes: Debug + Send + Sync {
         None
     }
 
-    /// Takes everything down and waits until it is gone.
+    /// Destroys the nodes and the network, and waits until they are gone.
     async fn destroy(&mut self) -> Result<(), Error>;
 }
 
-/// What carries out a link matrix.
+/// A backend's network, which enforces a link matrix.
 #[async_trait]
 pub(crate) trait Fabric: Debug + Send + Sync {
     /// Replaces the whole matrix.

@@ -12,25 +12,26 @@ fn main() -> Result<(), Box<dyn Error>> {
     if std::env::var_os("CARGO_FEATURE_SSH").is_none() {
         return Ok(());
     }
-    let folder = PathBuf::from(std::env::var("OUT_DIR")?).join("static");
-    let _ = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder)?;
+    let dir = PathBuf::from(std::env::var("OUT_DIR")?).join("static");
+    let _ = std::fs::remove_dir_all(&dir);
+    std::fs::create_dir_all(&dir)?;
     for library in ["libssl.a", "libcrypto.a", "libz.a"] {
         #[expect(
             clippy::disallowed_methods,
             reason = "no node exists while this is built"
         )]
-        let said = Command::new("cc")
+        let output = Command::new("cc")
             .arg(format!("-print-file-name={library}"))
             .output();
-        // What it does not know it says back as it was asked; then the shared one is taken.
-        let path = said.map(|said| String::from_utf8_lossy(&said.stdout).trim().to_owned());
+        // For a missing library, `cc` prints the bare name, and the shared library is linked
+        // instead.
+        let path = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
         if let Ok(path) = path.as_deref().map(Path::new)
             && path.is_absolute()
         {
-            symlink(path, folder.join(library))?;
+            symlink(path, dir.join(library))?;
         }
     }
-    println!("cargo:rustc-link-search=native={}", folder.display());
+    println!("cargo:rustc-link-search=native={}", dir.display());
     Ok(())
 }

@@ -27,9 +27,9 @@ use crate::protocol::{FromPeer, ToPeer};
 
 /// How far a producer may run ahead of its consumer, in bytes.
 const WINDOW_BYTES: usize = 4 << 20;
-/// The longest piece of stream data in one frame, so that control messages are never far behind.
-const PIECE_BYTES_MAX: usize = 64 << 10;
-/// How much is gathered for one write to the socket.
+/// The maximum stream data in one frame, which bounds the delay of control messages.
+const CHUNK_BYTES_MAX: usize = 64 << 10;
+/// The number of bytes that are batched into one socket write.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The reason that a channel closed.
@@ -61,7 +61,7 @@ struct Streams {
 
 impl Wire {
     /// Takes over the writing half of a channel; the reading half must be driven with
-    /// [`Wire::pump`].
+    /// [`Wire::read_until_closed`].
     pub(crate) fn new(write: impl AsyncWrite + Send + Unpin + 'static) -> (Arc<Self>, AbortHandle) {
         let (out, frames) = mpsc::unbounded_channel();
         let writer = tokio::spawn(write_frames(write, frames)).abort_handle();
@@ -74,7 +74,7 @@ impl Wire {
         )
     }
 
-    /// Queues a message. A channel that is closed swallows it: the reader reports the closing.
+    /// Queues a message. A closed channel discards it; the reader reports the closure.
     pub(crate) fn message(&self, json: Vec<u8>, blob: Bytes) {
         let _ = self.out.send(Frame::Message {
             json: json.into(),
@@ -82,7 +82,7 @@ impl Wire {
         });
     }
 
-    /// Says something that nobody asked for.
+    /// Sends an unsolicited event.
     pub(crate) fn event(&self, event: &impl Serialize) {
         self.message(FromPeer::event(event), Bytes::new());
     }
@@ -114,8 +114,8 @@ impl Wire {
         )
     }
 
-    /// Reads frames until the channel ends and says why it ended. Messages go to `on_message`.
-    pub(crate) async fn pump(
+    /// Reads frames until the channel closes, and returns the reason. Messages go to `on_message`.
+    pub(crate) async fn read_until_closed(
         &self,
         read: impl AsyncRead + Unpin,
         on_message: impl FnMut(Bytes, Bytes) -> Result<(), ChannelError>,
@@ -138,7 +138,7 @@ impl Wire {
                     other => self.route(other),
                 }
             }
-            input.reserve(PIECE_BYTES_MAX);
+            input.reserve(CHUNK_BYTES_MAX);
             if socket.read_buf(&mut input).await? == 0 {
                 return Err(ChannelError::Closed);
             }
@@ -155,8 +155,8 @@ impl Wire {
                     None => false,
                 };
                 if !taken {
-                    // Nobody reads this stream any more: what arrives is discarded, and the
-                    // producer is not held up.
+                    // The stream has no reader: discard the data and return its credit, so that the
+                    // producer does not block.
                     let _ = self.out.send(Frame::Credit { stream, bytes: len });
                 }
             }
@@ -214,25 +214,25 @@ pub struct PipeWriter {
 }
 
 impl PipeWriter {
-    /// Sends bytes, waiting while the other end is a window (4 MiB) behind.
+    /// Sends bytes, and waits while the reader is a full window (4 MiB) behind.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the channel is gone. A process that has closed its standard input
-    /// swallows what is sent: watch for its exit event instead.
+    /// [`Error::Closed`] if the channel is closed. Data for a process that has closed its standard
+    /// input is discarded: watch for its exit event instead.
     pub async fn write(&self, bytes: impl Into<Bytes>) -> Result<(), Error> {
         let mut bytes = bytes.into();
         while !bytes.is_empty() {
-            let piece = bytes.split_to(bytes.len().min(PIECE_BYTES_MAX));
+            let chunk = bytes.split_to(bytes.len().min(CHUNK_BYTES_MAX));
             let closed = || Error::Closed("stream".to_owned());
             let permit = self
                 .credit
-                .acquire_many(piece.len() as u32)
+                .acquire_many(chunk.len() as u32)
                 .await
                 .map_err(|_| closed())?;
             permit.forget();
             let frame = Frame::Data {
                 stream: self.id,
-                bytes: piece,
+                bytes: chunk,
             };
             self.wire.out.send(frame).map_err(|_| closed())?;
         }
@@ -248,7 +248,7 @@ impl Drop for PipeWriter {
     }
 }
 
-/// The reading end of a byte stream. Dropping it discards what still arrives.
+/// The reading end of a byte stream. Dropping it discards any further data.
 #[derive(Debug)]
 pub struct PipeReader {
     wire: Arc<Wire>,
@@ -258,14 +258,14 @@ pub struct PipeReader {
 }
 
 impl PipeReader {
-    /// The next bytes, in pieces of whatever size arrived; `None` at the end of the stream.
+    /// The next chunk of bytes; `None` at the end of the stream.
     pub async fn read(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.recv().await?;
         self.consume(&chunk);
         Some(chunk)
     }
 
-    /// Bytes that have arrived already; `None` when there are none, or no more.
+    /// The next chunk without waiting; `None` if none has arrived or the stream has ended.
     pub fn read_ready(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.try_recv().ok()?;
         self.consume(&chunk);
@@ -287,7 +287,7 @@ impl PipeReader {
 impl Drop for PipeReader {
     fn drop(&mut self) {
         lock(&self.wire.streams).inbound.remove(&self.id);
-        // Whatever was buffered was not consumed; hand its credit back, so that the producer ends.
+        // Return the credit of unread data, so that the producer can finish.
         self.chunks.close();
         while let Ok(chunk) = self.chunks.try_recv() {
             self.consumed += chunk.len();
@@ -302,7 +302,7 @@ impl Drop for PipeReader {
 
 type Answer = (Result<Box<RawValue>, Refusal>, Bytes);
 
-/// The controller's end of a channel: makes calls and hears events.
+/// The controller's end of a channel: sends requests and receives events.
 #[derive(Debug)]
 pub(crate) struct Peer {
     name: String,
@@ -315,7 +315,7 @@ pub(crate) struct Peer {
 
 #[derive(Debug, Default)]
 struct Pending {
-    answers: HashMap<u64, oneshot::Sender<Answer>>,
+    responses: HashMap<u64, oneshot::Sender<Answer>>,
     closed: bool,
 }
 
@@ -330,7 +330,7 @@ impl Peer {
     pub(crate) fn connect(
         name: &str,
         socket: UnixStream,
-        mut on_unasked: impl FnMut(PeerEvent) + Send + 'static,
+        mut on_event: impl FnMut(PeerEvent) + Send + 'static,
     ) -> Arc<Self> {
         let (read, write) = socket.into_split();
         let (wire, writer) = Wire::new(write);
@@ -346,29 +346,31 @@ impl Peer {
         let reader = tokio::spawn(async move {
             let reason = this
                 .wire
-                .pump(read, |json, blob| this.hear(&json, blob, &mut on_unasked))
+                .read_until_closed(read, |json, blob| {
+                    this.handle_message(&json, blob, &mut on_event)
+                })
                 .await;
             let mut pending = lock(&this.pending);
             pending.closed = true;
-            pending.answers.clear();
+            pending.responses.clear();
             drop(pending);
-            on_unasked(PeerEvent::Closed(reason));
+            on_event(PeerEvent::Closed(reason));
         });
         lock(&peer.tasks).extend([writer, reader.abort_handle()]);
         peer
     }
 
-    fn hear(
+    fn handle_message(
         &self,
         json: &[u8],
         blob: Bytes,
-        on_unasked: &mut impl FnMut(PeerEvent),
+        on_event: &mut impl FnMut(PeerEvent),
     ) -> Result<(), ChannelError> {
         match serde_json::from_slice(json)? {
-            FromPeer::Event(event) => on_unasked(PeerEvent::Event(event)),
-            // The caller may have given up waiting, which is not the peer's fault.
+            FromPeer::Event(event) => on_event(PeerEvent::Event(event)),
+            // The caller may have stopped waiting, which is not a protocol error.
             FromPeer::Answer { id, result } => {
-                if let Some(waiting) = lock(&self.pending).answers.remove(&id) {
+                if let Some(waiting) = lock(&self.pending).responses.remove(&id) {
                     let _ = waiting.send((result, blob));
                 }
             }
@@ -376,21 +378,21 @@ impl Peer {
         Ok(())
     }
 
-    /// Makes one call with a blob and waits for its answer and the answer's blob.
+    /// Sends a request with a blob, and waits for the response and its blob.
     pub(crate) async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         call: Q,
         blob: Bytes,
     ) -> Result<(A, Bytes), Error> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let json = serde_json::to_vec(&ToPeer { id, call }).map_err(|e| self.broken(e))?;
+        let json = serde_json::to_vec(&ToPeer { id, call }).map_err(|e| self.protocol_error(e))?;
         let (sender, answer) = oneshot::channel();
         {
             let mut pending = lock(&self.pending);
             if pending.closed {
                 return Err(Error::Closed(self.name.clone()));
             }
-            pending.answers.insert(id, sender);
+            pending.responses.insert(id, sender);
         }
         self.wire.message(json, blob);
         let (result, blob) = answer.await.map_err(|_| Error::Closed(self.name.clone()))?;
@@ -398,11 +400,11 @@ impl Peer {
             peer: self.name.clone(),
             refusal,
         })?;
-        let value = serde_json::from_str(ok.get()).map_err(|e| self.broken(e))?;
+        let value = serde_json::from_str(ok.get()).map_err(|e| self.protocol_error(e))?;
         Ok((value, blob))
     }
 
-    pub(crate) fn broken(&self, what: impl ToString) -> Error {
+    pub(crate) fn protocol_error(&self, what: impl ToString) -> Error {
         Error::Protocol {
             peer: self.name.clone(),
             what: what.to_string(),
@@ -416,7 +418,7 @@ impl Peer {
         (id, writer, reader)
     }
 
-    /// Closes the channel at once. The peer heals, kills what it started, and ends.
+    /// Closes the channel at once. The peer then heals its faults, kills its processes and exits.
     pub(crate) fn close(&self) {
         for task in lock(&self.tasks).drain(..) {
             task.abort();
@@ -424,6 +426,6 @@ impl Peer {
         self.wire.close();
         let mut pending = lock(&self.pending);
         pending.closed = true;
-        pending.answers.clear();
+        pending.responses.clear();
     }
 }

@@ -12,16 +12,16 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::lock::lock;
 
-/// Whether this process has a clock that a wrong rate does not change.
+/// Whether this process uses `CLOCK_MONOTONIC_RAW`, which rate changes do not affect.
 static IS_RAW: AtomicBool = AtomicBool::new(false);
 
-/// From now on [`monotonic_ns`] is the clock that nothing corrects: for an agent on a machine of
-/// its own, whose other clocks may be made to go wrong.
+/// Switches [`monotonic_ns`] to `CLOCK_MONOTONIC_RAW`, for an agent on a dedicated host whose other
+/// clocks a fault may skew.
 pub(crate) fn use_raw() {
     IS_RAW.store(true, Ordering::Relaxed);
 }
 
-/// Nanoseconds of `CLOCK_MONOTONIC` now.
+/// The current `CLOCK_MONOTONIC` time in nanoseconds.
 ///
 /// # Panics
 /// Never on Linux: the clock always exists.
@@ -34,29 +34,29 @@ pub fn monotonic_ns() -> u64 {
     read_ns(clock).cast_unsigned()
 }
 
-/// Any clock of this machine, in nanoseconds.
+/// Reads a clock of this host, in nanoseconds.
 pub(crate) fn read_ns(clock: ClockId) -> i64 {
-    let now = clock_gettime(clock).expect("the clocks that are named exist on Linux");
+    let now = clock_gettime(clock).expect("Linux provides these clocks");
     now.tv_sec() * 1_000_000_000 + now.tv_nsec()
 }
 
-/// How far the time of day is ahead of this clock, in nanoseconds.
+/// The offset of the wall clock from [`monotonic_ns`], in nanoseconds.
 pub(crate) fn wall_ahead_ns() -> i64 {
     read_ns(ClockId::CLOCK_REALTIME) - monotonic_ns().cast_signed()
 }
 
-/// How much two clocks may drift apart, in parts of a million: quartz without correction.
+/// The assumed maximum drift between two uncorrected quartz clocks, in parts per million.
 const DRIFT_PPM: u64 = 100;
 
-/// The monotonic clock of another machine, as calls to it have shown it.
+/// An estimate of another host's monotonic clock, from request round trips.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteClock(Mutex<Option<Offset>>);
 
-/// What one call has shown.
+/// A clock offset that was measured in one round trip.
 #[derive(Debug, Clone, Copy)]
 struct Offset {
     ahead_ns: i64,
-    /// Half of what the call took: the clock was read at some time in between.
+    /// The uncertainty: half of the round-trip time.
     within_ns: u64,
     seen_ns: u64,
 }
@@ -69,47 +69,47 @@ impl Offset {
 }
 
 impl RemoteClock {
-    /// Takes note of a call that was made and answered at these times, and of what the other clock
-    /// read meanwhile. It counts if it says more than what is known.
-    pub(crate) fn note(&self, asked_ns: u64, there_ns: u64, answered_ns: u64) {
-        let within_ns = (answered_ns - asked_ns) / 2;
+    /// Records a round trip and the remote clock's reading during it. The sample replaces the
+    /// estimate if it is at least as precise.
+    pub(crate) fn record_round_trip(&self, sent_ns: u64, remote_ns: u64, received_ns: u64) {
+        let within_ns = (received_ns - sent_ns) / 2;
         let mut known = lock(&self.0);
-        if known.is_none_or(|known| within_ns <= known.within_ns(answered_ns)) {
+        if known.is_none_or(|known| within_ns <= known.within_ns(received_ns)) {
             *known = Some(Offset {
-                ahead_ns: there_ns as i64 - (asked_ns + within_ns) as i64,
+                ahead_ns: remote_ns as i64 - (sent_ns + within_ns) as i64,
                 within_ns,
-                seen_ns: answered_ns,
+                seen_ns: received_ns,
             });
         }
     }
 
-    /// How far off a time of this clock may be, in nanoseconds.
+    /// The current uncertainty of the offset, in nanoseconds.
     pub(crate) fn within_ns(&self) -> u64 {
         let known = *lock(&self.0);
         known.map_or(u64::MAX, |known| known.within_ns(monotonic_ns()))
     }
 
-    /// How far this clock is ahead of ours, in nanoseconds.
+    /// The offset of the remote clock from the local one, in nanoseconds.
     pub(crate) fn ahead_ns(&self) -> i64 {
         lock(&self.0).map_or(0, |known| known.ahead_ns)
     }
 
-    /// A time of ours as one of this clock.
-    pub(crate) fn there(&self, here_ns: u64) -> u64 {
-        here_ns.saturating_add_signed(self.ahead_ns())
+    /// Converts a local time to the remote clock.
+    pub(crate) fn to_remote(&self, local_ns: u64) -> u64 {
+        local_ns.saturating_add_signed(self.ahead_ns())
     }
 
-    /// Turns the times of an answer into ours.
-    pub(crate) fn correct(&self, answer: &mut impl Timed) {
+    /// Converts the timestamps of a response to local time.
+    pub(crate) fn to_local(&self, response: &mut impl Timed) {
         let behind_ns = -self.ahead_ns();
-        answer.each_time(&mut |at_ns| *at_ns = at_ns.saturating_add_signed(behind_ns));
+        response.for_each_timestamp(&mut |at_ns| *at_ns = at_ns.saturating_add_signed(behind_ns));
     }
 }
 
-/// What holds times of the node that it comes from.
+/// A response or event with timestamps from the sender's monotonic clock.
 pub(crate) trait Timed {
-    /// Shows each of them.
-    fn each_time(&mut self, change: &mut dyn FnMut(&mut u64));
+    /// Calls `change` on each timestamp.
+    fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64));
 }
 
 #[cfg(test)]
@@ -117,21 +117,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_call_says_most_until_it_is_old() {
+    fn fastest_round_trip_wins_until_drift_outweighs_it() {
         let clock = RemoteClock::default();
         let seen =
             |clock: &RemoteClock| lock(&clock.0).map(|offset| (offset.ahead_ns, offset.within_ns));
-        clock.note(1_000, 501_000, 3_000);
+        clock.record_round_trip(1_000, 501_000, 3_000);
         assert_eq!(seen(&clock), Some((499_000, 1_000)));
-        // A slower one says less, a faster one more.
-        clock.note(10_000, 520_000, 20_000);
+        // A slower round trip is less precise, a faster one more.
+        clock.record_round_trip(10_000, 520_000, 20_000);
         assert_eq!(seen(&clock), Some((499_000, 1_000)));
-        clock.note(30_000, 530_100, 30_200);
+        clock.record_round_trip(30_000, 530_100, 30_200);
         assert_eq!(seen(&clock), Some((500_000, 100)));
-        assert_eq!(clock.there(7), 500_007);
+        assert_eq!(clock.to_remote(7), 500_007);
         // After a minute the clocks may be 6 ms apart.
         let later = 60_000_000_000;
-        clock.note(later, later + 600_000, later + 10_000);
+        clock.record_round_trip(later, later + 600_000, later + 10_000);
         assert_eq!(seen(&clock), Some((595_000, 5_000)));
     }
 }

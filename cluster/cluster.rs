@@ -13,12 +13,12 @@ use crate::clock::RemoteClock;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::network::Network;
-use crate::node::{MadeNode, Node, NodeEvent};
+use crate::node::{CreatedNode, Node, NodeEvent};
 use crate::protocol::{AgentEvent, NodeEventKind};
 
 type Subscribers = Arc<Mutex<Vec<mpsc::UnboundedSender<NodeEvent>>>>;
 
-/// A running cluster. Dropping it takes it down too, without waiting.
+/// A running cluster. Dropping it also destroys it, without waiting.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -29,10 +29,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the agents of nodes that a backend has made, and waits until all are ready.
+    /// Connects to the agents of the nodes that a backend has created, and waits until all are
+    /// ready.
     pub(crate) async fn assemble(
         backend: Box<dyn Nodes>,
-        made: Vec<MadeNode>,
+        made: Vec<CreatedNode>,
     ) -> Result<Self, Error> {
         let names: Arc<[String]> = made.iter().map(|node| node.name.clone()).collect();
         let subscribers = Subscribers::default();
@@ -41,13 +42,13 @@ impl Cluster {
             let (sender, receiver) = oneshot::channel();
             ready.push((made.name.clone(), receiver));
             let clock = made.copies.is_some().then(Arc::<RemoteClock>::default);
-            let listen = listener(
+            let listen = event_forwarder(
                 made.name.clone(),
                 clock.clone(),
                 sender,
                 Arc::clone(&subscribers),
             );
-            nodes.push(Node::reach(made, index, clock, listen));
+            nodes.push(Node::connect_agent(made, index, clock, listen));
         }
         let cluster = Self {
             network: Network::new(backend.fabric(&nodes), names),
@@ -59,9 +60,10 @@ impl Cluster {
         for (name, receiver) in ready {
             receiver.await.map_err(|_| Error::Closed(name))?;
         }
-        futures_util::future::try_join_all(cluster.nodes.iter().map(Node::compare_clocks)).await?;
+        futures_util::future::try_join_all(cluster.nodes.iter().map(Node::estimate_clock_offset))
+            .await?;
         for node in &cluster.nodes {
-            tokio::spawn(node.clone().keep());
+            tokio::spawn(node.clone().send_heartbeats());
         }
         cluster.made.started(&cluster.nodes);
         Ok(cluster)
@@ -103,26 +105,26 @@ impl Cluster {
         &self.network
     }
 
-    /// Where the nodes see one of the [shared](ClusterSpec::shared) folders or what is in it, or
-    /// the program that they execute, which is this one.
+    /// The path at which nodes see the schism executable or a path in a
+    /// [shared](crate::ClusterSpec::shared) directory.
     #[must_use]
     pub fn seen(&self, path: &Path) -> PathBuf {
         self.made.seen(path)
     }
 
-    /// Copies those files of nodes whose names end so to where they are if nodes are on this
-    /// machine: `n1`'s to `dir/n1/`. To be called before such nodes go.
+    /// Copies the files whose names end in `ending` from remote nodes to the controller, those of
+    /// `n1` to `dir/n1/`. Call it before the cluster is destroyed.
     ///
     /// # Errors
-    /// What could not be copied first; all others were.
+    /// The first failure. The other files are still copied.
     pub async fn fetch(&self, ending: &str) -> Result<(), Error> {
         let fetched = self.nodes.iter().map(|node| node.fetch_all(ending));
         let fetched: Vec<_> = futures_util::future::join_all(fetched).await;
         fetched.into_iter().collect()
     }
 
-    /// Everything that nodes report from now on, in the order in which it arrives. Each receiver
-    /// gets every event. Taking the cluster down is seen as the loss of every agent.
+    /// Subscribes to all future node events, in order of arrival. Each subscriber gets every event.
+    /// Destroying the cluster appears as the loss of every agent.
     #[must_use]
     pub fn events(&self) -> Events {
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -130,10 +132,11 @@ impl Cluster {
         Events { receiver }
     }
 
-    /// Takes the cluster down and returns when no process of it is left. Files stay.
+    /// Destroys the cluster and waits until all its processes have exited. Files on the controller
+    /// are kept.
     ///
     /// # Errors
-    /// [`Error::Sandbox`] when it could not be seen to end.
+    /// [`Error::Sandbox`], or the backend's own error, if the shutdown cannot be confirmed.
     pub async fn destroy(mut self) -> Result<(), Error> {
         self.made.destroy().await
     }
@@ -160,16 +163,16 @@ impl Events {
     }
 }
 
-/// Turns what an agent says unasked into events for whoever subscribed.
-fn listener(
+/// Returns a handler that forwards an agent's events to the subscribers.
+fn event_forwarder(
     name: String,
     clock: Option<Arc<RemoteClock>>,
     ready: oneshot::Sender<()>,
     subscribers: Subscribers,
 ) -> impl FnMut(PeerEvent) + Send + 'static {
     let mut ready = Some(ready);
-    move |unasked| {
-        let mut kind = match unasked {
+    move |peer_event| {
+        let mut kind = match peer_event {
             PeerEvent::Event(event) => match serde_json::from_str::<AgentEvent>(event.get()) {
                 Ok(AgentEvent::Ready) => {
                     if let Some(ready) = ready.take() {
@@ -190,7 +193,7 @@ fn listener(
             }
         };
         if let Some(clock) = &clock {
-            clock.correct(&mut kind);
+            clock.to_local(&mut kind);
         }
         lock(&subscribers).retain(|subscriber| {
             subscriber

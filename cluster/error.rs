@@ -5,126 +5,126 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a cluster, a node or the network did not do what was asked.
+/// An error from a cluster, a node or the network.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The [`ClusterSpec`](crate::ClusterSpec) cannot be made into a cluster.
+    /// The [`ClusterSpec`](crate::ClusterSpec) is invalid.
     #[error("cannot create the cluster: {0}")]
     Spec(String),
-    /// The matrix was made for other nodes.
+    /// The link matrix has the nodes of another cluster.
     #[error("the link matrix belongs to another cluster")]
     ForeignMatrix,
-    /// A link cannot lose or delay frames as the matrix says.
+    /// A link policy has a probability or delay that is out of range.
     #[error("{from} > {to}: packet loss must be between 0 and 1, and latency at most 1h")]
     Policy {
-        /// Where the link begins.
+        /// The link's source node.
         from: String,
-        /// Where it ends.
+        /// The link's destination node.
         to: String,
     },
-    /// The sandbox or one of its nodes did not come up.
+    /// The sandbox or one of its nodes failed to start or stop.
     #[error("the sandbox failed while {stage}: {cause}")]
     Sandbox {
-        /// What was being done.
+        /// The stage that failed.
         stage: String,
-        /// What the kernel or the sandbox said, with the end of its log when there is one.
+        /// The error message, with the end of the sandbox's log if there is one.
         cause: String,
     },
-    /// A container engine cannot do what it was asked to.
+    /// A container engine command failed.
     #[error("`{command}`: {why}")]
     Engine {
-        /// The beginning of its command line.
+        /// The start of the command line.
         command: String,
-        /// What it said.
+        /// The error message.
         why: String,
     },
-    /// No node can be made of this image.
+    /// A container image is missing and cannot be pulled.
     #[error(
         "cannot find or pull image `{image}`: {why}\n  `schism image build SYSTEM` builds one \
          without a registry"
     )]
     Image {
-        /// Its name.
+        /// The image's name.
         image: String,
-        /// What the engine said.
+        /// The error message.
         why: String,
     },
-    /// A container did not come up.
+    /// A container failed to start.
     #[error("container {name}: {why}")]
     Container {
         /// The node.
         name: String,
-        /// What it did instead, with the end of its log when there is one.
+        /// The cause, with the end of the container's log if there is one.
         why: String,
     },
-    /// There is nothing that virtual machines can be started from.
+    /// This directory has no virtual machine image.
     #[error(
         "no virtual machine image in {}\n  `schism image build SYSTEM --backend vm` builds one", .0.display()
     )]
     GuestImage(PathBuf),
-    /// A program is missing that virtual machines need.
+    /// A program that virtual machines need is missing.
     #[error("virtual machines need `{program}`, which is not installed: apt install {packages}")]
     Emulator {
-        /// What is missing.
+        /// The missing program.
         program: String,
-        /// In which of Debian's packages it is.
+        /// The Debian packages to install.
         packages: String,
     },
-    /// A virtual machine did not come up.
+    /// A virtual machine failed to start.
     #[error("virtual machine {name}: {why}")]
     Guest {
         /// The node.
         name: String,
-        /// What it did instead, with the end of its console.
+        /// The cause, with the end of the console output.
         why: String,
     },
-    /// No node can be had on a machine.
+    /// An SSH host is unusable.
     #[error("{at}: {why}")]
     Machine {
-        /// The node, and the machine that it was to be on.
+        /// The host, and the node that was assigned to it.
         at: String,
-        /// What stands in the way, and what to do about it.
+        /// The cause and its remedy.
         why: String,
     },
-    /// Links of nodes that share a machine look alike.
+    /// A fault cannot target one link, because its node shares a host's address with another node.
     #[error(
         "cannot inject a fault on link {from} > {to} alone: one end shares its host with another node; \
          list more hosts"
     )]
     SharedMachine {
-        /// Where the link begins.
+        /// The link's source node.
         from: String,
-        /// Where it ends.
+        /// The link's destination node.
         to: String,
     },
     /// No node or link of the cluster has this name.
     #[error("unknown node `{0}`")]
     UnknownNode(String),
-    /// An agent, or the sandbox, understood the request and did not do it.
+    /// An agent or the sandbox refused or failed a request.
     #[error("{peer}: {refusal}")]
     Refused {
         /// The node, or `sandbox`.
         peer: String,
-        /// What it said.
+        /// The peer's error.
         refusal: Refusal,
     },
-    /// The channel is gone, and whatever was at the other end with it.
+    /// The channel to this peer is closed.
     #[error("the channel to {0} is closed")]
     Closed(String),
-    /// The peer sent something that is not in the protocol.
+    /// The peer sent an invalid message.
     #[error("protocol error from {peer}: {what}")]
     Protocol {
         /// The node, or `sandbox`.
         peer: String,
-        /// What was wrong with it.
+        /// The decoding error.
         what: String,
     },
-    /// The operating system refused something on the controller's side.
+    /// An I/O error on the controller.
     #[error("cannot {what}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
-        /// What the operating system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -135,7 +135,7 @@ impl Error {
         move |source| Self::Io { what, source }
     }
 
-    /// The agent's answer, when this is one.
+    /// The peer's error, if this is [`Error::Refused`].
     #[must_use]
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
@@ -145,39 +145,39 @@ impl Error {
     }
 }
 
-/// What kind of thing an agent did not do.
+/// The category of a [`Refusal`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RefusalKind {
     /// No service of that name was ever started on this node.
     NoSuchService,
-    /// A service of that name has living processes.
+    /// A service of that name is still running.
     AlreadyRunning,
     /// The program could not be executed.
     CannotStart,
-    /// The service has no living process to act on.
+    /// The service has no running process.
     NotRunning,
-    /// It was tried, and looking at `/proc` afterwards showed that it did not happen in time.
+    /// The operation was attempted, but its effect was not observed in time.
     NotVerified,
-    /// No answer within the timeout.
+    /// The operation timed out.
     Timeout,
-    /// The peer of an HTTP request or datagram could not be reached, or did not speak HTTP.
+    /// A connection failed, or a datagram could not be sent.
     Unreachable,
     /// A path that leaves the node's directory, or a malformed request.
     BadRequest,
-    /// It cannot be done to this process, or on this machine.
+    /// This process or host does not support the operation.
     Unsupported,
-    /// The node's file system or kernel refused.
+    /// An I/O error on the node.
     Io,
 }
 
-/// An agent's refusal: a kind for programs and a sentence for people.
+/// An agent's error: a machine-readable kind and a message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// What kind of refusal it is.
+    /// The category.
     pub kind: RefusalKind,
-    /// What happened, for a person.
+    /// The human-readable message.
     pub message: String,
 }
 

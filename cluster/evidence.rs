@@ -12,24 +12,24 @@ use crate::clock::Timed;
 pub struct ProcessState {
     /// Process id in the node's own pid namespace.
     pub pid: i32,
-    /// The kernel's letter: `R`, `S`, `D`, `T` (stopped), `Z`, ...
+    /// The state letter: `R`, `S`, `D`, `T` (stopped), `Z`, ...
     pub state: char,
-    /// Start time in clock ticks since boot (`/proc/PID/stat`, field 22): with the pid it names the
-    /// process for good.
+    /// Start time in clock ticks since boot (`/proc/PID/stat`, field 22). With the pid, it
+    /// identifies the process uniquely.
     pub start_time: u64,
     /// The kernel's name of the program (at most 15 bytes).
     pub command: String,
 }
 
 impl ProcessState {
-    /// Whether it runs a program of this name, of which the kernel knows 15 bytes.
+    /// Whether the process runs a program of this name. Only the first 15 bytes are compared.
     pub fn runs(&self, program: &str) -> bool {
         let known = program.len().min(15);
         program.as_bytes()[..known] == *self.command.as_bytes()
     }
 }
 
-/// How a process tree was frozen. One method today; a fault's record names it all the same.
+/// The mechanism that paused a process tree, as stored in a fault's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FreezeMethod {
@@ -37,44 +37,44 @@ pub enum FreezeMethod {
     Sigstop,
 }
 
-/// A process tree was frozen, and this is how it was seen.
+/// Evidence that a process tree was paused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeEvidence {
-    /// What froze it.
+    /// The mechanism that paused it.
     pub method: FreezeMethod,
-    /// When the agent began.
+    /// When the agent started the operation.
     pub asked_ns: u64,
-    /// When the look that found everything frozen began: nothing ran from here on.
+    /// The start of the scan that found all processes stopped. None ran after this time.
     pub at_ns: u64,
-    /// Every process of the tree, as that look saw it.
+    /// Every process of the tree, as of that scan.
     pub processes: Vec<ProcessState>,
 }
 
-/// A process tree was thawed, and this is how it was seen.
+/// Evidence that a process tree was resumed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ThawEvidence {
-    /// What had frozen it.
+    /// The mechanism that had paused it.
     pub method: FreezeMethod,
-    /// When the agent began: nothing ran before.
+    /// When the agent started the operation. No paused process ran before this time.
     pub asked_ns: u64,
-    /// When a look found nothing stopped any more.
+    /// The start of the scan that found no process stopped.
     pub at_ns: u64,
-    /// Every process of the tree, as that look saw it.
+    /// Every process of the tree, as of that scan.
     pub processes: Vec<ProcessState>,
 }
 
-/// A signal was sent to a process tree.
+/// Evidence that a process tree was signalled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillEvidence {
     /// The signal's number.
     pub signal: i32,
-    /// When the agent began.
+    /// When the agent started the operation.
     pub asked_ns: u64,
-    /// When the last look was made.
+    /// When the processes were last checked.
     pub at_ns: u64,
-    /// Everything that was signalled, as it was seen before.
+    /// The signalled processes, with their states before the signal.
     pub processes: Vec<ProcessState>,
-    /// Whether none of these processes (pid and start time) exists any more.
+    /// Whether all of these processes have exited.
     pub gone: bool,
 }
 
@@ -83,21 +83,21 @@ pub struct KillEvidence {
 pub struct ProcessClock {
     /// The process.
     pub process: ProcessState,
-    /// Whether the functions by which it reads clocks are the kernel's own, byte for byte.
+    /// Whether its vDSO clock functions are unpatched.
     pub own: bool,
-    /// What its wall clock said, asked in the process itself and compared with the machine's: by so
-    /// many nanoseconds it is ahead. Not asked where nothing of ours ever was.
+    /// The offset of its wall clock from the host's in nanoseconds, measured inside the process;
+    /// `None` if the process was not patched.
     pub ahead_ns: Option<i64>,
-    /// How far off that may be, in nanoseconds: the machine's clock went on meanwhile.
+    /// The uncertainty of the offset, in nanoseconds.
     pub within_ns: u64,
-    /// How many of its threads were held still for it.
+    /// The number of threads that were stopped for the operation.
     pub threads: usize,
-    /// For how long, in nanoseconds, from the first to the last of them.
+    /// How long the threads were stopped, in nanoseconds.
     pub held_ns: u64,
 }
 
 impl ProcessClock {
-    /// The clock of a process that was not touched.
+    /// The clock of an unpatched process.
     pub(crate) fn own(process: ProcessState) -> Self {
         Self {
             process,
@@ -110,17 +110,17 @@ impl ProcessClock {
     }
 }
 
-/// The wall clocks of a process tree were moved, moved back, or looked at.
+/// Evidence from skewing, restoring or reading the wall clocks of a process tree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockEvidence {
-    /// When the agent began.
+    /// When the agent started the operation.
     pub asked_ns: u64,
-    /// When a look found all of them done.
+    /// When a scan found all processes done.
     pub at_ns: u64,
     /// Every process of the tree.
     pub processes: Vec<ProcessClock>,
-    /// How many of them began with their own clocks after the others were moved, because a program
-    /// was executed, and were moved as soon as they were found.
+    /// The number of processes that were patched after the initial injection, because they had
+    /// called `exec`.
     pub late: usize,
 }
 
@@ -136,25 +136,25 @@ pub struct ClockUsage {
     pub parents_of_missed: BTreeSet<String>,
 }
 
-/// What the clock of a node's machine shows, against the true time.
+/// The deviation of a host's system clock from true time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineClock {
-    /// When the agent began.
+    /// When the agent started the operation.
     pub asked_ns: u64,
     /// When the clock was read.
     pub at_ns: u64,
-    /// By how many nanoseconds the time of day is ahead of the true one.
+    /// The offset of the wall clock from true time, in nanoseconds.
     pub ahead_ns: i64,
-    /// How far off that may be, in nanoseconds.
+    /// The uncertainty of the offset, in nanoseconds.
     pub within_ns: u64,
-    /// By how many parts in a million all clocks of the machine go faster than they did.
+    /// The change in the rate of the host's clocks, in parts per million.
     pub fast_ppm: i64,
 }
 
-macro_rules! asked_and_done {
+macro_rules! impl_timed {
     ($($evidence:ty),*) => { $(
         impl Timed for $evidence {
-            fn each_time(&mut self, change: &mut dyn FnMut(&mut u64)) {
+            fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64)) {
                 change(&mut self.asked_ns);
                 change(&mut self.at_ns);
             }
@@ -162,7 +162,7 @@ macro_rules! asked_and_done {
     )* };
 }
 
-asked_and_done!(
+impl_timed!(
     FreezeEvidence,
     ThawEvidence,
     KillEvidence,

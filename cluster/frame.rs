@@ -18,7 +18,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// No frame is longer; a longer one means that the two ends disagree about where frames begin.
+/// The maximum payload length. A longer one means that the stream is out of sync.
 const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 const HEAD_BYTES: usize = 5;
 
@@ -27,7 +27,7 @@ const DATA: u8 = 1;
 const CREDIT: u8 = 2;
 const END: u8 = 3;
 
-/// One unit of what travels on a channel.
+/// One frame on a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Frame {
     Message { json: Bytes, blob: Bytes },
@@ -84,7 +84,7 @@ impl Frame {
     /// Takes the first whole frame off `input`; `None` when more bytes are needed.
     ///
     /// # Errors
-    /// The channel cannot be used afterwards.
+    /// If the frame is malformed. The channel cannot be used afterwards.
     pub(crate) fn decode(input: &mut BytesMut) -> Result<Option<Self>, FrameError> {
         if input.len() < HEAD_BYTES {
             return Ok(None);

@@ -25,9 +25,9 @@ pub const VARIABLE: &str = "SCHISM_FAULT_JOURNAL";
 pub struct Entry {
     /// `CLOCK_MONOTONIC`, in nanoseconds.
     pub at_ns: u64,
-    /// What to add to `at_ns` for nanoseconds since 1970.
+    /// The offset from `at_ns` to nanoseconds since 1970.
     pub wall_offset_ns: i64,
-    /// What changed.
+    /// The change.
     pub change: Change,
 }
 
@@ -38,9 +38,9 @@ pub struct Entry {
 pub enum Change {
     /// A service entered or left a faulty state.
     Service {
-        /// Its node.
+        /// The service's node.
         node: String,
-        /// Its name.
+        /// The service's name.
         service: String,
         /// The state.
         state: ServiceState,
@@ -56,18 +56,18 @@ pub enum Change {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum ServiceState {
-    /// Its processes are stopped.
+    /// The service's processes are stopped.
     Paused,
-    /// It was signalled to exit and has not been started again.
+    /// The service was signalled to exit and has not been started again.
     Killed,
-    /// Its wall clock is offset.
+    /// The service's wall clock is skewed.
     Skewed,
     /// An action is installed on its node.
     Faulted,
 }
 
 impl Change {
-    /// What a request to the agent of `node` changes if it succeeds.
+    /// The change that a request to the agent of `node` makes if it succeeds.
     pub(crate) fn of_request(node: &str, request: &Request) -> Option<Change> {
         use ServiceState::{Killed, Paused, Skewed};
         let (service, state, active) = match request {

@@ -75,21 +75,22 @@ pub use vitals::{Gap, Vitals};
 
 use backends::containers::init;
 use backends::local::sandbox;
-use backends::machines::place;
+use backends::machines::remote;
 use backends::vm::guest;
 use emulation::attach;
 
-/// Becomes a sandbox, an agent or a switch when this process was executed as one. Call it first in
-/// `main`, before any thread exists, and return its answer if there is one.
+/// Runs the sandbox, agent or switch if the process was started with one of their hidden
+/// subcommands. Call it first in `main`, before any thread exists, and exit with the code that it
+/// returns, if any.
 #[must_use]
 pub fn dispatch() -> Option<ExitCode> {
-    static_link::load_nothing();
+    static_link::prevent_dynamic_loading();
     match std::env::args().nth(1).as_deref() {
         Some(sandbox::SUBCOMMAND) => Some(sandbox::main()),
         Some(agent::SUBCOMMAND) => Some(agent::main()),
         Some(name @ (init::NODE | init::SHELL | init::HOST_SHELL)) => Some(init::main(name)),
         Some(attach::SUBCOMMAND) => Some(attach::main()),
-        Some(place::SUBCOMMAND) => Some(place::main()),
+        Some(remote::SUBCOMMAND) => Some(remote::main()),
         Some(guest::SUBCOMMAND) => Some(guest::main()),
         _ => None,
     }

@@ -13,19 +13,18 @@ use crate::ports::Ports;
 /// The longest delay, and the widest jitter, that a link can have.
 const DELAY_MAX: Duration = Duration::from_secs(3600);
 
-/// What happens to the frames of one directed link. Write it with `..LinkPolicy::CLEAR`: there will
-/// be more that can happen.
+/// The impairments of one directed link. Construct it with `..LinkPolicy::CLEAR`, because fields
+/// may be added.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LinkPolicy {
-    /// Nothing passes. Frames that were under way (delayed) when the cut was made are dropped too:
-    /// the cut is looked at again when they are due.
+    /// Drops all frames. Delayed frames that were already in flight are dropped too, if this is set
+    /// when they are due.
     pub drop: bool,
-    /// Each frame is lost with this probability, from 0 to 1. It is drawn when the frame arrives at
-    /// the switch, from a generator that belongs to this link alone.
+    /// The probability that a frame is lost, from 0 to 1. Each link has its own random generator,
+    /// which is drawn from when a frame reaches the switch.
     pub loss: f64,
-    /// Frames leave this much later than they came. When it gets shorter, those under way hurry,
-    /// too.
+    /// The latency added to each frame. Lowering it also applies to frames in flight.
     pub delay: Duration,
     /// The delay varies uniformly by up to this much in either direction, never below zero. Frames
     /// keep their order on a link, so that a slow frame holds back the ones behind it.
@@ -43,7 +42,7 @@ pub struct LinkPolicy {
 }
 
 impl LinkPolicy {
-    /// Everything passes at once.
+    /// No impairment.
     pub const CLEAR: Self = Self {
         drop: false,
         loss: 0.0,
@@ -56,13 +55,13 @@ impl LinkPolicy {
         ports: Ports::ALL,
     };
 
-    /// Nothing passes.
+    /// A partition: all frames are dropped.
     pub const CUT: Self = Self {
         drop: true,
         ..Self::CLEAR
     };
 
-    /// What happens to a frame to which both policies apply. The result has the ports of `self`.
+    /// The policy for a frame to which both policies apply. The result has the ports of `self`.
     #[must_use]
     pub fn combined(&self, other: &Self) -> Self {
         let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
@@ -90,8 +89,8 @@ impl LinkPolicy {
         delays_ports || self.duplicate > 0.0 || self.reorder > 0.0 || self.bits_per_second.is_some()
     }
 
-    /// Whether a network can do this.
-    fn is_possible(&self) -> bool {
+    /// Whether all probabilities and delays are in range.
+    fn is_in_range(&self) -> bool {
         let longest = self.delay.max(self.jitter).max(self.reorder_delay);
         let chances = [self.loss, self.duplicate, self.reorder];
         chances.iter().all(|chance| (0.0..=1.0).contains(chance)) && longest <= DELAY_MAX
@@ -114,7 +113,7 @@ pub struct LinkMatrix {
 }
 
 impl LinkMatrix {
-    /// All links clear, between nodes of these names, in the order of the cluster.
+    /// A matrix without impairments for these nodes, in cluster order.
     #[must_use]
     pub fn clear(names: &[String]) -> Self {
         Self {
@@ -149,7 +148,7 @@ impl LinkMatrix {
         Ok(self.at(self.index(from)?, self.index(to)?))
     }
 
-    /// Sets the policy from one node to another; the way back keeps its own.
+    /// Sets the policy from one node to another. The reverse direction is unchanged.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -205,7 +204,7 @@ impl LinkMatrix {
         &self.links[from * self.names.len() + to]
     }
 
-    /// The policy from one node to another, by index, to be changed.
+    /// The mutable policy from one node to another, by index.
     ///
     /// # Panics
     /// When an index is out of range.
@@ -219,7 +218,7 @@ impl LinkMatrix {
         let mut impaired = Vec::new();
         for (from, to) in (0..n * n).map(|at| (at / n, at % n)) {
             for policy in self.policies(from, to) {
-                if !policy.is_possible() {
+                if !policy.is_in_range() {
                     return Err(Error::Policy {
                         from: self.names[from].clone(),
                         to: self.names[to].clone(),
@@ -232,42 +231,43 @@ impl LinkMatrix {
     }
 }
 
-/// A matrix took effect.
+/// The times at which a link matrix took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// From this `CLOCK_MONOTONIC` nanosecond on, the new matrix decided about every frame.
+    /// The `CLOCK_MONOTONIC` time from which the matrix applied to all links, in nanoseconds.
     pub at_ns: u64,
-    /// When it decided about the first: the same where one switch carries all links, earlier where
-    /// each machine changes its own.
+    /// When it applied to the first link: equal to `at_ns` with a switch, earlier if each host
+    /// updates its own links.
     pub first_ns: u64,
-    /// How many matrices were applied since the cluster was made, this one included.
+    /// The number of matrices applied since the cluster was created, including this one.
     pub generation: u64,
 }
 
-/// What became of the frames of one directed link. A frame of a TCP stream may be a whole segment
-/// train of up to 64 KiB (segmentation is offloaded, as between virtual machines).
+/// The frame counters of one directed link. With segmentation offload, a TCP frame may be up to 64
+/// KiB.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkCount {
-    /// Handed to the receiving node.
+    /// Frames delivered to the receiving node.
     pub delivered: u64,
-    /// Dropped by policy: cut, lost by chance, or over a bandwidth limit.
+    /// Frames dropped by a partition, packet loss or a bandwidth limit.
     pub dropped: u64,
-    /// Delayed, and under way at this moment.
+    /// Delayed frames that are currently in flight.
     pub held: u64,
-    /// Could not be handed over because the receiving side had no room.
+    /// Frames lost because the receiver's queue was full.
     pub overflowed: u64,
-    /// Bytes of the delivered frames, Ethernet heads included.
+    /// The bytes of the delivered frames, including Ethernet headers.
     pub bytes: u64,
 }
 
-/// The counters of all directed links since the cluster was made.
+/// The counters of all directed links since the cluster was created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkCounters {
     nodes: usize,
     links: Vec<LinkCount>,
-    /// Frames that a node sent faster than the switch could read, per node: lost unintended.
+    /// Frames lost unintentionally because a node sent them faster than the switch could read, by
+    /// node.
     pub overruns: Vec<u64>,
-    /// When they were read.
+    /// When the counters were read.
     pub at_ns: u64,
 }
 

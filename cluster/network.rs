@@ -26,11 +26,11 @@ impl Network {
         LinkMatrix::clear(&self.names)
     }
 
-    /// Replaces the whole matrix at once: no frame ever sees half of it.
+    /// Replaces the whole matrix: atomically with a switch, and atomically per host on SSH hosts.
     ///
     /// # Errors
-    /// [`Error::Policy`] when a policy is impossible, [`Error::ForeignMatrix`] when the matrix is
-    /// of another cluster, [`Error::Closed`] when the cluster is gone.
+    /// [`Error::Policy`] if a policy is out of range, [`Error::ForeignMatrix`] if the matrix
+    /// belongs to another cluster, [`Error::Closed`] if the cluster is gone.
     pub async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         if *matrix.names() != *self.names {
             return Err(Error::ForeignMatrix);
@@ -41,7 +41,7 @@ impl Network {
     /// Reads the counters of all links.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the cluster is gone.
+    /// [`Error::Closed`] if the cluster is gone.
     pub async fn counters(&self) -> Result<LinkCounters, Error> {
         self.fabric.counters().await
     }
@@ -50,7 +50,7 @@ impl Network {
     /// them.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the cluster is gone.
+    /// [`Error::Closed`] if the cluster is gone.
     pub async fn traffic(&self) -> Result<Option<Traffic>, Error> {
         self.fabric.traffic().await
     }

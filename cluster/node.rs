@@ -27,20 +27,20 @@ use crate::protocol::{
 };
 use crate::vitals::Vitals;
 
-/// How much of a file travels in one message.
+/// The maximum number of file bytes in one message.
 const CHUNK_BYTES: usize = 1 << 20;
-/// How long [`Node::stop`] lets a service end by itself.
+/// The grace period of [`Node::stop`].
 const STOP_GRACE: Duration = Duration::from_secs(5);
-/// How many calls tell how far the clock of another machine is ahead, before the first is needed.
-/// Each beat is one more.
-const CLOCK_CALLS: usize = 10;
+/// The number of round trips for the initial estimate of a remote clock. Each heartbeat adds
+/// another.
+const INITIAL_CLOCK_SAMPLES: usize = 10;
 
-/// Something that happened on a node.
+/// An event on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEvent {
     /// The node's name.
     pub node: String,
-    /// What happened.
+    /// The event.
     pub kind: NodeEventKind,
 }
 
@@ -49,21 +49,21 @@ pub struct NodeEvent {
 pub struct Pipe {
     /// Its process id, in the node's pid namespace.
     pub pid: i32,
-    /// To its standard input; dropping this is end of file.
+    /// Writes to its standard input. Dropping this closes the input.
     pub stdin: PipeWriter,
-    /// From its standard output.
+    /// Reads its standard output.
     pub stdout: PipeReader,
 }
 
-/// A node that a backend has made: a place with an address, and an agent that runs on it.
+/// A node that a backend has created, before the controller connects to its agent.
 #[derive(Debug)]
-pub(crate) struct MadeNode {
+pub(crate) struct CreatedNode {
     pub name: String,
     pub addr: IpAddr,
-    /// Where the node's files are, as the node sees them.
+    /// The node's directory, as the node sees it.
     pub dir: PathBuf,
-    /// For a node on another machine, which has files and a clock of its own: where its files are
-    /// copied before it goes.
+    /// For a remote node, which has its own files and clock: the controller's directory for copies
+    /// of its files.
     pub copies: Option<PathBuf>,
     /// The channel to the agent on that node.
     pub channel: UnixStream,
@@ -83,21 +83,21 @@ struct Inner {
     dir: PathBuf,
     copies: Option<PathBuf>,
     peer: Arc<Peer>,
-    /// Its clock, if it is not ours.
+    /// The estimate of its clock, if the node is remote.
     clock: Option<Arc<RemoteClock>>,
 }
 
 impl Node {
-    /// Connects to the agent of a node that a backend has made.
-    pub(crate) fn reach(
-        made: MadeNode,
+    /// Connects to the agent of a node that a backend has created.
+    pub(crate) fn connect_agent(
+        made: CreatedNode,
         index: usize,
         clock: Option<Arc<RemoteClock>>,
-        on_unasked: impl FnMut(PeerEvent) + Send + 'static,
+        on_event: impl FnMut(PeerEvent) + Send + 'static,
     ) -> Self {
         Self {
             inner: Arc::new(Inner {
-                peer: Peer::connect(&made.name, made.channel, on_unasked),
+                peer: Peer::connect(&made.name, made.channel, on_event),
                 name: made.name,
                 index,
                 addr: made.addr,
@@ -114,77 +114,79 @@ impl Node {
         &self.inner.name
     }
 
-    /// Its place in the cluster, and in a [`LinkMatrix`](crate::LinkMatrix).
+    /// The node's index in the cluster and in a [`LinkMatrix`](crate::LinkMatrix).
     #[must_use]
     pub fn index(&self) -> usize {
         self.inner.index
     }
 
-    /// Its address in the emulated network.
+    /// The node's address in the test network.
     #[must_use]
     pub fn addr(&self) -> IpAddr {
         self.inner.addr
     }
 
-    /// Its directory as the node sees it, which is the working directory of its processes. It is on
-    /// this machine only if the node is.
+    /// The node's directory as the node sees it, which is the working directory of its processes.
+    /// For a remote node, it is not a path on the controller.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.inner.dir
     }
 
-    pub(crate) async fn ask<A: DeserializeOwned>(&self, request: Request) -> Result<A, Error> {
-        Ok(self.inner.peer.call(request, Bytes::new()).await?.0)
-    }
-
-    /// Asks for something that holds times, and makes them ours.
-    pub(crate) async fn ask_timed<A: DeserializeOwned + Timed>(
+    pub(crate) async fn call_agent<A: DeserializeOwned>(
         &self,
         request: Request,
     ) -> Result<A, Error> {
-        let mut answer = self.ask(request).await?;
-        if let Some(clock) = &self.inner.clock {
-            clock.correct(&mut answer);
-        }
-        Ok(answer)
+        Ok(self.inner.peer.call(request, Bytes::new()).await?.0)
     }
 
-    async fn beat(&self) -> Result<(), Error> {
-        let asked_ns = monotonic_ns();
-        let there_ns = self.ask(Request::Beat).await?;
+    /// Sends a request, and converts the timestamps of the response to the controller's clock.
+    pub(crate) async fn call_agent_timed<A: DeserializeOwned + Timed>(
+        &self,
+        request: Request,
+    ) -> Result<A, Error> {
+        let mut response = self.call_agent(request).await?;
         if let Some(clock) = &self.inner.clock {
-            clock.note(asked_ns, there_ns, monotonic_ns());
+            clock.to_local(&mut response);
+        }
+        Ok(response)
+    }
+
+    async fn send_heartbeat(&self) -> Result<(), Error> {
+        let asked_ns = monotonic_ns();
+        let remote_ns = self.call_agent(Request::Beat).await?;
+        if let Some(clock) = &self.inner.clock {
+            clock.record_round_trip(asked_ns, remote_ns, monotonic_ns());
         }
         Ok(())
     }
 
-    /// The node's time of day, in nanoseconds since 1970.
+    /// The node's wall clock time, in nanoseconds since 1970.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the node is gone.
+    /// [`Error::Closed`] if the node is gone.
     pub async fn wall_clock_ns(&self) -> Result<i64, Error> {
-        self.ask(Request::WallClock).await
+        self.call_agent(Request::WallClock).await
     }
 
-    /// Finds out how far the node's clock is ahead, if it is not ours.
-    pub(crate) async fn compare_clocks(&self) -> Result<(), Error> {
+    /// Estimates the offset of a remote node's clock.
+    pub(crate) async fn estimate_clock_offset(&self) -> Result<(), Error> {
         if self.inner.clock.is_some() {
-            for _ in 0..CLOCK_CALLS {
-                self.beat().await?;
+            for _ in 0..INITIAL_CLOCK_SAMPLES {
+                self.send_heartbeat().await?;
             }
         }
         Ok(())
     }
 
-    /// Tells the agent again and again that the controller is there, until the channel is closed.
-    pub(crate) async fn keep(self) {
-        while self.beat().await.is_ok() {
+    /// Sends heartbeats to the agent until the channel closes.
+    pub(crate) async fn send_heartbeats(self) {
+        while self.send_heartbeat().await.is_ok() {
             tokio::time::sleep(HEARTBEAT_PERIOD).await;
         }
     }
 
-    /// How far off times may be that come from this node; zero where it has the clock of this
-    /// machine.
+    /// The uncertainty of timestamps from this node; zero if it shares the controller's clock.
     #[must_use]
     pub fn clock_within(&self) -> Duration {
         let clock = self.inner.clock.as_ref();
@@ -195,10 +197,11 @@ impl Node {
         self.inner.peer.close();
     }
 
-    /// Writes a file, relative to the node's directory, making its folders. It appears whole.
+    /// Writes a file atomically, relative to the node's directory, and creates its parent
+    /// directories.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the path leaves the directory or the file system refuses.
+    /// [`Error::Refused`] if the path leaves the directory or the write fails.
     pub async fn put_file(
         &self,
         path: &str,
@@ -209,15 +212,15 @@ impl Node {
         let total = rest.len() as u64;
         let mut offset = 0;
         loop {
-            let piece = rest.split_to(rest.len().min(CHUNK_BYTES));
-            let len = piece.len() as u64;
+            let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
+            let len = chunk.len() as u64;
             let request = Request::PutFile {
                 path: path.to_owned(),
                 offset,
                 total,
                 mode,
             };
-            let _: ((), _) = self.inner.peer.call(request, piece).await?;
+            let _: ((), _) = self.inner.peer.call(request, chunk).await?;
             offset += len;
             if rest.is_empty() {
                 return Ok(());
@@ -228,150 +231,151 @@ impl Node {
     /// Starts a service and returns the id of its main process, in the node's pid namespace.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it cannot be executed, or one of that name is still alive.
+    /// [`Error::Refused`] if it cannot be executed, or one of that name is still alive.
     pub async fn start(&self, spec: &ServiceSpec) -> Result<i32, Error> {
         let spec = spec.clone();
-        self.ask(Request::Start { spec }).await
+        self.call_agent(Request::Start { spec }).await
     }
 
-    /// Starts a client process with its standard input and output connected to the controller.
-    /// In everything else it is a service: it can be frozen, killed and stopped by its name.
+    /// Starts a client process with its standard input and output connected to the controller. Like
+    /// a service, it can be paused, killed and stopped by name.
     ///
     /// # Errors
     /// As [`Node::start`].
     pub async fn spawn(&self, spec: &ServiceSpec) -> Result<Pipe, Error> {
         let (stream, stdin, stdout) = self.inner.peer.open_stream();
         let spec = spec.clone();
-        let pid = self.ask(Request::Spawn { spec, stream }).await?;
+        let pid = self.call_agent(Request::Spawn { spec, stream }).await?;
         Ok(Pipe { pid, stdin, stdout })
     }
 
-    /// Freezes every process of a service and returns when a look at `/proc` found all of them
-    /// frozen.
+    /// Pauses every process of a service, and returns when `/proc` shows all of them stopped.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it does not run, or did not freeze in time (then it is thawed).
+    /// [`Error::Refused`] if it is not running, or did not stop in time (then it is resumed).
     pub async fn freeze(&self, service: &str) -> Result<FreezeEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Freeze { service }).await
+        self.call_agent_timed(Request::Freeze { service }).await
     }
 
-    /// Thaws what [`Node::freeze`] froze. A service that is not frozen stays as it is.
+    /// Resumes a service that [`Node::freeze`] paused. Has no effect on a running service.
     ///
     /// # Errors
-    /// [`Error::Refused`] when a process did not wake in time.
+    /// [`Error::Refused`] if a process did not resume in time.
     pub async fn thaw(&self, service: &str) -> Result<ThawEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Thaw { service }).await
+        self.call_agent_timed(Request::Thaw { service }).await
     }
 
-    /// Moves the wall clock that a service's processes read to so many nanoseconds ahead of the
-    /// true time, or behind it if they are negative, and returns when each of them was asked and
-    /// said so. What the service executes later, also after another start under its name, is moved
-    /// within some tens of milliseconds. Monotonic clocks, timers and the machine's clock are not
-    /// touched; a program that asks the kernel past its vDSO is not deceived.
+    /// Offsets the wall clock of a service's processes by `offset_ns` from true time (positive is
+    /// ahead), and returns once that is verified in each process. Programs that the service
+    /// executes later, also after a restart, are skewed within some tens of milliseconds. Monotonic
+    /// clocks, timers, the system clock and system calls that bypass the vDSO are unaffected.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it does not run, did not obey in time, or with `Unsupported` when
-    /// its clock cannot be moved. Then no process of it is moved.
+    /// [`Error::Refused`] if the service is not running, the skew is not verified in time, or a
+    /// process cannot be patched (`Unsupported`). No process stays skewed then.
     pub async fn skew(&self, service: &str, offset_ns: i64) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Skew { service, offset_ns }).await
+        self.call_agent_timed(Request::Skew { service, offset_ns })
+            .await
     }
 
-    /// Gives a service its true clock back. One whose clock was not moved stays as it is.
+    /// Restores the true clock of a service. Has no effect on a service that is not skewed.
     ///
     /// # Errors
-    /// [`Error::Refused`] when a process of it could not be changed in time.
+    /// [`Error::Refused`] if a process of it could not be changed in time.
     pub async fn unskew(&self, service: &str) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Unskew { service }).await
+        self.call_agent_timed(Request::Unskew { service }).await
     }
 
-    /// What the wall clocks of a service's processes say.
+    /// Measures the wall clock offset in each process of a service.
     ///
     /// # Errors
-    /// [`Error::Refused`] when no service of that name was ever started, or the clock of what it
-    /// executed could not be moved as that of the others.
+    /// [`Error::Refused`] if no service of that name was ever started, or a new process of a skewed
+    /// service could not be patched.
     pub async fn clocks(&self, service: &str) -> Result<ClockEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Clocks { service }).await
+        self.call_agent_timed(Request::Clocks { service }).await
     }
 
     /// How a service has used its clocks since they were skewed or began to drift.
     ///
     /// # Errors
-    /// [`Error::Refused`] when its clocks are not changed.
+    /// [`Error::Refused`] if its clocks are not changed.
     pub async fn clock_usage(&self, service: &str) -> Result<ClockUsage, Error> {
         let service = service.to_owned();
-        self.ask(Request::ClockUsage { service }).await
+        self.call_agent(Request::ClockUsage { service }).await
     }
 
-    /// Makes the clocks of the node's machine wrong: the time of day by so many nanoseconds, and
-    /// the rate of all clocks by so many parts in a million. Every program there sees it.
+    /// Skews the system clock of the node's host for all its programs: steps the wall clock to
+    /// `ahead_ns` from true time, and changes the clock rate by `fast_ppm` parts per million.
     ///
     /// # Errors
-    /// [`Error::Refused`] with `Unsupported` where the machine is not the node's own, or when the
-    /// clock did not obey.
+    /// [`Error::Refused`] if the host is not dedicated to the node (`Unsupported`), or the change
+    /// is not verified.
     pub async fn set_machine_clock(
         &self,
         ahead_ns: i64,
         fast_ppm: i64,
     ) -> Result<MachineClock, Error> {
-        let wrong = ClockSkew { ahead_ns, fast_ppm };
-        self.ask_timed(Request::SetMachineClock(wrong)).await
+        let skew = ClockSkew { ahead_ns, fast_ppm };
+        self.call_agent_timed(Request::SetMachineClock(skew)).await
     }
 
-    /// Puts the clocks of the node's machine right, by a clock that was never wrong.
+    /// Restores the system clock of the node's host, using `CLOCK_MONOTONIC_RAW` as the reference.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the kernel refuses.
+    /// [`Error::Refused`] if the kernel refuses.
     pub async fn heal_machine_clock(&self) -> Result<MachineClock, Error> {
-        self.ask_timed(Request::HealMachineClock).await
+        self.call_agent_timed(Request::HealMachineClock).await
     }
 
-    /// What the clock of the node's machine shows.
+    /// Measures the deviation of the system clock of the node's host.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it cannot be read.
+    /// [`Error::Refused`] if it cannot be read.
     pub async fn machine_clock(&self) -> Result<MachineClock, Error> {
-        self.ask_timed(Request::MachineClock).await
+        self.call_agent_timed(Request::MachineClock).await
     }
 
-    /// Tells a machine that was just made what time it is.
-    pub(crate) async fn tell_time(&self) -> Result<(), Error> {
+    /// Sets the wall clock of a newly booted guest to the controller's.
+    pub(crate) async fn initialize_wall_clock(&self) -> Result<(), Error> {
         let clock = self.inner.clock.as_ref();
         let its_clock_ahead_ns = clock.map_or(0, |clock| clock.ahead_ns());
         let ahead_ns = wall_ahead_ns() - its_clock_ahead_ns;
-        self.ask(Request::TellTime { ahead_ns }).await
+        self.call_agent(Request::TellTime { ahead_ns }).await
     }
 
     /// Sends a signal to every process of a service. After SIGKILL it returns when all are gone.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it does not run, or SIGKILL did not end it in time.
+    /// [`Error::Refused`] if it is not running, or has not exited in time after SIGKILL.
     pub async fn kill(&self, service: &str, signal: i32) -> Result<KillEvidence, Error> {
         let service = service.to_owned();
-        self.ask_timed(Request::Kill { service, signal }).await
+        self.call_agent_timed(Request::Kill { service, signal })
+            .await
     }
 
-    /// Ends a service: thaws it, SIGTERM, five seconds of grace, then SIGKILL to what is left.
+    /// Stops a service: sends SIGTERM, resumes it if paused, and sends SIGKILL after five seconds.
     ///
     /// # Errors
-    /// [`Error::Refused`] when even SIGKILL did not end it in time.
+    /// [`Error::Refused`] if it has not exited in time even after SIGKILL.
     pub async fn stop(&self, service: &str) -> Result<KillEvidence, Error> {
         let service = service.to_owned();
         let grace = STOP_GRACE;
-        self.ask_timed(Request::Stop { service, grace }).await
+        self.call_agent_timed(Request::Stop { service, grace })
+            .await
     }
 
     /// Every living process of a service: its main process, its children, and its orphans.
     ///
     /// # Errors
-    /// [`Error::Refused`] when no service of that name was ever started.
+    /// [`Error::Refused`] if no service of that name was ever started.
     pub async fn processes(&self, service: &str) -> Result<Vec<ProcessState>, Error> {
         let service = service.to_owned();
-        self.ask(Request::Processes { service }).await
+        self.call_agent(Request::Processes { service }).await
     }
 
     /// Runs one stage of an action.
@@ -379,59 +383,60 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] with the evidence against the stage.
     pub async fn act(&self, call: &ActionCall) -> Result<ActionReport, Error> {
-        self.ask(Request::Act(Box::new(call.clone()))).await
+        self.call_agent(Request::Act(Box::new(call.clone()))).await
     }
 
-    /// Runs a shell command to its end.
+    /// Runs a shell command to completion.
     ///
     /// # Errors
     /// [`Error::Refused`] if it cannot be started or times out.
     pub async fn run(&self, command: ShellCommand) -> Result<CommandOutput, Error> {
-        self.ask(Request::Run(command)).await
+        self.call_agent(Request::Run(command)).await
     }
 
     /// The files that [`Node::find`] returns, with their lengths.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the node is gone.
+    /// [`Error::Closed`] if the node is gone.
     pub async fn sizes(&self, ending: &str) -> Result<Vec<(String, u64)>, Error> {
         let ending = ending.to_owned();
-        self.ask(Request::Sizes { ending }).await
+        self.call_agent(Request::Sizes { ending }).await
     }
 
-    /// Looks from inside the node whether somebody accepts connections at an address.
+    /// Checks from inside the node that an address accepts TCP connections.
     ///
     /// # Errors
     /// [`Error::Refused`] with `Timeout` or `Unreachable`.
     pub async fn connect(&self, to: SocketAddr, within: Duration) -> Result<(), Error> {
-        self.ask(Request::Connect { to, within }).await
+        self.call_agent(Request::Connect { to, within }).await
     }
 
-    /// The files below the node's directory whose names end so, by their paths relative to it.
+    /// The relative paths of the files below the node's directory whose names end in `ending`.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the node is gone.
+    /// [`Error::Closed`] if the node is gone.
     pub async fn find(&self, ending: &str) -> Result<Vec<String>, Error> {
         let ending = ending.to_owned();
-        self.ask(Request::Find { ending }).await
+        self.call_agent(Request::Find { ending }).await
     }
 
-    /// Reads what a file holds from `offset` on, at most a megabyte of it; nothing at its end.
+    /// Reads up to 1 MiB of a file from `offset`; empty at the end of the file.
     ///
     /// # Errors
-    /// [`Error::Refused`] when it cannot be read.
+    /// [`Error::Refused`] if it cannot be read.
     pub async fn fetch_from(&self, path: &str, offset: u64) -> Result<Bytes, Error> {
         let request = Request::Fetch {
             path: path.to_owned(),
             offset,
             len: CHUNK_BYTES as u64,
         };
-        let ((), piece) = self.inner.peer.call(request, Bytes::new()).await?;
-        Ok(piece)
+        let ((), chunk) = self.inner.peer.call(request, Bytes::new()).await?;
+        Ok(chunk)
     }
 
-    /// The next bytes of a log file, at most a megabyte; none if it has no more yet. Bytes with the
-    /// same number continue each other, and a rotation or truncation begins a new number.
+    /// The generation and next bytes of a log file, at most 1 MiB; empty if there are none yet.
+    /// Chunks of one generation are contiguous, and a rotation or truncation starts a new
+    /// generation.
     ///
     /// # Errors
     /// [`Error::Refused`] if it exists and cannot be read.
@@ -443,7 +448,7 @@ impl Node {
             .await
     }
 
-    /// Copies the files with this ending to this machine, if they are on another.
+    /// Copies the files with this suffix to the controller, if the node is remote.
     pub(crate) async fn fetch_all(&self, ending: &str) -> Result<(), Error> {
         let Some(copies) = &self.inner.copies else {
             return Ok(());
@@ -458,46 +463,46 @@ impl Node {
 
     async fn fetch(&self, path: &str, to: &Path) -> Result<(), Error> {
         let failed = || Error::io(format!("write {}", to.display()));
-        if let Some(folder) = to.parent() {
-            std::fs::create_dir_all(folder).map_err(failed())?;
+        if let Some(dir) = to.parent() {
+            std::fs::create_dir_all(dir).map_err(failed())?;
         }
         let mut file = std::fs::File::create(to).map_err(failed())?;
         let mut offset = 0;
         loop {
-            let piece = self.fetch_from(path, offset).await?;
-            if piece.is_empty() {
+            let chunk = self.fetch_from(path, offset).await?;
+            if chunk.is_empty() {
                 return Ok(());
             }
-            offset += piece.len() as u64;
-            file.write_all(&piece).map_err(failed())?;
+            offset += chunk.len() as u64;
+            file.write_all(&chunk).map_err(failed())?;
         }
     }
 
     /// The last lines of a file (of its last 256 KiB, if they are long).
     ///
     /// # Errors
-    /// [`Error::Refused`] when it cannot be read.
+    /// [`Error::Refused`] if it cannot be read.
     pub async fn tail(&self, path: &str, lines: usize) -> Result<String, Error> {
         let path = path.to_owned();
-        self.ask(Request::Tail { path, lines }).await
+        self.call_agent(Request::Tail { path, lines }).await
     }
 
-    /// Whether the machine let this node run: gaps in the agent's own running time that ended after
-    /// `after_ns`, and what services waited for processors and lost for want of memory so far.
+    /// The node's vitals: the agent's stalls that ended after `after_ns`, and the services' total
+    /// run queue delays and OOM kills.
     ///
     /// # Errors
-    /// [`Error::Refused`] when `/proc` cannot be read there.
+    /// [`Error::Refused`] if `/proc` cannot be read there.
     pub async fn vitals(&self, after_ns: u64) -> Result<Vitals, Error> {
         let clock = self.inner.clock.as_ref();
-        let after_ns = clock.map_or(after_ns, |clock| clock.there(after_ns));
-        self.ask_timed(Request::Vitals { after_ns }).await
+        let after_ns = clock.map_or(after_ns, |clock| clock.to_remote(after_ns));
+        self.call_agent_timed(Request::Vitals { after_ns }).await
     }
 
     /// Sends datagrams to the agent at an address, to see whether a link carries them. Count them
     /// there with [`Node::probe_count`] under the same nonce.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the node's own kernel refuses to send.
+    /// [`Error::Refused`] if the node's own kernel refuses to send.
     pub async fn send_probe(&self, to: IpAddr, nonce: u64, count: u32) -> Result<(), Error> {
         let burst = ProbeBurst {
             nonce,
@@ -510,38 +515,37 @@ impl Node {
     /// Like [`Node::send_probe`], with a chosen size and source port.
     ///
     /// # Errors
-    /// [`Error::Refused`] when the node's own kernel refuses to send.
+    /// [`Error::Refused`] if the node's own kernel refuses to send.
     pub async fn send_burst(&self, to: IpAddr, burst: ProbeBurst) -> Result<(), Error> {
-        self.ask(Request::SendProbe { to, burst }).await
+        self.call_agent(Request::SendProbe { to, burst }).await
     }
 
     /// The probes with this nonce that have arrived here, in order of arrival.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the node is gone.
+    /// [`Error::Closed`] if the node is gone.
     pub async fn probe_arrivals(&self, nonce: u64) -> Result<Vec<ProbeArrival>, Error> {
-        self.ask(Request::ProbeArrivals { nonce }).await
+        self.call_agent(Request::ProbeArrivals { nonce }).await
     }
 
     /// How many probes with this nonce have arrived here so far.
     ///
     /// # Errors
-    /// [`Error::Closed`] when the node is gone.
+    /// [`Error::Closed`] if the node is gone.
     pub async fn probe_count(&self, nonce: u64) -> Result<u64, Error> {
-        self.ask(Request::ProbeCount { nonce }).await
+        self.call_agent(Request::ProbeCount { nonce }).await
     }
 
-    /// How many packets from other nodes this one has dropped by itself, by their places in the
-    /// cluster.
-    pub(crate) async fn dropped(&self) -> Result<Vec<(usize, u64)>, Error> {
-        self.ask(Request::Dropped).await
+    /// The number of packets that this node has dropped from each peer, by node index.
+    pub(crate) async fn dropped_packets(&self) -> Result<Vec<(usize, u64)>, Error> {
+        self.call_agent(Request::Dropped).await
     }
 
     pub(crate) async fn measure(
         &self,
         measurement: Measurement,
     ) -> Result<MeasurementResult, Error> {
-        self.ask(Request::Measure(measurement)).await
+        self.call_agent(Request::Measure(measurement)).await
     }
 
     /// Finds a running service without changing it.
@@ -549,7 +553,7 @@ impl Node {
     /// # Errors
     /// [`Error::Refused`] if it is not running or is paused.
     pub async fn inspect(&self, service: ServiceControl) -> Result<Inspection, Error> {
-        self.ask(Request::Inspect(service)).await
+        self.call_agent(Request::Inspect(service)).await
     }
 
     /// Makes running services the targets of requests with their names. From now on, [`Node::start`]
@@ -559,22 +563,22 @@ impl Node {
     /// # Errors
     /// As [`Node::inspect`].
     pub async fn attach(&self, attachment: Attachment) -> Result<(), Error> {
-        self.ask(Request::Attach(attachment)).await
+        self.call_agent(Request::Attach(attachment)).await
     }
 
     /// Checks that only faults have stopped or started the attached services.
     ///
     /// # Errors
-    /// [`Error::Refused`] with what happened instead.
+    /// [`Error::Refused`] with a description of the unexpected exit or restart.
     pub async fn check_attached(&self) -> Result<(), Error> {
-        self.ask(Request::CheckAttached).await
+        self.call_agent(Request::CheckAttached).await
     }
 
     /// Restores the attached services and runs the cleanup.
     ///
     /// # Errors
-    /// [`Error::Refused`] with what is not restored.
+    /// [`Error::Refused`] with the steps of the restoration that failed.
     pub async fn detach(&self) -> Result<(), Error> {
-        self.ask(Request::Detach).await
+        self.call_agent(Request::Detach).await
     }
 }

@@ -16,20 +16,20 @@ use crate::attachment::{Attachment, ServiceControl};
 use crate::clock::Timed;
 use crate::error::Refusal;
 
-/// How often the controller says that it is there.
+/// How often the controller sends a heartbeat to each agent.
 pub(crate) const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 
-/// What to run on a node, as a service or as a client process.
+/// A program to run on a node, as a service or as a client process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
-    /// The name by which it is frozen, killed and reported; unique among what lives on the node.
+    /// The name that requests and events use for it; unique among the node's running services.
     pub name: String,
     /// The program and its arguments. A program without a slash is looked up in `PATH`.
     pub argv: Vec<String>,
-    /// Variables besides those that every program gets: `PATH` and `HOME` as the agent has them,
-    /// `LANG=C.UTF-8` and `TZ=UTC`. What else was set where the cluster was made is no part of it.
+    /// Environment variables in addition to the agent's `PATH` and `HOME`, `LANG=C.UTF-8` and
+    /// `TZ=UTC`. The controller's other variables are not inherited.
     pub env: Vec<(String, String)>,
-    /// Where its output goes, relative to the node's directory; appended to.
+    /// The file that its output is appended to, relative to the node's directory.
     pub log: String,
 }
 
@@ -38,21 +38,22 @@ impl ServiceSpec {
     pub const EVENT_SOURCE: &str = "schism-events";
 }
 
-/// A shell script to run to its end in a node's directory. It stops at the first failing command.
+/// A shell script to run to completion in a node's directory. It stops at the first failing
+/// command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShellCommand {
     /// The script.
     pub script: String,
     /// Environment variables, as for a [`ServiceSpec`].
     pub env: Vec<(String, String)>,
-    /// After this long it is killed.
+    /// The time after which the script is killed.
     pub timeout: Duration,
 }
 
 /// The result of a [`ShellCommand`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandOutput {
-    /// How it exited.
+    /// The exit status.
     pub exit: Exit,
     /// The end of its standard output.
     pub stdout: String,
@@ -68,7 +69,7 @@ impl CommandOutput {
     }
 }
 
-/// How it exited, and its last line of output.
+/// The exit status and the last line of output.
 impl std::fmt::Display for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut streams = [&self.stderr, &self.stdout];
@@ -87,8 +88,8 @@ impl std::fmt::Display for CommandOutput {
     }
 }
 
-/// What a name means where processes are looked at, frozen, thawed or killed: a service, and one
-/// program of those that it runs, if only that is meant: `db` or `db/patroni`.
+/// Splits a process selector such as `db` or `db/patroni` into the service and, optionally, one of
+/// its programs.
 pub fn service_and_program(name: &str) -> (&str, Option<&str>) {
     match name.split_once('/') {
         Some((service, program)) => (service, Some(program)),
@@ -96,42 +97,42 @@ pub fn service_and_program(name: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// What the controller asks of a node's agent. Each request says what its answer holds; one that
-/// says nothing is answered with `()`.
+/// A request from the controller to an agent. The response is `()` unless the variant documents
+/// another type.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Request {
-    /// Writes the blob at `offset`; the file appears under its name when `total` bytes are there.
+    /// Writes the blob at `offset`. The file appears under its name once it has `total` bytes.
     PutFile {
         path: String,
         offset: u64,
         total: u64,
         mode: u32,
     },
-    /// The main process's id, an `i32`.
+    /// Returns the pid of the main process, an `i32`.
     Start {
         spec: ServiceSpec,
     },
-    /// The same; standard input and output are this stream.
+    /// Like `Start`, with standard input and output connected to this stream.
     Spawn {
         spec: ServiceSpec,
         stream: u32,
     },
-    /// [`Inspection`](crate::attachment::Inspection).
+    /// Returns [`Inspection`](crate::attachment::Inspection).
     Inspect(ServiceControl),
     Attach(Attachment),
     CheckAttached,
     Detach,
-    /// [`FreezeEvidence`](crate::FreezeEvidence).
+    /// Returns [`FreezeEvidence`](crate::FreezeEvidence).
     Freeze {
         service: String,
     },
-    /// [`ThawEvidence`](crate::ThawEvidence).
+    /// Returns [`ThawEvidence`](crate::ThawEvidence).
     Thaw {
         service: String,
     },
-    /// Moves the wall clock of a service, and keeps it moved in what it executes.
-    /// [`ClockEvidence`](crate::ClockEvidence), as for the next two.
+    /// Skews the wall clock of a service, including programs that it executes later. Returns
+    /// [`ClockEvidence`](crate::ClockEvidence), as do `Unskew` and `Clocks`.
     Skew {
         service: String,
         offset_ns: i64,
@@ -142,21 +143,21 @@ pub(crate) enum Request {
     Clocks {
         service: String,
     },
-    /// [`ClockUsage`](crate::ClockUsage).
+    /// Returns [`ClockUsage`](crate::ClockUsage).
     ClockUsage {
         service: String,
     },
-    /// Makes the clock of a machine wrong that is the node's own.
-    /// [`MachineClock`](crate::MachineClock), as for the next two.
+    /// Skews the system clock of a dedicated host. Returns [`MachineClock`](crate::MachineClock),
+    /// as do the next two requests.
     SetMachineClock(ClockSkew),
     HealMachineClock,
     MachineClock,
-    /// How far the time of day is ahead of the clock of [`Request::Beat`], in nanoseconds: said to
-    /// a machine that was just made.
+    /// Sets the wall clock of a newly booted guest to `ahead_ns` past the clock that
+    /// [`Request::Beat`] reads.
     TellTime {
         ahead_ns: i64,
     },
-    /// [`KillEvidence`](crate::KillEvidence), as for the next one.
+    /// Returns [`KillEvidence`](crate::KillEvidence), as does `Stop`.
     Kill {
         service: String,
         signal: i32,
@@ -165,7 +166,7 @@ pub(crate) enum Request {
         service: String,
         grace: Duration,
     },
-    /// A list of [`ProcessState`](crate::ProcessState).
+    /// Returns a list of [`ProcessState`](crate::ProcessState).
     Processes {
         service: String,
     },
@@ -174,21 +175,21 @@ pub(crate) enum Request {
         to: SocketAddr,
         within: Duration,
     },
-    /// Up to `len` bytes from `offset` are the blob.
+    /// Returns up to `len` bytes from `offset` as the blob.
     Fetch {
         path: String,
         offset: u64,
         len: u64,
     },
-    /// The generation of a followed file, a `u64`. Its next bytes are the blob.
+    /// Returns the generation of a followed file, a `u64`, and its next bytes as the blob.
     Follow {
         path: String,
     },
-    /// The paths of all files with this ending, a list of strings.
+    /// Returns the paths of all files with this suffix, a list of strings.
     Find {
         ending: String,
     },
-    /// The last lines of a file, a string.
+    /// Returns the last lines of a file, a string.
     Tail {
         path: String,
         lines: usize,
@@ -197,37 +198,36 @@ pub(crate) enum Request {
         to: IpAddr,
         burst: ProbeBurst,
     },
-    /// A list of [`ProbeArrival`].
+    /// Returns a list of [`ProbeArrival`].
     ProbeArrivals {
         nonce: u64,
     },
-    /// The controller is there. What the node's monotonic clock reads, a `u64`.
+    /// The controller's heartbeat. Returns the node's monotonic time, a `u64`.
     Beat,
-    /// The time of day in nanoseconds since 1970, an `i64`.
+    /// Returns the wall clock time in nanoseconds since 1970, an `i64`.
     WallClock,
-    /// How many have arrived, a `u64`.
+    /// Returns the number of received probes with this nonce, a `u64`.
     ProbeCount {
         nonce: u64,
     },
-    /// [`Vitals`](crate::Vitals), with those gaps that ended after this time.
+    /// Returns [`Vitals`](crate::Vitals), with the gaps that ended after `after_ns`.
     Vitals {
         after_ns: u64,
     },
-    /// Changes the links of a node that has no switch of ours.
+    /// Applies link policies on a node without an emulated switch. Returns
     /// [`LinkUpdate`](links::LinkUpdate).
     Links(NodeLinks),
-    /// How many packets from other nodes were dropped there, a list of pairs: the other's place in
-    /// the cluster, and the count.
+    /// Returns the dropped packets by peer, as pairs of node index and count.
     Dropped,
-    /// [`ActionReport`](crate::actions::ActionReport).
+    /// Returns [`ActionReport`](crate::actions::ActionReport).
     Act(Box<ActionCall>),
-    /// [`CommandOutput`].
+    /// Returns [`CommandOutput`].
     Run(ShellCommand),
-    /// The path and length of each file with this ending, a list of pairs.
+    /// Returns the path and length of each file with this suffix, a list of pairs.
     Sizes {
         ending: String,
     },
-    /// [`MeasurementResult`].
+    /// Returns [`MeasurementResult`].
     Measure(Measurement),
 }
 
@@ -253,28 +253,28 @@ pub struct ProbeArrival {
     pub at_ns: u64,
 }
 
-/// How far a clock is to be off.
+/// A deviation of the system clock from true time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClockSkew {
-    /// The time of day, in nanoseconds ahead of the true one.
+    /// The offset of the wall clock, in nanoseconds.
     pub ahead_ns: i64,
-    /// The rate of all clocks, in parts in a million too fast.
+    /// The change in the clock rate, in parts per million.
     pub fast_ppm: i64,
 }
 
-/// Traffic that an agent makes or answers so that the network can be measured from inside nodes.
+/// Benchmark traffic that an agent sends or receives.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Measurement {
-    /// Echoes datagrams and swallows TCP streams on these ports until the agent ends.
+    /// Echoes datagrams and drains TCP streams on these ports until the agent exits.
     Serve { udp: u16, tcp: u16 },
-    /// Sends datagrams one after another, each after the answer to the one before.
+    /// Sends datagrams in sequence, each after the echo of the previous one.
     PingPong {
         to: SocketAddr,
         count: u32,
         gap: Duration,
     },
-    /// Sends as much as fits over one TCP connection for this long.
+    /// Saturates one TCP connection for this long.
     Bulk { to: SocketAddr, lasting: Duration },
     /// Sends numbered datagrams at this interval for this long, to a node that logs them.
     Blast {
@@ -289,7 +289,7 @@ pub(crate) enum Measurement {
 /// The result of a [`Measurement`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct MeasurementResult {
-    /// One entry per answered datagram, in nanoseconds.
+    /// The round-trip time of each echoed datagram, in nanoseconds.
     pub rtt_ns: Vec<u64>,
     pub sent: u64,
     pub received: u64,
@@ -299,30 +299,30 @@ pub(crate) struct MeasurementResult {
     pub last_ns: u64,
 }
 
-/// How a process ended.
+/// How a process exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Exit {
-    /// It returned this status.
+    /// It exited with this status.
     Code(i32),
-    /// This signal ended it.
+    /// It was killed by this signal.
     Signal(i32),
 }
 
-/// What an agent reports without being asked.
+/// An unsolicited event from an agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeEventKind {
-    /// The main process of a service ended. Its children may live on, and the last of its output
-    /// may still be under way.
+    /// The main process of a service exited. Its children may still run, and its last output may
+    /// still be in transit.
     ServiceExit {
         /// The service's name.
         service: String,
         /// The process id that [`Node::start`](crate::Node::start) returned.
         pid: i32,
-        /// How it ended.
+        /// The exit status.
         exit: Exit,
-        /// When the agent learnt of it, in `CLOCK_MONOTONIC` nanoseconds.
+        /// When the agent observed the exit, in `CLOCK_MONOTONIC` nanoseconds.
         at_ns: u64,
     },
     /// No process of the service is left.
@@ -330,22 +330,22 @@ pub enum NodeEventKind {
         /// The service's name.
         service: String,
     },
-    /// The agent is gone, and with it everything that ran on the node.
+    /// The connection to the agent was lost, which ends all processes that it started.
     AgentLost {
-        /// What the controller saw.
+        /// The channel or decoding error.
         reason: String,
     },
 }
 
 impl Timed for NodeEventKind {
-    fn each_time(&mut self, change: &mut dyn FnMut(&mut u64)) {
+    fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64)) {
         if let Self::ServiceExit { at_ns, .. } = self {
             change(at_ns);
         }
     }
 }
 
-/// The first message of an agent, as an event, and everything that follows.
+/// An event on an agent's channel. `Ready` is always the first.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum AgentEvent {
@@ -364,23 +364,23 @@ pub(crate) struct ToPeer<T> {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum FromPeer {
-    /// The answer to the call with this id. What it holds is said where the call is declared.
+    /// The response to the request with this id. Each request documents its response type.
     Answer {
         id: u64,
         result: Result<Box<RawValue>, Refusal>,
     },
-    /// Something that nobody asked for.
+    /// An unsolicited event.
     Event(Box<RawValue>),
 }
 
 impl FromPeer {
     pub(crate) fn answer<T: Serialize>(id: u64, result: Result<T, Refusal>) -> Vec<u8> {
-        let result = result.map(|value| raw(&value));
+        let result = result.map(|value| to_raw_json(&value));
         Self::Answer { id, result }.to_json()
     }
 
     pub(crate) fn event<T: Serialize>(event: &T) -> Vec<u8> {
-        Self::Event(raw(event)).to_json()
+        Self::Event(to_raw_json(event)).to_json()
     }
 
     fn to_json(&self) -> Vec<u8> {
@@ -388,7 +388,7 @@ impl FromPeer {
     }
 }
 
-/// A value as it travels.
-pub(crate) fn raw<T: Serialize>(value: &T) -> Box<RawValue> {
+/// Serializes a value to JSON.
+pub(crate) fn to_raw_json<T: Serialize>(value: &T) -> Box<RawValue> {
     serde_json::value::to_raw_value(value).expect("messages are plain data")
 }

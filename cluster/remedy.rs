@@ -7,18 +7,18 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// What to change so that something works.
+/// Instructions for enabling a missing capability.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remedy {
-    /// What to do, or who does it where: `as root`.
+    /// The instruction, or the context for the command, such as `as root`.
     pub how: String,
-    /// What to type for it, if that is all.
+    /// The command to run, if one is enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }
 
 impl Remedy {
-    /// A command, and who types it or what it does.
+    /// A remedy that consists of a command and its context.
     pub fn command(how: impl Into<String>, command: impl Into<String>) -> Remedy {
         Remedy {
             how: how.into(),
@@ -27,7 +27,7 @@ impl Remedy {
     }
 }
 
-/// What no command does.
+/// A remedy without a command.
 impl From<&str> for Remedy {
     fn from(how: &str) -> Remedy {
         Remedy {
@@ -37,7 +37,7 @@ impl From<&str> for Remedy {
     }
 }
 
-/// In one sentence.
+/// Formats the remedy on one line.
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.command {
@@ -49,18 +49,18 @@ impl fmt::Display for Remedy {
 
 const AS_ROOT: &str = "as root";
 
-/// A command for root.
+/// A remedy that runs a command as root.
 pub(crate) fn as_root(command: &str) -> Remedy {
     Remedy::command(AS_ROOT, command)
 }
 
-/// What lets a container make namespaces, and mount the `/proc` of its own.
+/// The engine options that let a container create namespaces and mount its own `/proc`.
 const CONTAINER: &str = "--security-opt seccomp=unconfined --security-opt systempaths=unconfined \
     --security-opt apparmor=unconfined";
 
-/// For a machine that lets nobody make namespaces, or not this user.
+/// The remedy for a host on which this user cannot create namespaces.
 pub(crate) fn allow_namespaces() -> Remedy {
-    /// What a kernel may say, in which case it forbids them, and what to set instead.
+    /// Each sysctl, with the value that forbids user namespaces and the value that allows them.
     const SETTINGS: &[(&str, &str, &str)] = &[
         ("kernel.unprivileged_userns_clone", "0", "1"),
         ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
@@ -70,34 +70,34 @@ pub(crate) fn allow_namespaces() -> Remedy {
     }
     let wrong = SETTINGS
         .iter()
-        .find(|(name, forbids, _)| setting(name).as_deref() == Some(forbids));
+        .find(|(name, forbids, _)| read_sysctl(name).as_deref() == Some(forbids));
     match wrong {
         Some((name, _, allows)) => as_root(&format!("sysctl -w {name}={allows}")),
         None => as_root("sysctl -w user.max_user_namespaces=100000"),
     }
 }
 
-/// For a machine on which no process may look into another, so that its clock cannot be moved.
+/// The remedy for a host that denies `ptrace`, which per-process clock skew needs.
 pub(crate) fn allow_ptrace() -> Remedy {
     if !cfg!(target_arch = "x86_64") {
         return Remedy::from("per-process clock skew requires x86_64");
     }
-    match setting("kernel.yama.ptrace_scope").as_deref() {
+    match read_sysctl("kernel.yama.ptrace_scope").as_deref() {
         None | Some("0" | "1") if is_container() => {
             Remedy::command("start this container with", "--cap-add SYS_PTRACE")
         }
-        // 3 stays until the machine is started again.
+        // Scope 3 cannot be lowered without a reboot.
         Some("3") => Remedy::from("set kernel.yama.ptrace_scope=1 in /etc/sysctl.d and reboot"),
         _ => as_root("sysctl -w kernel.yama.ptrace_scope=1"),
     }
 }
 
-fn setting(name: &str) -> Option<String> {
+fn read_sysctl(name: &str) -> Option<String> {
     let path = format!("/proc/sys/{}", name.replace('.', "/"));
     Some(fs::read_to_string(path).ok()?.trim().to_owned())
 }
 
-/// Whether this program runs in a container, as engines mark theirs.
+/// Whether this process runs in a container, judging by the markers that engines leave.
 fn is_container() -> bool {
     let marks = ["/.dockerenv", "/run/.containerenv"];
     marks.iter().any(|mark| Path::new(mark).exists())

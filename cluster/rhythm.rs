@@ -10,38 +10,37 @@ use nix::time::ClockId;
 use crate::clock::{monotonic_ns, read_ns};
 use crate::vitals::Gap;
 
-/// How long to sleep between two beats.
+/// The interval between two heartbeats.
 pub const BEAT: Duration = Duration::from_millis(50);
-/// How much later than that it is a gap. Shorter ones are everyday life on a busy machine.
+/// The lateness from which a heartbeat counts as a gap. Shorter delays are normal on a busy host.
 const LATE_NS: u64 = 50_000_000;
-/// Clocks that were read further apart than this do not belong together.
+/// The longest interval between clock reads that count as simultaneous.
 const APART_NS: u64 = 1_000_000;
 
-/// When a process ran.
+/// A heartbeat that records the gaps in which its process could not run.
 #[derive(Debug)]
 pub struct Rhythm {
-    last: Moment,
+    last: ClockSample,
     gaps: Vec<Gap>,
 }
 
 impl Default for Rhythm {
-    /// A rhythm that begins now.
+    /// Starts with a heartbeat now.
     fn default() -> Self {
         Self {
-            last: Moment::now(),
+            last: ClockSample::now(),
             gaps: Vec::new(),
         }
     }
 }
 
 impl Rhythm {
-    /// Says that the process runs. To be called once every [`BEAT`], and as often besides as one
-    /// likes.
+    /// Records a heartbeat. Call it at least once every [`BEAT`].
     pub fn beat(&mut self) {
-        self.beat_at(Moment::now());
+        self.beat_at(ClockSample::now());
     }
 
-    /// The last beat, `CLOCK_MONOTONIC` nanoseconds.
+    /// The time of the last heartbeat, in `CLOCK_MONOTONIC` nanoseconds.
     #[must_use]
     pub fn last_ns(&self) -> u64 {
         self.last.running_ns
@@ -54,12 +53,12 @@ impl Rhythm {
         &self.gaps[known..]
     }
 
-    fn beat_at(&mut self, now: Moment) {
+    fn beat_at(&mut self, now: ClockSample) {
         let suspended_ns = now.suspended_ns.saturating_sub(self.last.suspended_ns);
         let gap = Gap {
             from_ns: self.last.running_ns,
             until_ns: now.running_ns,
-            // The two clocks are never read in the same moment.
+            // Ignore the difference from reading the two clocks in sequence.
             suspended_ns: if suspended_ns < APART_NS {
                 0
             } else {
@@ -74,19 +73,19 @@ impl Rhythm {
     }
 }
 
-/// A moment on two clocks, of which one stands still while the machine is suspended.
+/// A reading of the monotonic clock and of the host's total suspended time.
 #[derive(Debug, Clone, Copy)]
-struct Moment {
+struct ClockSample {
     running_ns: u64,
-    /// For how long the machine has been suspended since it was started.
+    /// How long the host has been suspended since boot.
     suspended_ns: u64,
 }
 
-impl Moment {
+impl ClockSample {
     fn now() -> Self {
         loop {
             let began_ns = monotonic_ns();
-            // These two go at one rate, even where somebody has made it a wrong one.
+            // These two clocks have the same rate, even under a clock rate fault.
             let awake_ns = read_ns(ClockId::CLOCK_MONOTONIC);
             let since_boot_ns = read_ns(ClockId::CLOCK_BOOTTIME);
             let running_ns = monotonic_ns();
@@ -104,15 +103,15 @@ impl Moment {
 mod tests {
     use super::*;
 
-    fn at_ms(running: u64, suspended: u64) -> Moment {
-        Moment {
+    fn at_ms(running: u64, suspended: u64) -> ClockSample {
+        ClockSample {
             running_ns: running * 1_000_000,
             suspended_ns: suspended * 1_000_000,
         }
     }
 
     #[test]
-    fn late_beats_are_gaps_and_so_are_suspensions() {
+    fn late_heartbeats_and_suspensions_are_gaps() {
         let mut rhythm = Rhythm {
             last: at_ms(1000, 0),
             gaps: Vec::new(),
@@ -122,7 +121,7 @@ mod tests {
         }
         assert_eq!(rhythm.gaps, [], "a little late is no gap");
         rhythm.beat_at(at_ms(2200, 0));
-        // The machine slept for a minute, which the running clock did not see.
+        // The host was suspended for a minute, which the monotonic clock does not count.
         rhythm.beat_at(at_ms(2250, 60_000));
         rhythm.beat_at(at_ms(2300, 60_000));
         let gap = |from: u64, until: u64, suspended: u64| Gap {

@@ -11,34 +11,36 @@ use crate::backends::containers::Privileges;
 use crate::backends::vm::image::GuestImage;
 use crate::error::Error;
 
-/// What cluster to make.
+/// The description of a cluster to create.
 #[derive(Debug, Clone)]
 pub struct ClusterSpec {
     /// The names of the nodes, servers and clients alike: lowercase letters, digits and `-`.
     pub nodes: Vec<String>,
-    /// For what the network decides by chance.
+    /// The seed for random network impairments.
     pub seed: u64,
-    /// The files of node `n1` live in `dir/n1/`. It is made if it does not exist.
+    /// The files of node `n1` are stored in `dir/n1/`. The directory is created if necessary.
     pub dir: PathBuf,
-    /// The executable that answers to `sandbox` and `agent` (see [`crate::dispatch`]); this very
-    /// program when it is `None`, also if its file was replaced since.
+    /// The executable that provides the `sandbox` and `agent` subcommands (see
+    /// [`crate::dispatch`]); `None` for the running one, even if its file has been replaced.
     pub exe: Option<PathBuf>,
-    /// What the nodes are made of.
+    /// The backend that runs the nodes.
     pub backend: Backend,
-    /// Folders of this machine that the nodes see, beside their own: [`Cluster::seen`] says where.
-    /// They are absolute paths, and hold what they will hold.
+    /// Absolute paths of the controller's directories that the nodes can access;
+    /// [`Cluster::seen`](crate::Cluster::seen) gives their paths there. Their content must be
+    /// complete when the cluster is created.
     pub shared: Vec<PathBuf>,
 }
 
-/// What the nodes need besides their [`ClusterSpec`]. Each backend reads what concerns it.
+/// The nodes' requirements beyond their [`ClusterSpec`]. Each backend reads the fields that apply
+/// to it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct NodeNeeds {
-    /// The actions that they will run.
+    /// The actions that the nodes will run.
     pub actions: Vec<Action>,
     /// On SSH hosts, the nodes that get their own network namespace and address.
     pub isolated: Vec<String>,
-    /// What containers need besides the privileges of the actions.
+    /// The privileges that containers need in addition to those of the actions.
     pub privileges: Privileges,
     /// The container images that differ from the backend's, by node.
     pub images: BTreeMap<String, String>,
@@ -50,7 +52,7 @@ pub struct NodeNeeds {
 const NODES_MAX: usize = 250;
 
 impl ClusterSpec {
-    /// Whether a cluster can be made of it.
+    /// Validates the number and names of the nodes.
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.nodes.is_empty() || self.nodes.len() > NODES_MAX {
             return Err(Error::Spec(format!(
@@ -77,70 +79,70 @@ impl ClusterSpec {
     }
 }
 
-/// What the nodes of a cluster are made of.
+/// The backend that runs the nodes of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backend {
-    /// Namespaces of this machine.
+    /// Linux namespaces on this host.
     #[default]
     Local,
     /// Containers.
     Containers(Engine),
-    /// Machines that exist, one for each node in the order of the nodes.
+    /// Existing SSH hosts, one for each node, in node order.
     Machines(Vec<Machine>),
-    /// Virtual machines on this machine, all started from one image.
+    /// Virtual machines on this host, all booted from one image.
     Guests(GuestImage),
 }
 
-/// A container engine, and what it runs.
+/// A container engine and the image to run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Engine {
-    /// `docker`, `podman`, or whatever understands their command line.
+    /// `docker`, `podman`, or a command with a compatible CLI.
     pub command: String,
-    /// The image of the nodes. It needs no part of schism.
+    /// The image of the nodes. It need not contain schism.
     pub image: String,
 }
 
-/// A machine that exists, and how it is reached. What is not given is as `~/.ssh/config` says.
+/// An SSH host and its connection settings. Omitted settings come from `~/.ssh/config`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Machine {
     /// Its address or name, or its alias in `~/.ssh/config`.
     pub host: String,
-    /// How it is called in messages; as its host if it has no name.
+    /// Its name in messages; defaults to `host`.
     #[serde(default)]
     pub name: Option<String>,
     /// The port of sshd.
     #[serde(default)]
     pub port: Option<u16>,
-    /// Who we are there: root, or somebody who may run `sudo` without a password.
+    /// The login user: root, or a user with passwordless `sudo`.
     #[serde(default)]
     pub user: Option<String>,
     /// The file of the private key.
     #[serde(default)]
     pub key: Option<PathBuf>,
-    /// Machines on the way, each as `[user@]host[:port]`, the nearest first.
+    /// The jump hosts, each as `[user@]host[:port]`, the nearest first.
     #[serde(default)]
     pub jump: Vec<String>,
-    /// Its address in the test network; the one that sshd was reached by if it is not given.
+    /// Its address in the test network; defaults to the address on which sshd was reached.
     #[serde(default)]
     pub address: Option<IpAddr>,
-    /// What it may be; everything if nothing is given.
+    /// The roles that it may have; all if empty.
     #[serde(default)]
     pub roles: Vec<Role>,
 }
 
-/// What a machine is used for. That is decided by whoever puts nodes on machines.
+/// The kind of node that a host may run. The caller that assigns nodes to hosts enforces it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// A node of the system.
+    /// A server of the system under test.
     Server,
-    /// A node of clients, or of what they protect.
+    /// A node that runs clients or the protected resource.
     Client,
 }
 
 impl Machine {
-    /// How it is called.
+    /// The host's name in messages.
     #[must_use]
     pub fn name(&self) -> &str {
         self.name.as_ref().unwrap_or(&self.host)
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_checked_before_anything_is_made() {
+    fn invalid_node_names_are_rejected() {
         assert!(check(&["n1", "n2", "c-1"]).is_ok());
         for bad in [&[][..], &["n1", "n1"], &["../up"], &["N1"], &["-n"], &[""]] {
             assert!(matches!(check(bad), Err(Error::Spec(_))), "{bad:?}");

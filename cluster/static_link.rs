@@ -1,21 +1,21 @@
 //! Keeps a statically linked build (`./release`) portable by preventing it from loading shared
 //! libraries. They would pull in the host's C library, and two C libraries in one process crash it.
 
-/// Keeps the C library and OpenSSL from loading what the machine's files name. Call it before any
-/// thread exists, and before a name is looked up.
-pub(crate) fn load_nothing() {
+/// Keeps glibc and OpenSSL from loading the modules that the host's configuration names. Call it
+/// before any thread exists, and before any name lookup.
+pub(crate) fn prevent_dynamic_loading() {
     #[cfg(all(target_feature = "crt-static", target_env = "gnu"))]
     {
-        look_up_names_ourselves();
+        use_builtin_nss_sources();
         #[cfg(feature = "ssh")]
-        take_openssl_as_it_is();
+        skip_openssl_config();
     }
 }
 
-/// glibc has `files` and `dns` built in. Anything else that `/etc/nsswitch.conf` names is a
-/// library.
+/// Restricts NSS to `files` and `dns`, which glibc has built in. Any other source in
+/// `/etc/nsswitch.conf` is a shared library.
 #[cfg(all(target_feature = "crt-static", target_env = "gnu"))]
-fn look_up_names_ourselves() {
+fn use_builtin_nss_sources() {
     use std::ffi::{CStr, c_char, c_int};
 
     unsafe extern "C" {
@@ -27,21 +27,22 @@ fn look_up_names_ourselves() {
         (c"group", c"files"),
     ];
     for (database, sources) in databases {
-        // SAFETY: both are strings that live for ever, and no other thread looks anything up yet.
-        // It fails only without memory, and then nothing else works either.
+        // SAFETY: both are static C strings, and no other thread exists yet. The call fails only if
+        // memory is exhausted.
         unsafe { __nss_configure_lookup(database.as_ptr(), sources.as_ptr()) };
     }
 }
 
-/// The machine's `openssl.cnf` may name providers and engines.
+/// Skips the host's `openssl.cnf`, which may load providers and engines.
 #[cfg(all(target_feature = "crt-static", target_env = "gnu", feature = "ssh"))]
-fn take_openssl_as_it_is() {
+fn skip_openssl_config() {
     use std::ffi::{c_int, c_void};
 
     const NO_LOAD_CONFIG: u64 = 0x80;
     unsafe extern "C" {
         fn OPENSSL_init_crypto(options: u64, settings: *const c_void) -> c_int;
     }
-    // SAFETY: without settings it takes its own. Where it fails, sessions say so.
+    // SAFETY: null settings select the defaults. A failure surfaces later, when a session is
+    // opened.
     unsafe { OPENSSL_init_crypto(NO_LOAD_CONFIG, std::ptr::null()) };
 }

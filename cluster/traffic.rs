@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use crate::links::LinkPolicy;
 use crate::ports::Ports;
 
-/// What the policies of one link did to the frames on the same ports.
+/// Counts of the frames that one link's policies affected, for one set of ports.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PolicyCounts {
     pub cut: u64,
-    /// Frames that were not cut, and so were subject to all other impairments.
+    /// Frames that no partition dropped, and that were subject to all other impairments.
     pub exposed: u64,
     pub lost: u64,
     pub duplicated: u64,
@@ -25,7 +25,7 @@ pub struct LinkTraffic {
 }
 
 impl LinkTraffic {
-    /// All frames, whatever happened to them.
+    /// The number of frames sent, including dropped ones.
     #[must_use]
     pub fn sent(&self) -> u64 {
         self.sent
@@ -34,7 +34,7 @@ impl LinkTraffic {
     /// The frames that a policy of this kind, on these ports, could have affected.
     #[must_use]
     pub fn exposed(&self, policy: &LinkPolicy) -> u64 {
-        let counts = self.on(policy.ports);
+        let counts = self.counts_for(policy.ports);
         if policy.drop {
             counts.cut
         } else {
@@ -45,7 +45,7 @@ impl LinkTraffic {
     /// The frames that a policy of this kind, on these ports, dropped, delayed or duplicated.
     #[must_use]
     pub fn affected(&self, policy: &LinkPolicy) -> u64 {
-        let counts = self.on(policy.ports);
+        let counts = self.counts_for(policy.ports);
         let by_chance = [
             (policy.loss, counts.lost),
             (policy.duplicate, counts.duplicated),
@@ -55,12 +55,12 @@ impl LinkTraffic {
         used.map_or(self.exposed(policy), |(_, frames)| frames)
     }
 
-    fn on(&self, ports: Ports) -> PolicyCounts {
+    fn counts_for(&self, ports: Ports) -> PolicyCounts {
         let found = self.by_ports.iter().find(|(other, _)| *other == ports);
         found.map(|&(_, counts)| counts).unwrap_or_default()
     }
 
-    pub(crate) fn on_mut(&mut self, ports: Ports) -> &mut PolicyCounts {
+    pub(crate) fn counts_for_mut(&mut self, ports: Ports) -> &mut PolicyCounts {
         let found = self.by_ports.iter().position(|(other, _)| *other == ports);
         let at = found.unwrap_or_else(|| {
             self.by_ports.push((ports, PolicyCounts::default()));

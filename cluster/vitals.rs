@@ -7,41 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::Timed;
 
-/// How well a node could run. Times are `CLOCK_MONOTONIC` nanoseconds; what is counted is counted
-/// since the agent began.
+/// Stalls, CPU starvation and OOM kills on a node. Times are `CLOCK_MONOTONIC` nanoseconds, and
+/// counts start with the agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
-    /// When the agent began.
+    /// When the agent started.
     pub since_ns: u64,
-    /// When these were taken.
+    /// When the vitals were collected.
     pub at_ns: u64,
-    /// When the agent did not run though it had to, in order.
+    /// The periods in which the agent could not run, in order.
     pub gaps: Vec<Gap>,
-    /// How long a thread of each service was ready to run and waited for a processor: of each
-    /// stretch between two looks that of the thread that waited longest, over all starts of the
-    /// service. What a thread waited in the last seconds of its life may be missing.
+    /// The run queue delay of each service across restarts: the longest delay of any thread in each
+    /// sampling interval, summed. The last seconds before a thread's exit may be missing.
     pub waited_ns: BTreeMap<String, u64>,
-    /// How many processes the kernel killed because memory ran out: in the control group of this
-    /// node where that can be read, else on the whole machine. `None` where the kernel does not
-    /// say.
+    /// The number of OOM kills in the node's cgroup or, if that cannot be read, on the host. `None`
+    /// if the kernel does not report it.
     pub oom_kills: Option<u64>,
 }
 
-/// A stretch of time in which the agent was stopped, the whole machine was, or others had the
-/// processor.
+/// A period in which the agent could not run: it was stopped or starved of CPU, or the host was
+/// suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    /// When the agent was last seen to run before it.
+    /// The last heartbeat before the gap.
     pub from_ns: u64,
-    /// When it ran again.
+    /// The first heartbeat after the gap.
     pub until_ns: u64,
-    /// For how long the machine was suspended meanwhile. `CLOCK_MONOTONIC` stood still then, so
-    /// that this comes on top.
+    /// How long the host was suspended during the gap. `CLOCK_MONOTONIC` does not count this time,
+    /// so it adds to the gap's length.
     pub suspended_ns: u64,
 }
 
 impl Timed for Vitals {
-    fn each_time(&mut self, change: &mut dyn FnMut(&mut u64)) {
+    fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64)) {
         change(&mut self.since_ns);
         change(&mut self.at_ns);
         for gap in &mut self.gaps {

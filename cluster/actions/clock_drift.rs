@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A wrong rate of the wall clock.
+/// Drift of the wall clock: it runs faster or slower than true time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClockDrift {
     /// The rate, as a percentage of the true one.

@@ -3,7 +3,7 @@
 use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
-/// What is done to the data.
+/// A kind of damage to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -12,7 +12,7 @@ pub enum Damage {
     Corrupt {
         /// A glob pattern for file names or relative paths.
         files: String,
-        /// The change to each.
+        /// The change to each file.
         change: Corruption,
     },
     /// Removes everything.
@@ -28,7 +28,7 @@ pub enum Damage {
 pub enum Corruption {
     /// Flips this many distinct bits.
     Flip(u64),
-    /// Cuts this many bytes off the end.
+    /// Removes this many bytes from the end.
     Truncate(u64),
 }
 
@@ -36,7 +36,7 @@ impl Damage {
     /// A [`Damage::Corrupt`] with a valid pattern.
     ///
     /// # Errors
-    /// What is wrong with the pattern.
+    /// Returns a message if the pattern is invalid.
     pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
         pattern(files)?;
         Ok(Damage::Corrupt {

@@ -14,35 +14,35 @@ pub(crate) const DEVICE: &str = "/dev/fuse";
 pub enum Disk {
     /// Drops the writes that were not synced. The services must have exited.
     PowerLoss {
-        /// Whether those before a random sector of each file survive.
+        /// Whether the unsynced writes before a random sector of each file survive.
         torn: bool,
     },
-    /// Changes the outcome of calls until it is healed.
+    /// Delays or fails file system calls until the fault is healed.
     Impair(Impairment),
-    /// Makes every write so far durable, when it is prepared. It is no fault.
+    /// Makes all earlier writes durable in the `Prepare` stage. It is not a fault.
     Sync,
 }
 
-/// What happens to calls.
+/// The effect of a disk fault on file system calls.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Impairment {
-    /// They are delayed.
+    /// Calls are delayed.
     Slow {
         /// The affected calls.
         operations: Operations,
-        /// The delay of each, unless the fault is healed first.
+        /// The delay of each call, unless the fault is healed first.
         delay: Duration,
     },
-    /// They fail with `EIO`.
+    /// Calls fail with `EIO`.
     Error {
         /// The affected calls.
         operations: Operations,
-        /// The probability that one fails.
+        /// The probability that a call fails.
         probability: f64,
     },
-    /// Those that allocate space fail with `ENOSPC`.
+    /// Calls that allocate space fail with `ENOSPC`.
     Full {
         /// Whether overwriting allocates space, as on a copy-on-write file system.
         overwrites: bool,
@@ -51,7 +51,7 @@ pub enum Impairment {
     Discard {
         /// The affected calls.
         operations: Operations,
-        /// The probability that one fails.
+        /// The probability that a call fails.
         probability: f64,
     },
 }
@@ -67,6 +67,6 @@ pub enum Operations {
     Write,
     /// Reads that miss the page cache.
     Read,
-    /// All of these.
+    /// Syncs, writes and reads.
     All,
 }

@@ -1,6 +1,6 @@
 //! Services that schism did not start. Their agent shares the host's pid namespace.
 //!
-//! Before the agent changes a service, it writes a restore plan. The plan is carried out when the
+//! Before the agent changes a service, it writes a restore plan. The plan is executed when the
 //! controller detaches, or else by the agent's parent once the agent has exited (`restore.rs`).
 
 mod control;
@@ -33,7 +33,7 @@ fn host_shell() -> Result<Shell, Refusal> {
             "this node was not created for attaching",
         ));
     }
-    Shell::of(getppid())
+    Shell::for_process(getppid())
 }
 
 pub(super) async fn inspect(service: ServiceControl) -> Result<Inspection, Refusal> {
@@ -51,7 +51,7 @@ impl Agent {
                 .map(|service| Control::find(&shell, service));
             let found: Vec<_> = found.collect::<Result<_, _>>()?;
             let controls = found.iter().map(|(control, _)| control.clone());
-            let plan = PlanFile::of(getppid());
+            let plan = PlanFile::for_process(getppid());
             plan.write(&RestorePlan::new(
                 controls.collect(),
                 attachment.cleanup,
@@ -85,14 +85,15 @@ impl Agent {
 
     pub(super) async fn detach(&self) -> Result<(), Refusal> {
         self.release_attached().await;
-        let plan = PlanFile::of(getppid());
-        // The reaper must not take the stops of processes whose clocks are restored.
+        let plan = PlanFile::for_process(getppid());
+        // The reaper must not consume the ptrace stops of processes whose clocks are being
+        // restored.
         let waits = Arc::clone(&self.waits).lock_owned().await;
         blocking(move || {
             let host = host_shell()?;
             let resumed = plan.resume(&host);
             drop(waits);
-            resumed.and(plan.finish(&host, &Shell::of(getpid())?))
+            resumed.and(plan.finish(&host, &Shell::for_process(getpid())?))
         })
         .await
     }

@@ -2,7 +2,7 @@
 
 use crate::error::{Refusal, RefusalKind};
 
-/// Does something that blocks without holding up the streams.
+/// Runs `work` on the blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
 ) -> Result<T, Refusal> {

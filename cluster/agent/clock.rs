@@ -9,12 +9,12 @@
 mod adjustment;
 mod error;
 #[cfg(target_arch = "x86_64")]
+mod memory;
+#[cfg(target_arch = "x86_64")]
 mod patch;
 #[cfg(not(target_arch = "x86_64"))]
 #[path = "clock/unsupported.rs"]
 mod patch;
-#[cfg(target_arch = "x86_64")]
-mod place;
 pub(super) mod rate;
 #[cfg(target_arch = "x86_64")]
 mod remote_call;
@@ -31,13 +31,13 @@ use nix::time::ClockId;
 use self::error::ClockError;
 use self::rate::Reading;
 use self::usage::Sample;
-use super::freeze::{ListProcesses, pause};
+use super::freeze::{ListProcesses, sleep_briefly};
 use super::tree;
 use crate::clock::{monotonic_ns, read_ns};
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::{ClockEvidence, ProcessClock, ProcessState};
 
-/// How long it may take until every process of a tree is as it was asked to be.
+/// The time limit for changing the clocks of all processes of a tree.
 const LIMIT_NS: u64 = 5_000_000_000;
 
 /// The delay before a drift starts, which gives all processes of a service the same origin.
@@ -46,54 +46,58 @@ pub(super) const DRIFT_LEAD_NS: i64 = 50_000_000;
 /// How a service's wall clock differs from the true one.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Deviation {
-    /// It is ahead by this many nanoseconds.
+    /// The clock is ahead by this many nanoseconds.
     Offset(i64),
-    /// It runs at this percentage of the true rate.
+    /// The clock runs at this percentage of the true rate.
     Rate(u32),
 }
 
-/// Moves the wall clocks of a tree to this many nanoseconds ahead of the true time; negative ones
-/// are behind it. What could not be moved as a whole is moved back.
+/// Offsets the wall clocks of a process tree by `offset_ns` from true time (positive is ahead). If
+/// any process fails, the skew is undone in all.
 pub(super) fn skew(
     name: &str,
-    look: ListProcesses<'_>,
+    list_processes: ListProcesses<'_>,
     offset_ns: i64,
 ) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let moved = each(
+    let clocks = apply_to_tree(
         name,
-        look,
+        list_processes,
         |process| patch::skew(process, offset_ns),
-        is_moved,
+        is_patched,
     );
-    let moved = match moved {
-        Ok(moved) => moved,
+    let clocks = match clocks {
+        Ok(clocks) => clocks,
         Err(refusal) => {
             let left = |also| {
                 let message = format!("{refusal}; cannot undo the partial clock skew: {also}");
                 Refusal::new(refusal.kind, message)
             };
-            unskew(name, look).map_err(left)?;
+            unskew(name, list_processes).map_err(left)?;
             return Err(refusal);
         }
     };
-    if moved.is_empty() {
+    if clocks.is_empty() {
         let message = format!("`{name}` has no running process to apply clock skew to");
         return Err(Refusal::new(RefusalKind::NotRunning, message));
     }
-    Ok(evidence(asked_ns, moved))
+    Ok(evidence(asked_ns, clocks))
 }
 
-/// Lets the wall clocks of a tree run at a percentage of the true rate.
-pub(super) fn drift(name: &str, look: ListProcesses<'_>, percent: u32) -> Result<(), Refusal> {
+/// Makes the wall clocks of a process tree run at a percentage of the true rate.
+pub(super) fn drift(
+    name: &str,
+    list_processes: ListProcesses<'_>,
+    percent: u32,
+) -> Result<(), Refusal> {
     // Patching resets parameter pages, which processes may share, so it must finish first.
-    skew(name, look, 0)?;
+    skew(name, list_processes, 0)?;
     let origin_ns = read_ns(ClockId::CLOCK_REALTIME) + DRIFT_LEAD_NS;
-    each(
+    apply_to_tree(
         name,
-        look,
+        list_processes,
         |process| patch::drift(process, percent, origin_ns),
-        is_moved,
+        is_patched,
     )
     .map(drop)
 }
@@ -101,19 +105,18 @@ pub(super) fn drift(name: &str, look: ListProcesses<'_>, percent: u32) -> Result
 /// A wall clock reading from each process of a tree; `None` for one that is not patched.
 pub(super) type Readings = Vec<(ProcessState, Option<Reading>)>;
 
-pub(super) fn sample(name: &str, look: ListProcesses<'_>) -> Result<Readings, Refusal> {
-    each(name, look, patch::sample, |_| Ok(true))
+pub(super) fn sample(name: &str, list_processes: ListProcesses<'_>) -> Result<Readings, Refusal> {
+    apply_to_tree(name, list_processes, patch::sample, |_| Ok(true))
 }
 
-/// Moves the clocks of those processes of a moved tree that still have their own, and says how many
-/// they were.
-pub(super) fn keep(
+/// Applies `deviation` to the unpatched processes of a skewed tree, and returns their number.
+pub(super) fn patch_new_processes(
     name: &str,
-    look: ListProcesses<'_>,
+    list_processes: ListProcesses<'_>,
     deviation: Deviation,
 ) -> Result<usize, Refusal> {
     let change = |process: &ProcessState| {
-        let late = !is_moved(process)?;
+        let late = !is_patched(process)?;
         if late {
             match deviation {
                 Deviation::Offset(offset_ns) => drop(patch::skew(process, offset_ns)?),
@@ -122,29 +125,35 @@ pub(super) fn keep(
         }
         Ok(late)
     };
-    let kept = each(name, look, change, is_moved)?;
-    Ok(kept.iter().filter(|(_, late)| *late).count())
+    let results = apply_to_tree(name, list_processes, change, is_patched)?;
+    Ok(results.iter().filter(|(_, late)| *late).count())
 }
 
-/// Gives every process of a tree the true clock back.
-pub(super) fn unskew(name: &str, look: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
+/// Restores the true clock in every process of a tree.
+pub(super) fn unskew(
+    name: &str,
+    list_processes: ListProcesses<'_>,
+) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let is_not = |process: &ProcessState| Ok(!is_moved(process)?);
-    let moved = each(name, look, patch::unskew, is_not)?;
-    Ok(evidence(asked_ns, moved))
+    let is_unpatched = |process: &ProcessState| Ok(!is_patched(process)?);
+    let clocks = apply_to_tree(name, list_processes, patch::unskew, is_unpatched)?;
+    Ok(evidence(asked_ns, clocks))
 }
 
-/// What the wall clocks of a tree say.
-pub(super) fn read(name: &str, look: ListProcesses<'_>) -> Result<ClockEvidence, Refusal> {
+/// Reads the wall clock in every process of a tree.
+pub(super) fn read(
+    name: &str,
+    list_processes: ListProcesses<'_>,
+) -> Result<ClockEvidence, Refusal> {
     let asked_ns = monotonic_ns();
-    let read = each(name, look, patch::look, |_| Ok(true))?;
+    let read = apply_to_tree(name, list_processes, patch::read_clock, |_| Ok(true))?;
     Ok(evidence(asked_ns, read))
 }
 
-/// Samples every process of a tree without stopping it. Those that are exiting, or are in the
-/// middle of an `exec`, are left out.
-pub(super) fn survey(look: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
-    let samples = look()?.into_iter().filter_map(|process| {
+/// Samples every process of a tree without stopping it. Skips processes that are exiting or in the
+/// middle of an `exec`.
+pub(super) fn sample_usage(list_processes: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
+    let samples = list_processes()?.into_iter().filter_map(|process| {
         let reads = patch::reads(process.pid).ok()?;
         let stat = tree::read_stat(process.pid)?;
         Some(Sample {
@@ -160,21 +169,24 @@ pub(super) fn survey(look: ListProcesses<'_>) -> Result<Vec<Sample>, Refusal> {
     Ok(samples.collect())
 }
 
-/// Moves the clocks of this process's children by a minute and back, and says how they are read
-/// meanwhile. Nobody else may wait for children as long as it takes.
-pub(crate) fn try_children() -> Result<String, Refusal> {
+/// Skews the clocks of this process's children by a minute, restores them, and describes how skewed
+/// clocks are read. No other thread may wait for children meanwhile.
+pub(crate) fn probe_skew_on_children() -> Result<String, Refusal> {
     const MINUTE_NS: i64 = 60_000_000_000;
-    let look = || {
+    let list_processes = || {
         let own = std::process::id().cast_signed();
         tree::descendants(own).map_err(Refusal::io("read /proc"))
     };
-    skew("child", &look, MINUTE_NS)?;
-    unskew("child", &look)?;
-    Ok(format!("verified in the child; {}", patch::manner()))
+    skew("child", &list_processes, MINUTE_NS)?;
+    unskew("child", &list_processes)?;
+    Ok(format!(
+        "verified in the child; {}",
+        patch::describe_read_path()
+    ))
 }
 
-fn is_moved(process: &ProcessState) -> Result<bool, ClockError> {
-    patch::is_moved(process.pid)
+fn is_patched(process: &ProcessState) -> Result<bool, ClockError> {
+    patch::is_patched(process.pid)
 }
 
 fn evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEvidence {
@@ -186,11 +198,11 @@ fn evidence(asked_ns: u64, clocks: Vec<(ProcessState, ProcessClock)>) -> ClockEv
     }
 }
 
-/// Does something to every process of a tree until a second look finds the same processes, and all
-/// of them done. Returns what came of each.
-fn each<T: Send>(
+/// Applies `act` to every process of a tree until a rescan finds the same processes and `is_done`
+/// holds for all. Returns the result for each process.
+fn apply_to_tree<T: Send>(
     name: &str,
-    look: ListProcesses<'_>,
+    list_processes: ListProcesses<'_>,
     act: impl Fn(&ProcessState) -> Result<T, ClockError> + Sync,
     is_done: impl Fn(&ProcessState) -> Result<bool, ClockError>,
 ) -> Result<Vec<(ProcessState, T)>, Refusal> {
@@ -199,35 +211,35 @@ fn each<T: Send>(
         |a: &ProcessState, b: &ProcessState| (a.pid, a.start_time) == (b.pid, b.start_time);
     let mut done: Vec<(ProcessState, T)> = Vec::new();
     loop {
-        let processes = look()?;
+        let processes = list_processes()?;
         done.retain(|(known, _)| processes.iter().any(|process| is_same(known, process)));
-        let (mut settled, mut waiting, mut never) = (true, None, None);
+        let (mut settled, mut waiting, mut permanent_error) = (true, None, None);
         for process in processes {
             let known = done.iter().position(|(known, _)| is_same(known, &process));
             if known.is_some() && is_done(&process) == Ok(true) {
                 continue;
             }
             settled = false;
-            match on_its_own_thread(|| act(&process)) {
-                Ok(came) => {
+            match on_tracer_thread(|| act(&process)) {
+                Ok(result) => {
                     if let Some(at) = known {
                         done.swap_remove(at);
                     }
-                    done.push((process, came));
+                    done.push((process, result));
                 }
                 Err(ClockError::Gone) => waiting = Some("a process is exiting".to_owned()),
-                Err(ClockError::Later(why)) => waiting = Some(why),
-                Err(ClockError::Never(why)) => {
+                Err(ClockError::Transient(why)) => waiting = Some(why),
+                Err(ClockError::Permanent(why)) => {
                     let message = format!(
                         "cannot control the clock of `{name}` ({}): {why}",
                         process.command
                     );
-                    never.get_or_insert(Refusal::new(RefusalKind::Unsupported, message));
+                    permanent_error.get_or_insert(Refusal::new(RefusalKind::Unsupported, message));
                 }
             }
         }
-        // The others have had their turn.
-        if let Some(refusal) = never {
+        // Fail only after all other processes were attempted.
+        if let Some(refusal) = permanent_error {
             return Err(refusal);
         }
         if settled {
@@ -240,16 +252,16 @@ fn each<T: Send>(
             return Err(Refusal::new(RefusalKind::NotVerified, message));
         }
         if waiting.is_some() {
-            pause();
+            sleep_briefly();
         }
     }
 }
 
-/// The kernel ties a process that is stopped to the thread that stops it, and lets it go at the
-/// latest when that thread ends: also one that did not stop in time, and also after a panic.
-fn on_its_own_thread<T: Send>(
+/// Runs `act` on a new thread. The kernel detaches all tracees when their tracer thread exits,
+/// which covers panics and tracees that did not stop in time.
+fn on_tracer_thread<T: Send>(
     act: impl FnOnce() -> Result<T, ClockError> + Send,
 ) -> Result<T, ClockError> {
-    let panicked = |_| Err(ClockError::Never("the agent panicked".to_owned()));
+    let panicked = |_| Err(ClockError::Permanent("the agent panicked".to_owned()));
     std::thread::scope(|scope| scope.spawn(act).join().unwrap_or_else(panicked))
 }

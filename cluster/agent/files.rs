@@ -9,11 +9,11 @@ use bytes::Bytes;
 
 use crate::error::{Refusal, RefusalKind};
 
-/// How much of the end of a file is searched for lines.
+/// How many bytes at the end of a file are searched for its last lines.
 const TAIL_BYTES: u64 = 256 << 10;
 
-/// The full path of a relative one that does not leave the directory.
-pub(super) fn inside(dir: &Path, path: &str) -> Result<PathBuf, Refusal> {
+/// Joins a relative path to `dir`, and refuses one that could leave it.
+pub(super) fn confined_path(dir: &Path, path: &str) -> Result<PathBuf, Refusal> {
     let plain = Path::new(path)
         .components()
         .all(|part| matches!(part, Component::Normal(_)));
@@ -25,19 +25,18 @@ pub(super) fn inside(dir: &Path, path: &str) -> Result<PathBuf, Refusal> {
     Ok(dir.join(path))
 }
 
-fn failed(verb: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Refusal {
+fn io_refusal(verb: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Refusal {
     Refusal::io(format!("{verb} {}", path.display()))
 }
 
-/// Makes the folders above a file.
-pub(super) fn make_parents(path: &Path) -> Result<(), Refusal> {
+pub(super) fn create_parents(path: &Path) -> Result<(), Refusal> {
     match path.parent() {
-        Some(parent) => fs::create_dir_all(parent).map_err(failed("make", parent)),
+        Some(parent) => fs::create_dir_all(parent).map_err(io_refusal("make", parent)),
         None => Ok(()),
     }
 }
 
-/// Writes one piece; with the last one the file appears under its name, replacing what was there.
+/// Writes one chunk of a file. After the last chunk, the file atomically replaces `path`.
 pub(super) fn put(
     path: &Path,
     offset: u64,
@@ -48,7 +47,7 @@ pub(super) fn put(
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
-    make_parents(path)?;
+    create_parents(path)?;
     let write = || {
         let mut file = OpenOptions::new()
             .write(true)
@@ -63,10 +62,10 @@ pub(super) fn put(
         }
         Ok(())
     };
-    write().map_err(failed("write", path))
+    write().map_err(io_refusal("write", path))
 }
 
-/// Up to `len` bytes from `offset`.
+/// Reads up to `len` bytes from `offset`.
 pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal> {
     let read = || {
         let mut file = File::open(path)?;
@@ -75,7 +74,7 @@ pub(super) fn read(path: &Path, offset: u64, len: u64) -> Result<Bytes, Refusal>
         file.take(len).read_to_end(&mut bytes)?;
         Ok(Bytes::from(bytes))
     };
-    read().map_err(failed("read", path))
+    read().map_err(io_refusal("read", path))
 }
 
 /// The log that a file such as `app.log.1` or `app.log-2026-01-01` was rotated from.
@@ -89,8 +88,8 @@ pub fn rotated_from(path: &str) -> Option<&str> {
     is_number.then_some(log)
 }
 
-/// The files below a directory whose names end so, or did before a rotation, by their paths relative
-/// to it, in order. What cannot be read has none, and links are not followed.
+/// The sorted relative paths of the files below `dir` whose names end in `ending`, or did before a
+/// rotation. Skips unreadable directories and does not follow links.
 pub(crate) fn find(dir: &Path, ending: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = vec![dir.to_owned()];
@@ -129,7 +128,7 @@ pub(super) fn sizes(dir: &Path, ending: &str) -> Vec<(String, u64)> {
 
 /// The last lines of a file.
 pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
-    let len = fs::metadata(path).map_err(failed("read", path))?.len();
+    let len = fs::metadata(path).map_err(io_refusal("read", path))?.len();
     let bytes = read(path, len.saturating_sub(TAIL_BYTES), TAIL_BYTES)?;
     let text = String::from_utf8_lossy(&bytes);
     let all: Vec<&str> = text.lines().collect();
@@ -154,16 +153,16 @@ mod tests {
     fn paths_do_not_leave_the_directory() {
         let dir = Path::new("/node");
         assert_eq!(
-            inside(dir, "data/log").unwrap(),
+            confined_path(dir, "data/log").unwrap(),
             Path::new("/node/data/log")
         );
         for bad in ["", "/etc/passwd", "../up", "a/../../b", "./a"] {
-            assert!(inside(dir, bad).is_err(), "{bad}");
+            assert!(confined_path(dir, bad).is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn files_appear_whole_and_are_read_back() {
+    fn uploads_appear_atomically_and_can_be_read() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b");
         put(&path, 0, 6, 0o755, b"abc").unwrap();
@@ -179,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_found_by_their_ending() {
+    fn files_are_found_by_suffix() {
         let dir = tempfile::tempdir().unwrap();
         for name in [
             "b.log",
@@ -190,7 +189,7 @@ mod tests {
             "pg/log.1",
         ] {
             let path = dir.path().join(name);
-            make_parents(&path).unwrap();
+            create_parents(&path).unwrap();
             fs::write(path, "").unwrap();
         }
         assert_eq!(

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 const CHUNK_BYTES: usize = 1 << 20;
-/// So many bytes before the offset identify the content that has been read.
+/// How many bytes before the offset are kept to recognize the content that has been read.
 const MARK_BYTES: usize = 512;
 /// How many generations stay open once they have been read.
 const OPEN_MAX: usize = 4;
 const COMPRESSED: &[&str] = &["gz", "xz", "zst", "bz2", "zip"];
 
-/// Reads everything that is written under one name.
+/// Reads everything that is written to one log path.
 #[derive(Debug, Default)]
 pub(super) struct Follower {
     /// Oldest first.
@@ -68,7 +68,8 @@ impl Follower {
         open.any(|other| (other.dev(), other.ino()) == (file.dev(), file.ino()))
     }
 
-    /// Opens the file that now has the name, after any that had it since the last look.
+    /// Opens the file that is now at `path`, after any files that were rotated away since the last
+    /// read.
     fn open_replacement(&mut self, path: &Path) -> io::Result<()> {
         let file = match open_regular(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -119,7 +120,7 @@ impl Follower {
 }
 
 impl Generation {
-    /// Whether a file has what has been read, as far as the mark shows.
+    /// Whether `file` has the last bytes that were read, at the same offset.
     fn continues_in(&self, file: &File) -> bool {
         let mut found = vec![0; self.mark.len()];
         let read = file.read_exact_at(&mut found, self.offset - self.mark.len() as u64);
@@ -130,7 +131,7 @@ impl Generation {
         let unread = self.file.metadata()?.len().saturating_sub(self.offset);
         let mut bytes = vec![0; unread.min(CHUNK_BYTES as u64) as usize];
         let count = self.file.read_at(&mut bytes, self.offset)?;
-        // It may have been truncated meanwhile; the next look deals with that.
+        // The file may have been truncated meanwhile; the next read handles that.
         bytes.truncate(if self.continues_in(&self.file) {
             count
         } else {
@@ -220,7 +221,7 @@ mod tests {
             fs::rename(self.path(from), self.path(to)).unwrap();
         }
 
-        /// What is new, with `|` between generations.
+        /// The unread content, with `|` between generations.
         fn read(&mut self) -> String {
             let path = self.path("");
             let pieces = std::iter::repeat_with(|| self.follower.read(&path).unwrap().1);
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_followed_when_it_moves() {
+    fn a_retargeted_symlink_is_followed() {
         let mut log = Log::new();
         for name in ["-a", "-b"] {
             log.append(name, name);

@@ -17,22 +17,25 @@ use crate::clock::monotonic_ns;
 use crate::error::{Refusal, RefusalKind};
 use crate::evidence::{FreezeEvidence, FreezeMethod, ProcessState, ThawEvidence};
 
-/// How long a tree may take to reach the state that was asked for.
+/// The time limit for pausing or resuming a process tree.
 const LIMIT_NS: u64 = 5_000_000_000;
 
-/// How long an uninterruptible process is waited for before its stopped children are suspected.
+/// How long to wait for an uninterruptible process before assuming that it is in `vfork`.
 const VFORK_WAIT_NS: u64 = 2_000_000;
 
 /// Lists the live processes of a tree.
 pub(super) type ListProcesses<'a> = &'a dyn Fn() -> Result<Vec<ProcessState>, Refusal>;
 
 /// Stops every process of a tree.
-pub(super) fn freeze(name: &str, look: ListProcesses<'_>) -> Result<FreezeEvidence, Refusal> {
+pub(super) fn freeze(
+    name: &str,
+    list_processes: ListProcesses<'_>,
+) -> Result<FreezeEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     let mut stopped_before: Option<Vec<(i32, u64)>> = None;
     loop {
         let at_ns = monotonic_ns();
-        let processes = look()?;
+        let processes = list_processes()?;
         if processes.is_empty() {
             let message = format!("`{name}` has no running process to pause");
             return Err(Refusal::new(RefusalKind::NotRunning, message));
@@ -42,14 +45,14 @@ pub(super) fn freeze(name: &str, look: ListProcesses<'_>) -> Result<FreezeEviden
             .filter(|process| !all_threads(process.pid, is_stopped))
             .collect();
         if running.is_empty() {
-            // One look is not enough: a process may have been born, and its parent stopped, while
-            // the list was read. Once all parents are stopped, a second look cannot miss any.
+            // One scan is not enough: a process may have been forked, and its parent stopped,
+            // during the scan. Once all parents are stopped, a second scan cannot miss any.
             let identities: Vec<(i32, u64)> = processes
                 .iter()
                 .map(|process| (process.pid, process.start_time))
                 .collect();
             if stopped_before.as_ref() == Some(&identities) {
-                let processes = look_again(processes);
+                let processes = refresh_states(processes);
                 let method = FreezeMethod::Sigstop;
                 return Ok(FreezeEvidence {
                     method,
@@ -66,24 +69,24 @@ pub(super) fn freeze(name: &str, look: ListProcesses<'_>) -> Result<FreezeEviden
             release_vfork(&processes, &running)?;
         }
         for process in running {
-            send(process.pid, Signal::SIGSTOP)?;
+            send_signal(process.pid, Signal::SIGSTOP)?;
         }
         if at_ns - asked_ns > LIMIT_NS {
-            // Half a freeze is not a freeze: what was stopped runs again.
-            thaw(name, look)?;
+            // Undo the partial pause.
+            thaw(name, list_processes)?;
             let message = format!("`{name}` did not stop within 5 s: {processes:?}");
             return Err(Refusal::new(RefusalKind::NotVerified, message));
         }
-        pause();
+        sleep_briefly();
     }
 }
 
 /// Continues every process of a tree.
-pub(super) fn thaw(name: &str, look: ListProcesses<'_>) -> Result<ThawEvidence, Refusal> {
+pub(super) fn thaw(name: &str, list_processes: ListProcesses<'_>) -> Result<ThawEvidence, Refusal> {
     let asked_ns = monotonic_ns();
     loop {
         let at_ns = monotonic_ns();
-        let processes = look()?;
+        let processes = list_processes()?;
         let stopped: Vec<&ProcessState> = processes
             .iter()
             .filter(|process| any_thread(process.pid, is_stopped))
@@ -96,35 +99,34 @@ pub(super) fn thaw(name: &str, look: ListProcesses<'_>) -> Result<ThawEvidence, 
                 processes,
             });
         }
-        // Parents may be told of it before children are; the order does not matter to us.
+        // The order in which parents and children resume does not matter.
         for process in stopped {
-            send(process.pid, Signal::SIGCONT)?;
+            send_signal(process.pid, Signal::SIGCONT)?;
         }
         if at_ns - asked_ns > LIMIT_NS {
             let message = format!("`{name}` did not resume within 5 s: {processes:?}");
             return Err(Refusal::new(RefusalKind::NotVerified, message));
         }
-        pause();
+        sleep_briefly();
     }
 }
 
-/// A parent in `vfork` sleeps uninterruptibly until its child executes something; a child that was
-/// stopped in between keeps it from ever reaching its own stop. Such children go on for a moment,
-/// and the next look stops them again.
+/// Resumes stopped children of parents in `vfork`. Such a parent sleeps uninterruptibly until its
+/// child calls `exec`, so it could never stop. The next scan stops the children again.
 fn release_vfork(all: &[ProcessState], running: &[&ProcessState]) -> Result<(), Refusal> {
     let asleep = |pid| {
         running.iter().any(|process| process.pid == pid) && any_thread(pid, |state| state == 'D')
     };
     for process in all {
         if tree::parent(process.pid).is_some_and(asleep) && all_threads(process.pid, is_stopped) {
-            send(process.pid, Signal::SIGCONT)?;
+            send_signal(process.pid, Signal::SIGCONT)?;
         }
     }
     Ok(())
 }
 
-/// The states as they are now: the list was read before the threads were.
-fn look_again(mut processes: Vec<ProcessState>) -> Vec<ProcessState> {
+/// Rereads the states, because the processes were listed before their threads were checked.
+fn refresh_states(mut processes: Vec<ProcessState>) -> Vec<ProcessState> {
     for process in &mut processes {
         if let Some(&state) = tree::thread_states(process.pid).first() {
             process.state = state;
@@ -133,8 +135,8 @@ fn look_again(mut processes: Vec<ProcessState>) -> Vec<ProcessState> {
     processes
 }
 
-/// Sends a signal; that the process is gone already is no error.
-pub(super) fn send(pid: i32, signal: impl Into<Option<Signal>>) -> Result<(), Refusal> {
+/// Sends a signal, ignoring a process that has already exited.
+pub(super) fn send_signal(pid: i32, signal: impl Into<Option<Signal>>) -> Result<(), Refusal> {
     match kill(Pid::from_raw(pid), signal) {
         Ok(()) | Err(Errno::ESRCH) => Ok(()),
         Err(error) => Err(Refusal::io(format!("signal process {pid}"))(error.into())),
@@ -155,11 +157,11 @@ fn any_thread(pid: i32, is: impl Fn(char) -> bool) -> bool {
     tree::thread_states(pid).into_iter().any(is)
 }
 
-/// Lets the kernel act before the next look.
-pub(super) fn pause() {
+/// Sleeps briefly between two polls.
+pub(super) fn sleep_briefly() {
     #[expect(
         clippy::disallowed_methods,
-        reason = "no event tells that a process has stopped"
+        reason = "no event signals that a process has stopped"
     )]
     std::thread::sleep(Duration::from_micros(200));
 }

@@ -17,35 +17,36 @@ use crate::lock::lock;
 use crate::ports::Ports;
 use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 
-/// The handle of our queueing discipline.
+/// The handle of schism's queueing discipline.
 const HANDLE: &str = "5c15:";
-/// How many packets a slow link holds; netem's own 1000 are few.
-const HELD_MAX: u32 = 100_000;
+/// The packet limit of a delayed link; netem's default of 1000 is too low.
+const QUEUE_LIMIT: u32 = 100_000;
 
-/// Changes the links of the node with this address. Whoever calls it waits for no other child.
+/// Applies link policies on this node. No other thread may wait for children during a call.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    /// The current delays by device: what is under way is lost when they are changed.
+    /// The current `tc` commands by device. Replacing them drops queued packets, so unchanged ones
+    /// are kept.
     delays: Mutex<BTreeMap<String, String>>,
 }
 
 impl Links {
-    /// Replaces what happens to all links.
-    pub(crate) fn apply(&self, own: IpAddr, wanted: &NodeLinks) -> Result<LinkUpdate, Refusal> {
-        check(wanted)?;
-        feed("nft", &["-f", "-"], &rules(wanted))?;
+    /// Replaces the policies of all links of the node with the address `own`.
+    pub(crate) fn apply(&self, own: IpAddr, node_links: &NodeLinks) -> Result<LinkUpdate, Refusal> {
+        require_supported(node_links)?;
+        run_with_input("nft", &["-f", "-"], &nft_script(node_links))?;
         let own_device = device(own)?;
         let mut by_device: BTreeMap<&String, NodeLinks> = BTreeMap::new();
-        for link in &wanted.links {
+        for link in &node_links.links {
             let entry = by_device.entry(link.device.as_ref().unwrap_or(&own_device));
             let empty = || NodeLinks {
                 links: Vec::new(),
-                ..wanted.clone()
+                ..node_links.clone()
             };
             entry.or_insert_with(empty).links.push(link.clone());
         }
         for (device, links) in by_device {
-            self.delay(device, disciplines(device, &links))?;
+            self.delay(device, tc_script(device, &links))?;
         }
         Ok(LinkUpdate {
             at_ns: monotonic_ns(),
@@ -58,17 +59,17 @@ impl Links {
         let delays = delays.entry(device.to_owned()).or_default();
         if *delays != next {
             if !delays.is_empty() {
-                ask("tc", &["qdisc", "del", "dev", device, "root"])?;
+                run_checked("tc", &["qdisc", "del", "dev", device, "root"])?;
                 delays.clear();
             }
             if !next.is_empty() {
-                is_free(device)?;
-                let fed = feed("tc", &["-batch", "-"], &next);
-                if fed.is_err() {
-                    // A half of it is none. That it may not be there is why this may fail.
-                    let _ = ask("tc", &["qdisc", "del", "dev", device, "root"]);
+                require_default_qdisc(device)?;
+                let result = run_with_input("tc", &["-batch", "-"], &next);
+                if result.is_err() {
+                    // Remove a partial setup. Ignore failure: there may be nothing to remove.
+                    let _ = run_checked("tc", &["qdisc", "del", "dev", device, "root"]);
                 }
-                fed?;
+                result?;
             }
             *delays = next;
         }
@@ -76,19 +77,19 @@ impl Links {
     }
 }
 
-/// How many packets from each node were dropped, by its place in the cluster.
-pub(super) fn dropped() -> Result<Vec<(usize, u64)>, Refusal> {
+/// The number of dropped packets from each peer, by node index.
+pub(super) fn dropped_packets() -> Result<Vec<(usize, u64)>, Refusal> {
     let listed = run("nft", &["list", "counters", "table", "inet", "schism"], "");
     let listed = listed.map_err(Refusal::io("run nft"))?;
     // Before the first fault there is no table.
-    Ok(counts(&String::from_utf8_lossy(&listed.stdout)))
+    Ok(parse_counters(&String::from_utf8_lossy(&listed.stdout)))
 }
 
-/// Removes all that [`Links`] did, whichever process it was that did it.
+/// Removes all rules and queueing disciplines that [`Links`] installed, in any process.
 pub(crate) fn clear() -> io::Result<()> {
     let works = |program: &str, args: &[&str]| match run(program, args, "") {
         Ok(output) => Ok(output.status.success().then_some(output.stdout)),
-        // What is not installed has left nothing.
+        // A tool that is not installed has left nothing to remove.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     };
@@ -109,14 +110,14 @@ pub(crate) fn clear() -> io::Result<()> {
 }
 
 /// Refuses policies that would not have their full effect.
-fn check(wanted: &NodeLinks) -> Result<(), Refusal> {
-    for policy in wanted.links.iter().flat_map(|link| &link.from) {
+fn require_supported(node_links: &NodeLinks) -> Result<(), Refusal> {
+    for policy in node_links.links.iter().flat_map(|link| &link.from) {
         let message = if policy.needs_switch() {
             "this link fault needs the emulated network".to_owned()
         } else if let Some(port) = policy
             .ports
             .listed()
-            .find(|port| wanted.spared.contains(port))
+            .find(|port| node_links.spared.contains(port))
         {
             format!("port {port} carries SSH, which link faults never affect")
         } else {
@@ -127,7 +128,7 @@ fn check(wanted: &NodeLinks) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Matches for the packets from or to some ports. No packet meets two of them.
+/// Disjoint nftables matches for the packets from or to these ports.
 fn port_matches(ports: Ports) -> Vec<String> {
     if ports == Ports::ALL {
         return vec![String::new()];
@@ -139,25 +140,25 @@ fn port_matches(ports: Ports) -> Vec<String> {
     ]
 }
 
-/// One transaction, of which no packet sees a half. Counters go on counting.
+/// The nftables script for these links. It is one atomic transaction, and preserves the counters.
 ///
 /// The chain precedes destination NAT, so it covers ports that containers publish. Packets that the
 /// host only routes pass.
-fn rules(wanted: &NodeLinks) -> String {
-    let mut rules = "add table inet schism\n\
+fn nft_script(node_links: &NodeLinks) -> String {
+    let mut nft_script = "add table inet schism\n\
         add chain inet schism links { type filter hook prerouting priority -300; }\n\
         flush chain inet schism links\n"
         .to_owned();
-    let mut add = |what: &str| rules.push_str(&format!("add {what}\n"));
-    for port in &wanted.spared {
+    let mut add = |what: &str| nft_script.push_str(&format!("add {what}\n"));
+    for port in &node_links.spared {
         add(&format!("rule inet schism links tcp dport {port} accept"));
         add(&format!("rule inet schism links tcp sport {port} accept"));
     }
-    if let Some(port) = wanted.tunnel_port {
+    if let Some(port) = node_links.tunnel_port {
         add(&format!("rule inet schism links udp dport {port} accept"));
     }
     add("rule inet schism links fib daddr type unicast accept");
-    for link in &wanted.links {
+    for link in &node_links.links {
         let index = link.index;
         add(&format!("counter inet schism from{index}"));
         for &LinkPolicy {
@@ -178,13 +179,13 @@ fn rules(wanted: &NodeLinks) -> String {
             }
         }
     }
-    rules
+    nft_script
 }
 
-/// The queueing disciplines that delay what goes out, or nothing.
-fn disciplines(device: &str, wanted: &NodeLinks) -> String {
+/// The `tc` commands that delay outbound packets; empty if no link has a delay.
+fn tc_script(device: &str, node_links: &NodeLinks) -> String {
     let slow = |link: &&NodeLink| !link.to.delay.max(link.to.jitter).is_zero();
-    let slow: Vec<&NodeLink> = wanted.links.iter().filter(slow).collect();
+    let slow: Vec<&NodeLink> = node_links.links.iter().filter(slow).collect();
     if slow.is_empty() {
         return String::new();
     }
@@ -196,13 +197,13 @@ fn disciplines(device: &str, wanted: &NodeLinks) -> String {
         "protocol ip prio 1 u32 match ip",
         "protocol ipv6 prio 2 u32 match ip6",
     ];
-    // What no filter names goes straight out. The first filter that fits decides.
+    // Packets that match no filter are not delayed. The first matching filter decides.
     let mut all = format!("qdisc add dev {device} root handle {HANDLE} htb\n");
     let filter = format!("filter add dev {device} parent {HANDLE}");
-    for (port, kind) in wanted
+    for (port, kind) in node_links
         .spared
         .iter()
-        .chain(&wanted.tunnel_port)
+        .chain(&node_links.tunnel_port)
         .flat_map(|port| kinds.map(|kind| (port, kind)))
     {
         for end in ["sport", "dport"] {
@@ -214,7 +215,7 @@ fn disciplines(device: &str, wanted: &NodeLinks) -> String {
         let (delay, jitter) = (link.to.delay.as_micros(), link.to.jitter.as_micros());
         all += &format!(
             "class add dev {device} parent {HANDLE} classid {class} htb rate 100gbit quantum 60000\n\
-             qdisc add dev {device} parent {class} netem delay {delay}us {jitter}us limit {HELD_MAX}\n\
+             qdisc add dev {device} parent {class} netem delay {delay}us {jitter}us limit {QUEUE_LIMIT}\n\
              {filter} {} flowid {class}\n",
             to(link.addr)
         );
@@ -235,10 +236,10 @@ fn device(own: IpAddr) -> Result<String, Refusal> {
     found.map(|addr| addr.interface_name).ok_or_else(missing)
 }
 
-/// Refuses a device on which somebody has made a queueing discipline: it would be lost.
-fn is_free(device: &str) -> Result<(), Refusal> {
-    let shown = ask("tc", &["qdisc", "show", "dev", device, "root"])?;
-    // Those that the kernel made itself have no handle.
+/// Refuses a device with a custom queueing discipline, which schism would destroy.
+fn require_default_qdisc(device: &str) -> Result<(), Refusal> {
+    let shown = run_checked("tc", &["qdisc", "show", "dev", device, "root"])?;
+    // The kernel's default disciplines have the handle `0:`.
     let others = shown
         .lines()
         .find(|line| line.split(' ').nth(2) != Some("0:"));
@@ -248,7 +249,7 @@ fn is_free(device: &str) -> Result<(), Refusal> {
     })
 }
 
-fn counts(listed: &str) -> Vec<(usize, u64)> {
+fn parse_counters(listed: &str) -> Vec<(usize, u64)> {
     let words: Vec<&str> = listed.split_whitespace().collect();
     let count = |words: &[&str]| match words {
         ["counter", name, "{", "packets", packets] => Some((
@@ -260,12 +261,12 @@ fn counts(listed: &str) -> Vec<(usize, u64)> {
     words.windows(5).filter_map(count).collect()
 }
 
-fn ask(program: &str, args: &[&str]) -> Result<String, Refusal> {
-    feed(program, args, "")
+fn run_checked(program: &str, args: &[&str]) -> Result<String, Refusal> {
+    run_with_input(program, args, "")
 }
 
-/// Runs a tool that must succeed, with this input, and gives what it printed.
-pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
+/// Runs a tool with this input and returns its standard output; fails if the tool does.
+pub(crate) fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<String, Refusal> {
     let unsupported = |why: String| Refusal::new(RefusalKind::Unsupported, why);
     let output = run(program, args, input).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => unsupported(format!(
@@ -281,19 +282,22 @@ pub(crate) fn feed(program: &str, args: &[&str], input: &str) -> Result<String, 
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    // What comes after the first line says where in our own input it was.
-    let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.lines().next().unwrap_or("failed with no error output");
-    Err(unsupported(format!("{program}: {said}")))
+    // Later lines only quote the position in the input.
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr
+        .lines()
+        .next()
+        .unwrap_or("failed with no error output");
+    Err(unsupported(format!("{program}: {stderr}")))
 }
 
 fn run(program: &str, args: &[&str], input: &str) -> io::Result<Output> {
     #[expect(
         clippy::disallowed_methods,
-        reason = "it changes the node's links and ends before anybody is answered"
+        reason = "the tool exits before the agent responds"
     )]
     let mut command = Command::new(program);
-    // Where only root looks.
+    // These directories may be missing from an ordinary user's `PATH`.
     let path = std::env::var("PATH").unwrap_or_default();
     command
         .env("PATH", format!("{path}:/usr/sbin:/sbin"))
@@ -304,7 +308,7 @@ fn run(program: &str, args: &[&str], input: &str) -> io::Result<Output> {
         .stderr(Stdio::piped());
     let mut child = command.spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        // One that does not read says why when it ends.
+        // Ignore failure: a tool that exits early reports its own error.
         let _ = stdin.write_all(input.as_bytes());
     }
     child.wait_with_output()
@@ -317,7 +321,7 @@ mod tests {
 
     use super::*;
 
-    fn wanted(from: LinkPolicy, to: LinkPolicy) -> NodeLinks {
+    fn node_links(from: LinkPolicy, to: LinkPolicy) -> NodeLinks {
         let addr = [10, 0, 0, 2].into();
         let link = NodeLink {
             index: 1,
@@ -334,13 +338,13 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_is_dropped_but_for_what_commands() {
+    fn inbound_packets_are_dropped_except_ssh() {
         let lossy = LinkPolicy {
             loss: 0.25,
             ..LinkPolicy::CLEAR
         };
         let last = |from| {
-            rules(&wanted(from, LinkPolicy::CUT))
+            nft_script(&node_links(from, LinkPolicy::CUT))
                 .lines()
                 .last()
                 .map(str::to_owned)
@@ -353,17 +357,17 @@ mod tests {
         let chance = "numgen random mod 1000000 < 250000";
         let expected = format!("{rule} 10.0.0.2 {chance} counter name from1 drop");
         assert_eq!(last(lossy), Some(expected));
-        let all = rules(&wanted(LinkPolicy::CUT, LinkPolicy::CLEAR));
+        let all = nft_script(&node_links(LinkPolicy::CUT, LinkPolicy::CLEAR));
         let first = all.lines().find(|line| line.starts_with("add rule"));
         let spared = "add rule inet schism links tcp dport 22 accept";
         assert_eq!(first, Some(spared));
     }
 
     #[test]
-    fn a_cut_can_be_limited_to_any_port_but_that_of_ssh() {
+    fn a_partition_can_be_limited_to_any_port_except_ssh() {
         let cut = |ports: &str| {
             let ports = ports.parse().unwrap();
-            wanted(
+            node_links(
                 LinkPolicy {
                     ports,
                     ..LinkPolicy::CUT
@@ -371,21 +375,21 @@ mod tests {
                 LinkPolicy::CLEAR,
             )
         };
-        let all = rules(&cut("80,81"));
+        let all = nft_script(&cut("80,81"));
         let drops: Vec<&str> = all.lines().filter(|line| line.ends_with("drop")).collect();
         assert_eq!(drops.len(), 2, "{all}");
         assert!(drops[0].contains("sport { 80,81 }") && drops[1].contains("dport { 80,81 }"));
-        assert!(check(&cut("80")).is_ok() && check(&cut("22,80")).is_err());
+        assert!(require_supported(&cut("80")).is_ok() && require_supported(&cut("22,80")).is_err());
     }
 
     #[test]
-    fn only_what_is_slow_is_queued() {
+    fn only_delayed_links_get_a_qdisc() {
         let slow = LinkPolicy {
             delay: Duration::from_millis(20),
             ..LinkPolicy::CLEAR
         };
-        assert_eq!(disciplines("eth0", &wanted(slow, LinkPolicy::CUT)), "");
-        let all = disciplines("eth0", &wanted(LinkPolicy::CLEAR, slow));
+        assert_eq!(tc_script("eth0", &node_links(slow, LinkPolicy::CUT)), "");
+        let all = tc_script("eth0", &node_links(LinkPolicy::CLEAR, slow));
         assert!(
             all.contains("parent 5c15:1 netem delay 20000us 0us"),
             "{all}"
@@ -397,10 +401,10 @@ mod tests {
     }
 
     #[test]
-    fn counters_are_read() {
+    fn nft_counters_are_parsed() {
         let listed = "table inet schism {\n\tcounter from2 {\n\t\tpackets 3 bytes 84\n\t}\n\
             \tcounter from10 {\n\t\tpackets 0 bytes 0\n\t}\n}\n";
-        assert_eq!(counts(listed), [(2, 3), (10, 0)]);
-        assert_eq!(counts(""), []);
+        assert_eq!(parse_counters(listed), [(2, 3), (10, 0)]);
+        assert_eq!(parse_counters(""), []);
     }
 }

@@ -20,39 +20,38 @@ use crate::evidence::MachineClock;
 use crate::lock::lock;
 use crate::protocol::ClockSkew;
 
-/// Where the true time is written down while the clock is wrong.
-const RECORD: &str = "/run/schism-clock.json";
-/// How often the clocks are read to find a moment in which nothing came in between.
+/// The file that stores the baseline while the clock is skewed.
+const BASELINE_FILE: &str = "/run/schism-clock.json";
+/// How many clock samples are taken to find one that was not preempted.
 const READS: usize = 20;
-/// How far the clock may be from where it was put, beyond what reading it tells.
-const NEAR_NS: u64 = 1_000_000;
-/// The kernel knows the rate by the length of a tick, of which there are 100 a second, in
-/// microseconds, and by parts in a million, of which it has 65536ths.
+/// The tolerated error of a clock step, in addition to the measurement uncertainty.
+const TOLERANCE_NS: u64 = 1_000_000;
+/// `adjtimex` expresses the rate as a tick length in microseconds (100 ticks per second), plus a
+/// frequency in units of 1/65536 ppm.
 const TICK_US: i64 = 10_000;
 const PPM_OF_A_TICK: i64 = 100;
 const FREQUENCY_OF_A_PPM: i64 = 65_536;
 
-/// Whose machine an agent is on.
+/// Whether the agent's host is dedicated to its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Machine {
-    /// Others are on it, too: at least the controller, or the other nodes.
+    /// The host also runs the controller or other nodes.
     Shared,
-    /// The node's own.
+    /// The backend considers the host dedicated to the node.
     Own {
-        /// The boot of the controller's machine, which this one must not be.
+        /// The boot id of the controller's host, which must differ from this host's.
         controllers_boot: String,
     },
 }
 
-/// What names the time from one start of this machine's kernel to the next. Namespaces do not
-/// change it.
-pub(crate) fn boot() -> String {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    boot.unwrap_or_default().trim().to_owned()
+/// The kernel's boot id, which is the same in all namespaces of a host.
+pub(crate) fn boot_id() -> String {
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    boot_id.unwrap_or_default().trim().to_owned()
 }
 
 impl Machine {
-    /// As an argument of an agent.
+    /// Encodes it as a command-line argument of the agent.
     pub(super) fn to_arg(&self) -> String {
         match self {
             Machine::Shared => "shared".to_owned(),
@@ -63,17 +62,17 @@ impl Machine {
     pub(super) fn from_arg(arg: &str) -> Machine {
         match arg {
             "shared" => Machine::Shared,
-            boot => Machine::Own {
-                controllers_boot: boot.to_owned(),
+            boot_id => Machine::Own {
+                controllers_boot: boot_id.to_owned(),
             },
         }
     }
 
-    /// Refuses to change a clock that others have, too.
-    fn allow(&self) -> Result<(), Refusal> {
+    /// Refuses to change the clock of a shared host or of the controller's host.
+    fn require_dedicated(&self) -> Result<(), Refusal> {
         let why = match self {
             Machine::Own { controllers_boot } => {
-                let here = boot();
+                let here = boot_id();
                 if !here.is_empty() && !controllers_boot.is_empty() && *controllers_boot != here {
                     return Ok(());
                 }
@@ -86,147 +85,145 @@ impl Machine {
     }
 }
 
-/// The time of day at a moment of the raw clock.
+/// A simultaneous reading of the wall clock and `CLOCK_MONOTONIC_RAW`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Moment {
+struct ClockSample {
     raw_ns: i64,
     wall_ns: i64,
-    /// How far off the time of day may be.
+    /// The uncertainty of the wall clock reading.
     within_ns: u64,
 }
 
 /// The state of the system clock before it was changed.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct ClockBaseline {
-    seen: Moment,
-    /// The kernel's correction of the rate, which is part of the truth.
+    seen: ClockSample,
+    /// The kernel's original rate correction, which counts as part of true time.
     tick_us: i64,
     frequency: i64,
 }
 
-/// The clock of this machine.
+/// The system clock of the agent's host.
 #[derive(Debug)]
-pub(super) struct OwnClock {
+pub(super) struct SystemClock {
     machine: Machine,
     state: Mutex<State>,
 }
 
-/// What this agent has done to the clock.
+/// The changes that this agent has made to the clock.
 #[derive(Debug, Clone, Copy, Default)]
 enum State {
     #[default]
     Untouched,
-    /// It is wrong.
     Skewed(ClockBaseline),
-    /// It was put right, which can still be proved.
+    /// The clock was restored. The baseline is kept to verify that.
     Restored(ClockBaseline),
 }
 
-impl OwnClock {
-    pub(super) fn new(machine: Machine) -> OwnClock {
+impl SystemClock {
+    pub(super) fn new(machine: Machine) -> SystemClock {
         if matches!(machine, Machine::Own { .. }) {
             clock::use_raw();
         }
         let state = Mutex::default();
-        OwnClock { machine, state }
+        SystemClock { machine, state }
     }
 
-    /// Makes the clock wrong, and says what it shows then.
-    pub(super) fn set(&self, wrong: ClockSkew) -> Result<MachineClock, Refusal> {
-        self.machine.allow()?;
+    /// Skews the clock, and returns its measured deviation.
+    pub(super) fn set(&self, skew: ClockSkew) -> Result<MachineClock, Refusal> {
+        self.machine.require_dedicated()?;
         let asked_ns = monotonic_ns();
         let mut state = lock(&self.state);
-        let truth = match *state {
-            State::Skewed(truth) => truth,
+        let baseline = match *state {
+            State::Skewed(baseline) => baseline,
             _ => {
-                let truth = ClockBaseline::now().map_err(refused)?;
-                let written = truth.write_down();
+                let baseline = ClockBaseline::now().map_err(clock_error)?;
+                let written = baseline.save();
                 written.map_err(Refusal::io("record the true time"))?;
-                truth
+                baseline
             }
         };
-        *state = State::Skewed(truth);
-        truth.put(wrong).map_err(refused)?;
-        let shown = truth.look(asked_ns).map_err(refused)?;
-        let off_ns = shown.ahead_ns - wrong.ahead_ns;
-        if off_ns.unsigned_abs() > shown.within_ns + NEAR_NS {
+        *state = State::Skewed(baseline);
+        baseline.apply_skew(skew).map_err(clock_error)?;
+        let measured = baseline.measure(asked_ns).map_err(clock_error)?;
+        let off_ns = measured.ahead_ns - skew.ahead_ns;
+        if off_ns.unsigned_abs() > measured.within_ns + TOLERANCE_NS {
             let message = format!("the clock was set but is {off_ns} ns off the requested time");
             return Err(Refusal::new(RefusalKind::NotVerified, message));
         }
-        Ok(shown)
+        Ok(measured)
     }
 
-    /// What the clock shows. One that was never made wrong is right.
-    pub(super) fn look(&self) -> Result<MachineClock, Refusal> {
+    /// Measures the clock's deviation from true time. A clock that was never skewed counts as true.
+    pub(super) fn measure(&self) -> Result<MachineClock, Refusal> {
         let asked_ns = monotonic_ns();
-        let truth = match *lock(&self.state) {
-            State::Skewed(truth) | State::Restored(truth) => Ok(truth),
+        let baseline = match *lock(&self.state) {
+            State::Skewed(baseline) | State::Restored(baseline) => Ok(baseline),
             State::Untouched => ClockBaseline::now(),
         };
-        let shown = truth.and_then(|truth| truth.look(asked_ns));
-        shown.map_err(refused)
+        let measured = baseline.and_then(|baseline| baseline.measure(asked_ns));
+        measured.map_err(clock_error)
     }
 
-    /// Puts the clock right. One that is not wrong stays as it is.
+    /// Restores the clock if it is skewed.
     pub(super) fn heal(&self) -> Result<MachineClock, Refusal> {
         let mut state = lock(&self.state);
-        if let State::Skewed(truth) = *state {
-            truth.restore().map_err(refused)?;
-            *state = State::Restored(truth);
+        if let State::Skewed(baseline) = *state {
+            baseline.restore().map_err(clock_error)?;
+            *state = State::Restored(baseline);
         }
         drop(state);
-        self.look()
+        self.measure()
     }
 
-    /// Tells a machine that was just made what time it is: how far the time of day is ahead of the
-    /// clock by which this agent answers.
-    pub(super) fn tell(&self, ahead_ns: i64) -> Result<(), Refusal> {
-        self.machine.allow()?;
-        let told = ClockBaseline::now().and_then(|mut truth| {
-            truth.seen.wall_ns = truth.seen.raw_ns + ahead_ns;
-            truth.restore()
+    /// Sets the wall clock of a newly booted guest to `ahead_ns` past `CLOCK_MONOTONIC_RAW`.
+    pub(super) fn initialize(&self, ahead_ns: i64) -> Result<(), Refusal> {
+        self.machine.require_dedicated()?;
+        let result = ClockBaseline::now().and_then(|mut baseline| {
+            baseline.seen.wall_ns = baseline.seen.raw_ns + ahead_ns;
+            baseline.restore()
         });
-        told.map_err(refused)
+        result.map_err(clock_error)
     }
 }
 
-/// Puts the clock of this machine right if an agent was killed that had made it wrong.
-pub(crate) fn recover() -> io::Result<()> {
-    let record = match File::open(RECORD) {
+/// Restores the system clock if a killed agent left it skewed.
+pub(crate) fn recover_clock() -> io::Result<()> {
+    let record = match File::open(BASELINE_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         record => record?,
     };
-    // Two that correct it by the same difference at once would make it wrong again.
+    // Two concurrent corrections by the same offset would skew it again.
     record.lock()?;
     serde_json::from_reader::<_, ClockBaseline>(&record)?.restore()
 }
 
-/// Finds out whether the clock could be set, by telling the kernel the rate that it has already.
-/// Nothing is told to the machine of the controller, whose boot is given.
-pub(crate) fn try_clock(controllers_boot: &str) -> Result<String, Refusal> {
-    Machine::from_arg(controllers_boot).allow()?;
-    let told = adjust(|_| {}).and_then(|now| {
-        adjust(|kernel| {
+/// Checks that the clock can be set, by setting its frequency to the current value. Refuses on the
+/// controller's host, whose boot id is given.
+pub(crate) fn probe_system_clock(controllers_boot: &str) -> Result<String, Refusal> {
+    Machine::from_arg(controllers_boot).require_dedicated()?;
+    let result = adjtimex(|_| {}).and_then(|now| {
+        adjtimex(|kernel| {
             kernel.modes = libc::ADJ_FREQUENCY;
             kernel.freq = now.freq;
         })
     });
-    told.map_err(refused)?;
+    result.map_err(clock_error)?;
     Ok("the kernel permits clock adjustment".to_owned())
 }
 
-fn refused(error: io::Error) -> Refusal {
+fn clock_error(error: io::Error) -> Refusal {
     Refusal::io("set or read the system clock")(error)
 }
 
-impl Moment {
-    /// Now, as exactly as it can be read.
-    fn now() -> Moment {
+impl ClockSample {
+    /// The most precise of several samples.
+    fn now() -> ClockSample {
         let read = |_| {
             let before_ns = read_ns(ClockId::CLOCK_MONOTONIC_RAW);
             let wall_ns = read_ns(ClockId::CLOCK_REALTIME);
             let half_ns = (read_ns(ClockId::CLOCK_MONOTONIC_RAW) - before_ns) / 2;
-            Moment {
+            ClockSample {
                 raw_ns: before_ns + half_ns,
                 wall_ns,
                 within_ns: half_ns.unsigned_abs(),
@@ -234,30 +231,30 @@ impl Moment {
         };
         let read = (0..READS).map(read);
         read.min_by_key(|moment| moment.within_ns)
-            .expect("it is read more than once")
+            .expect("READS is not zero")
     }
 }
 
 impl ClockBaseline {
-    /// Takes what the clock shows for the truth.
+    /// Takes the current state of the system clock as true time.
     fn now() -> io::Result<ClockBaseline> {
-        let kernel = adjust(|_| {})?;
+        let kernel = adjtimex(|_| {})?;
         Ok(ClockBaseline {
-            seen: Moment::now(),
+            seen: ClockSample::now(),
             tick_us: kernel.tick,
             frequency: kernel.freq,
         })
     }
 
-    /// Writes it down whole or not at all.
-    fn write_down(&self) -> io::Result<()> {
-        let new = format!("{RECORD}.new");
+    /// Writes the baseline to its file atomically.
+    fn save(&self) -> io::Result<()> {
+        let new = format!("{BASELINE_FILE}.new");
         fs::write(&new, serde_json::to_vec(self)?)?;
-        fs::rename(new, RECORD)
+        fs::rename(new, BASELINE_FILE)
     }
 
-    /// The true time of day at a moment of the raw clock.
-    fn at(&self, raw_ns: i64) -> i64 {
+    /// The true wall clock time at a reading of `CLOCK_MONOTONIC_RAW`.
+    fn true_time_ns(&self, raw_ns: i64) -> i64 {
         let since_ns = raw_ns - self.seen.raw_ns;
         let fast = (self.tick_us - TICK_US) * PPM_OF_A_TICK * FREQUENCY_OF_A_PPM + self.frequency;
         let parts = i128::from(1_000_000 * FREQUENCY_OF_A_PPM);
@@ -265,31 +262,31 @@ impl ClockBaseline {
         self.seen.wall_ns + since_ns + corrected_ns as i64
     }
 
-    fn look(&self, asked_ns: u64) -> io::Result<MachineClock> {
-        let kernel = adjust(|_| {})?;
-        let now = Moment::now();
+    fn measure(&self, asked_ns: u64) -> io::Result<MachineClock> {
+        let kernel = adjtimex(|_| {})?;
+        let now = ClockSample::now();
         let ticks_us = kernel.tick - self.tick_us;
         let frequency = kernel.freq - self.frequency;
         Ok(MachineClock {
             asked_ns,
             at_ns: monotonic_ns(),
-            ahead_ns: now.wall_ns - self.at(now.raw_ns),
+            ahead_ns: now.wall_ns - self.true_time_ns(now.raw_ns),
             within_ns: now.within_ns + self.seen.within_ns,
             fast_ppm: ticks_us * PPM_OF_A_TICK + frequency / FREQUENCY_OF_A_PPM,
         })
     }
 
-    fn put(&self, wrong: ClockSkew) -> io::Result<()> {
-        let tick = self.tick_us + wrong.fast_ppm / PPM_OF_A_TICK;
-        let freq = self.frequency + wrong.fast_ppm % PPM_OF_A_TICK * FREQUENCY_OF_A_PPM;
-        adjust(|kernel| {
+    fn apply_skew(&self, skew: ClockSkew) -> io::Result<()> {
+        let tick = self.tick_us + skew.fast_ppm / PPM_OF_A_TICK;
+        let freq = self.frequency + skew.fast_ppm % PPM_OF_A_TICK * FREQUENCY_OF_A_PPM;
+        adjtimex(|kernel| {
             kernel.modes = libc::ADJ_TICK | libc::ADJ_FREQUENCY;
             (kernel.tick, kernel.freq) = (tick, freq);
         })?;
-        // By a difference, so that it does not matter how long this takes.
-        let now = Moment::now();
-        let off_ns = self.at(now.raw_ns) + wrong.ahead_ns - now.wall_ns;
-        adjust(|kernel| {
+        // Step by an offset, so that the latency of the call does not matter.
+        let now = ClockSample::now();
+        let off_ns = self.true_time_ns(now.raw_ns) + skew.ahead_ns - now.wall_ns;
+        adjtimex(|kernel| {
             kernel.modes = libc::ADJ_SETOFFSET | libc::ADJ_NANO;
             kernel.time.tv_sec = off_ns.div_euclid(1_000_000_000);
             kernel.time.tv_usec = off_ns.rem_euclid(1_000_000_000);
@@ -298,16 +295,16 @@ impl ClockBaseline {
     }
 
     fn restore(&self) -> io::Result<()> {
-        self.put(ClockSkew::default())?;
-        match fs::remove_file(Path::new(RECORD)) {
+        self.apply_skew(ClockSkew::default())?;
+        match fs::remove_file(Path::new(BASELINE_FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 }
 
-/// Asks the kernel how it keeps time, after a change to that if there is one.
-fn adjust(change: impl FnOnce(&mut libc::timex)) -> io::Result<libc::timex> {
+/// Calls `adjtimex` with the fields that `change` sets, and returns the kernel's clock parameters.
+fn adjtimex(change: impl FnOnce(&mut libc::timex)) -> io::Result<libc::timex> {
     // SAFETY: `timex` is plain data, for which zero is a valid value: nothing is changed.
     let mut kernel: libc::timex = unsafe { std::mem::zeroed() };
     change(&mut kernel);
@@ -321,57 +318,62 @@ fn adjust(change: impl FnOnce(&mut libc::timex)) -> io::Result<libc::timex> {
 mod tests {
     use super::*;
 
-    /// Why this machine's clock cannot be set, whoever asks: nothing here may ever do it.
-    fn refuses(machine: Machine) -> String {
-        let clock = OwnClock {
+    /// Asserts that every way to set this host's clock is refused, and returns the message.
+    fn refusal_message(machine: Machine) -> String {
+        let clock = SystemClock {
             machine,
             state: Mutex::default(),
         };
-        let wrong = ClockSkew {
+        let skew = ClockSkew {
             ahead_ns: 1,
             fast_ppm: 0,
         };
-        let refusals = [clock.set(wrong).map(drop), clock.tell(1)];
-        let [set, told] = refusals.map(|done| done.unwrap_err());
-        assert_eq!((set.kind, &set), (RefusalKind::Unsupported, &told));
+        let refusals = [clock.set(skew).map(drop), clock.initialize(1)];
+        let [set, result] = refusals.map(|done| done.unwrap_err());
+        assert_eq!((set.kind, &set), (RefusalKind::Unsupported, &result));
         assert!(matches!(*lock(&clock.state), State::Untouched));
         set.message
     }
 
     #[test]
     fn the_clock_of_the_controllers_machine_is_never_set() {
-        let own = |boot: &str| Machine::Own {
-            controllers_boot: boot.to_owned(),
+        let own = |boot_id: &str| Machine::Own {
+            controllers_boot: boot_id.to_owned(),
         };
         let this = "this host runs the schism controller";
-        assert!(refuses(Machine::Shared).starts_with("the node shares its host"));
-        // Reached by ssh, and the machine that we are on all the same.
-        assert!(refuses(own(&boot())).starts_with(this));
-        assert!(try_clock(&boot()).unwrap_err().message.starts_with(this));
-        // Nobody said which machine that is.
-        refuses(own(""));
+        assert!(refusal_message(Machine::Shared).starts_with("the node shares its host"));
+        // An SSH host that is the controller's own host.
+        assert!(refusal_message(own(&boot_id())).starts_with(this));
+        assert!(
+            probe_system_clock(&boot_id())
+                .unwrap_err()
+                .message
+                .starts_with(this)
+        );
+        // The controller's boot id is unknown.
+        refusal_message(own(""));
         for machine in [Machine::Shared, own("some-boot")] {
             assert_eq!(Machine::from_arg(&machine.to_arg()), machine);
         }
     }
 
     #[test]
-    fn a_clock_that_nobody_touched_is_right() {
-        let clock = OwnClock {
+    fn an_untouched_clock_has_no_deviation() {
+        let clock = SystemClock {
             machine: Machine::Shared,
             state: Mutex::default(),
         };
-        for shown in [clock.look().unwrap(), clock.heal().unwrap()] {
-            assert!(shown.ahead_ns.unsigned_abs() <= shown.within_ns + NEAR_NS);
-            assert_eq!(shown.fast_ppm, 0);
+        for measured in [clock.measure().unwrap(), clock.heal().unwrap()] {
+            assert!(measured.ahead_ns.unsigned_abs() <= measured.within_ns + TOLERANCE_NS);
+            assert_eq!(measured.fast_ppm, 0);
         }
     }
 
     #[test]
-    fn what_the_kernel_corrects_belongs_to_the_true_time() {
+    fn true_time_includes_the_kernels_rate_correction() {
         const SECOND_NS: i64 = 1_000_000_000;
-        let truth = |tick_us, frequency| ClockBaseline {
-            seen: Moment {
+        let baseline = |tick_us, frequency| ClockBaseline {
+            seen: ClockSample {
                 raw_ns: 5 * SECOND_NS,
                 wall_ns: 1_000 * SECOND_NS,
                 within_ns: 0,
@@ -379,11 +381,12 @@ mod tests {
             tick_us,
             frequency,
         };
-        let minute_later = |truth: ClockBaseline| truth.at(65 * SECOND_NS) - 1_060 * SECOND_NS;
-        assert_eq!(minute_later(truth(TICK_US, 0)), 0);
-        // 20 parts in a million too slow without the correction, as quartz may be.
-        let corrected = truth(TICK_US, 20 * FREQUENCY_OF_A_PPM);
+        let minute_later =
+            |baseline: ClockBaseline| baseline.true_time_ns(65 * SECOND_NS) - 1_060 * SECOND_NS;
+        assert_eq!(minute_later(baseline(TICK_US, 0)), 0);
+        // The oscillator is 20 ppm slow without the correction, which is plausible for quartz.
+        let corrected = baseline(TICK_US, 20 * FREQUENCY_OF_A_PPM);
         assert_eq!(minute_later(corrected), 1_200_000);
-        assert_eq!(minute_later(truth(TICK_US - 1, 0)), -6_000_000);
+        assert_eq!(minute_later(baseline(TICK_US - 1, 0)), -6_000_000);
     }
 }

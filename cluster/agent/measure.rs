@@ -16,25 +16,25 @@ use crate::error::Refusal;
 use crate::protocol::{Measurement, MeasurementResult};
 
 const ANY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-/// How long one datagram of a ping-pong is waited for.
+/// The timeout for one ping.
 const PONG_LIMIT: Duration = Duration::from_secs(1);
 
-pub(super) fn perform(measurement: &Measurement) -> Result<MeasurementResult, Refusal> {
+pub(super) fn run_measurement(measurement: &Measurement) -> Result<MeasurementResult, Refusal> {
     match measurement {
         Measurement::Serve { udp, tcp } => serve(*udp, *tcp),
         Measurement::PingPong { to, count, gap } => ping_pong(*to, *count, *gap),
-        Measurement::Bulk { to, lasting } => bulk(*to, *lasting),
+        Measurement::Bulk { to, lasting } => send_tcp_stream(*to, *lasting),
         Measurement::Blast {
             to,
             interval,
             lasting,
-        } => blast(*to, *interval, *lasting),
+        } => send_datagrams(*to, *interval, *lasting),
         Measurement::Listen { port, lasting } => listen(*port, *lasting),
     }
     .map_err(Refusal::io("measure"))
 }
 
-fn background(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new()
         .name(name.to_owned())
         .spawn(work)
@@ -44,13 +44,13 @@ fn background(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()
 fn serve(udp: u16, tcp: u16) -> io::Result<MeasurementResult> {
     let echo = UdpSocket::bind((ANY, udp))?;
     let sink = TcpListener::bind((ANY, tcp))?;
-    background("echo", move || {
+    spawn_thread("echo", move || {
         let mut datagram = [0; 2048];
         while let Ok((len, from)) = echo.recv_from(&mut datagram) {
             let _ = echo.send_to(&datagram[..len], from);
         }
     })?;
-    background("sink", move || {
+    spawn_thread("sink", move || {
         let mut buffer = vec![0; 256 << 10];
         for socket in sink.incoming() {
             let Ok(mut socket) = socket else { continue };
@@ -76,7 +76,7 @@ fn ping_pong(to: SocketAddr, count: u32, gap: Duration) -> io::Result<Measuremen
         let mut pong = [0; 4];
         loop {
             match socket.recv(&mut pong) {
-                // An answer that comes after its time must not count for the next one.
+                // A late response must not count for the next ping.
                 Ok(_) if pong != number.to_le_bytes() => {}
                 Ok(_) => {
                     measured.rtt_ns.push(monotonic_ns() - sent_ns);
@@ -102,7 +102,7 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn bulk(to: SocketAddr, lasting: Duration) -> io::Result<MeasurementResult> {
+fn send_tcp_stream(to: SocketAddr, lasting: Duration) -> io::Result<MeasurementResult> {
     let mut socket = TcpStream::connect(to)?;
     let buffer = vec![0x5c; 256 << 10];
     let began_ns = monotonic_ns();
@@ -111,7 +111,7 @@ fn bulk(to: SocketAddr, lasting: Duration) -> io::Result<MeasurementResult> {
         socket.write_all(&buffer)?;
     }
     socket.shutdown(std::net::Shutdown::Write)?;
-    // The receiver answers with what it got, so that nothing counts that is still under way.
+    // The receiver responds with its byte count, so data in flight is not counted.
     let mut received = [0; 8];
     socket.read_exact(&mut received)?;
     let bytes = u64::from_le_bytes(received);
@@ -122,7 +122,11 @@ fn bulk(to: SocketAddr, lasting: Duration) -> io::Result<MeasurementResult> {
     })
 }
 
-fn blast(to: SocketAddr, interval: Duration, lasting: Duration) -> io::Result<MeasurementResult> {
+fn send_datagrams(
+    to: SocketAddr,
+    interval: Duration,
+    lasting: Duration,
+) -> io::Result<MeasurementResult> {
     let socket = UdpSocket::bind((ANY, 0))?;
     socket.connect(to)?;
     let began_ns = monotonic_ns();
@@ -134,11 +138,11 @@ fn blast(to: SocketAddr, interval: Duration, lasting: Duration) -> io::Result<Me
     let mut next_ns = began_ns;
     while next_ns < end_ns {
         if monotonic_ns() < next_ns {
-            // Sleeping would oversleep; others may run meanwhile.
+            // A sleep would be too imprecise, so only yield.
             std::thread::yield_now();
             continue;
         }
-        // Nobody may be listening at times; a refusal is for the datagram before.
+        // A send fails if an earlier datagram found no listener.
         if socket.send(&measured.sent.to_le_bytes()).is_ok() {
             measured.sent += 1;
         }
@@ -148,17 +152,16 @@ fn blast(to: SocketAddr, interval: Duration, lasting: Duration) -> io::Result<Me
     Ok(measured)
 }
 
-/// Receives for a while. When the last datagram came is what the kernel noted on its arrival, not
-/// when this thread got to read it.
+/// Counts datagrams for `lasting`. Arrival times are the kernel's receive timestamps.
 fn listen(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
     let socket = UdpSocket::bind((ANY, port))?;
     setsockopt(&socket, sockopt::ReceiveTimestampns, &true)?;
     let began_ns = monotonic_ns();
-    // Arrivals are noted in wall time, whose distance from ours does not change meanwhile.
+    // Timestamps are in wall time, whose offset from monotonic time is constant here.
     let wall_ahead_ns = nanoseconds(clock_gettime(ClockId::CLOCK_REALTIME)?) - began_ns;
     let end_ns = began_ns + lasting.as_nanos() as u64;
     let mut measured = MeasurementResult::default();
-    let (mut datagram, mut notes) = ([0; 64], cmsg_space!(TimeSpec));
+    let (mut datagram, mut control) = ([0; 64], cmsg_space!(TimeSpec));
     loop {
         let now_ns = monotonic_ns();
         if now_ns >= end_ns {
@@ -168,12 +171,12 @@ fn listen(port: u16, lasting: Duration) -> io::Result<MeasurementResult> {
         socket.set_read_timeout(Some(Duration::from_nanos((end_ns - now_ns).max(1000))))?;
         let mut into = [IoSliceMut::new(&mut datagram)];
         let fd = socket.as_raw_fd();
-        match recvmsg::<()>(fd, &mut into, Some(&mut notes), MsgFlags::empty()) {
+        match recvmsg::<()>(fd, &mut into, Some(&mut control), MsgFlags::empty()) {
             Ok(message) => {
                 measured.received += 1;
                 measured.bytes += message.bytes as u64;
-                for note in message.cmsgs()? {
-                    if let ControlMessageOwned::ScmTimestampns(at) = note {
+                for cmsg in message.cmsgs()? {
+                    if let ControlMessageOwned::ScmTimestampns(at) = cmsg {
                         measured.last_ns = nanoseconds(at) - wall_ahead_ns;
                     }
                 }

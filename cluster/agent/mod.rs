@@ -46,21 +46,21 @@ use self::actions::context::Context;
 use self::blocking::blocking;
 pub(crate) use self::files::find as find_files;
 pub use self::files::rotated_from;
-pub(crate) use self::machine::{Machine, boot, recover, try_clock};
+pub(crate) use self::machine::{Machine, boot_id, probe_system_clock, recover_clock};
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{Step, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change};
-use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, raw};
+use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, to_raw_json};
 
-/// The hidden subcommand by which a program becomes an agent.
+/// The hidden subcommand that runs an agent.
 pub(crate) const SUBCOMMAND: &str = "agent";
 
-/// In place of a descriptor: the channel is standard input and output.
+/// The pseudo-descriptor that selects standard input and output as the channel.
 pub(crate) const STDIO: RawFd = -1;
 
-/// The arguments by which a program becomes the agent of a node.
+/// The command-line arguments that run the agent of a node.
 pub(crate) fn args(
     name: &str,
     addr: IpAddr,
@@ -82,7 +82,7 @@ pub(crate) fn argv(args: [String; 6]) -> Step<Vec<CString>> {
 }
 
 /// Runs the agent: `schism agent NODE ADDRESS CHANNEL_FD DIR MACHINE`. Returns when the channel has
-/// ended.
+/// closed.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
@@ -110,18 +110,18 @@ fn run(
     dir: PathBuf,
     machine: Machine,
 ) -> std::io::Result<()> {
-    let own_clock = machine::OwnClock::new(machine);
+    let system_clock = machine::SystemClock::new(machine);
     prctl::set_name(c"schism-agent")?;
-    // Orphans of services come to us even where we are not pid 1.
+    // Adopt the orphans of services even if the agent is not pid 1.
     prctl::set_child_subreaper(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let served = runtime.block_on(async {
-        let is_far = channel == STDIO;
-        let (read, write) = match is_far {
-            true => stdio::take_over()?,
-            false => inherited(channel)?,
+        let is_stdio = channel == STDIO;
+        let (read, write) = match is_stdio {
+            true => stdio::take_channel()?,
+            false => inherited_channel(channel)?,
         };
         let (wire, _) = Wire::new(write);
         let waits = Arc::new(tokio::sync::Mutex::new(()));
@@ -132,47 +132,47 @@ fn run(
             pulse: pulse::Pulse::new(Arc::clone(&services)),
             skews: skews::Skews::new(Arc::clone(&services), Arc::clone(&waits)),
             services,
-            probes: probes(addr, is_far).await?,
+            probes: open_probes(addr, is_stdio).await?,
             addr,
             links: Arc::default(),
-            own_clock,
+            system_clock,
             actions: actions::Actions::default(),
             followers: Arc::default(),
             waits: Arc::clone(&waits),
             wire: Arc::clone(&wire),
         });
         tokio::spawn(reap(signal(SignalKind::child())?, waits));
-        let keeper = Arc::clone(&agent);
-        tokio::spawn(async move { tokio::join!(keeper.skews.keep(), keeper.pulse.keep()) });
+        let background = Arc::clone(&agent);
+        tokio::spawn(async move { tokio::join!(background.skews.repatch_forever(), background.pulse.collect_forever()) });
         wire.event(&AgentEvent::Ready);
-        let silence = stdio::Silence::default();
-        let hear = wire.pump(read, |json, blob| {
-            silence.heard();
+        let watchdog = stdio::Watchdog::default();
+        let receive = wire.read_until_closed(read, |json, blob| {
+            watchdog.reset();
             let message: ToPeer<Request> = serde_json::from_slice(&json)?;
             tokio::spawn(Arc::clone(&agent).answer(message, blob));
             Ok(())
         });
         let reason = tokio::select! {
-            reason = hear => format!("channel closed: {reason}"),
-            () = silence.too_long(), if is_far => "timed out waiting for the controller".to_owned(),
+            reason = receive => format!("channel closed: {reason}"),
+            () = watchdog.expired(), if is_stdio => "timed out waiting for the controller".to_owned(),
         };
         // `eprintln!` would panic if standard error was closed with the channel.
         let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);
         agent.actions.heal_all(&agent.context()).await;
-        agent.services.end_all();
+        agent.services.kill_all();
         agent.release_attached().await;
-        if let Err(refusal) = agent.own_clock.heal() {
+        if let Err(refusal) = agent.system_clock.heal() {
             eprintln!("agent {}: {refusal}", agent.name);
         }
         Ok(())
     });
-    // Work that still blocks must not keep a node alive that nobody controls.
+    // Blocking work must not keep a node alive after its controller is gone.
     runtime.shutdown_background();
     served
 }
 
-/// The channel that a parent passed on.
-fn inherited(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
+/// Opens the channel from an inherited socket descriptor.
+fn inherited_channel(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
     // SAFETY: the descriptor was passed to this process to be its channel; nothing else uses it.
     let channel = unsafe { OwnedFd::from_raw_fd(channel) };
     fcntl(&channel, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
@@ -182,16 +182,16 @@ fn inherited(channel: RawFd) -> std::io::Result<(stdio::Read, stdio::Write)> {
     Ok((Box::new(read), Box::new(write)))
 }
 
-/// Opens the port for probes. A container gets its address only when it runs, and a machine may
-/// have another agent, or a service of its own, on that port: then its links cannot be probed.
-async fn probes(addr: IpAddr, is_far: bool) -> std::io::Result<probe::Probes> {
+/// Binds the probe port, and waits for a container to get its address. If another agent or service
+/// on the host has the port, the node's links cannot be probed.
+async fn open_probes(addr: IpAddr, is_stdio: bool) -> std::io::Result<probe::Probes> {
     let mut port = probe::PORT;
     loop {
         match probe::Probes::open(SocketAddr::new(addr, port)).await {
-            Err(error) if is_far && error.kind() == std::io::ErrorKind::AddrNotAvailable => {
+            Err(error) if is_stdio && error.kind() == std::io::ErrorKind::AddrNotAvailable => {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            Err(error) if is_far && error.kind() == std::io::ErrorKind::AddrInUse => {
+            Err(error) if is_stdio && error.kind() == std::io::ErrorKind::AddrInUse => {
                 eprintln!("agent: cannot receive probes: port {port} is in use");
                 port = 0;
             }
@@ -200,10 +200,10 @@ async fn probes(addr: IpAddr, is_far: bool) -> std::io::Result<probe::Probes> {
     }
 }
 
-/// Collects the shims of services, and, as pid 1, whatever was orphaned past them; but not while
-/// somebody else waits for a process that it has stopped, for the kernel reports both alike.
-async fn reap(mut deaths: tokio::signal::unix::Signal, waits: Arc<tokio::sync::Mutex<()>>) {
-    while deaths.recv().await.is_some() {
+/// Reaps the shims of services and, as pid 1, any other orphans. It holds `waits`, because
+/// `waitpid` would also consume the ptrace stops that another thread waits for.
+async fn reap(mut sigchld: tokio::signal::unix::Signal, waits: Arc<tokio::sync::Mutex<()>>) {
+    while sigchld.recv().await.is_some() {
         let _waits = waits.lock().await;
         loop {
             match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
@@ -214,7 +214,7 @@ async fn reap(mut deaths: tokio::signal::unix::Signal, waits: Arc<tokio::sync::M
     }
 }
 
-/// Looks whether somebody accepts connections there.
+/// Checks that an address accepts TCP connections.
 async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
     let connecting = tokio::net::TcpStream::connect(to);
     let (kind, why) = match tokio::time::timeout(within, connecting).await {
@@ -225,7 +225,7 @@ async fn connect(to: SocketAddr, within: Duration) -> Result<(), Refusal> {
     Err(Refusal::new(kind, format!("cannot connect to {to}: {why}")))
 }
 
-/// What the agent of one node knows.
+/// The state of one node's agent.
 struct Agent {
     name: String,
     dir: PathBuf,
@@ -235,16 +235,16 @@ struct Agent {
     probes: probe::Probes,
     addr: IpAddr,
     links: Arc<links::Links>,
-    own_clock: machine::OwnClock,
+    system_clock: machine::SystemClock,
     actions: actions::Actions,
     followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::Follower>>>,
-    /// Held by whoever waits for children, or for processes that it has stopped.
+    /// Held while waiting for children or for ptrace stops.
     waits: Arc<tokio::sync::Mutex<()>>,
     wire: Arc<Wire>,
 }
 
-/// What is answered, and the blob beside it.
-type Answer = Result<(Box<RawValue>, Bytes), Refusal>;
+/// A JSON response and its blob.
+type Response = Result<(Box<RawValue>, Bytes), Refusal>;
 
 impl Agent {
     fn context(&self) -> Context<'_> {
@@ -257,7 +257,7 @@ impl Agent {
     }
 
     async fn answer(self: Arc<Self>, message: ToPeer<Request>, blob: Bytes) {
-        let (result, blob) = match self.act(message.call, blob).await {
+        let (result, blob) = match self.execute(message.call, blob).await {
             Ok((reply, blob)) => (Ok(reply), blob),
             Err(refusal) => (Err(refusal), Bytes::new()),
         };
@@ -265,7 +265,7 @@ impl Agent {
             .message(FromPeer::answer(message.id, result), blob);
     }
 
-    async fn act(&self, request: Request, blob: Bytes) -> Answer {
+    async fn execute(&self, request: Request, blob: Bytes) -> Response {
         let (services, skews) = (&self.services, &self.skews);
         let change = Change::of_request(&self.name, &request);
         let reply = match request {
@@ -275,49 +275,53 @@ impl Agent {
                 total,
                 mode,
             } => {
-                let path = files::inside(&self.dir, &path)?;
-                raw(&blocking(move || files::put(&path, offset, total, mode, &blob)).await?)
+                let path = files::confined_path(&self.dir, &path)?;
+                to_raw_json(&blocking(move || files::put(&path, offset, total, mode, &blob)).await?)
             }
-            Request::Start { spec } => raw(&services.start(&self.dir, spec, None).await?),
+            Request::Start { spec } => to_raw_json(&services.start(&self.dir, spec, None).await?),
             Request::Spawn { spec, stream } => {
-                raw(&services.start(&self.dir, spec, Some(stream)).await?)
+                to_raw_json(&services.start(&self.dir, spec, Some(stream)).await?)
             }
-            Request::Inspect(service) => raw(&attached::inspect(service).await?),
-            Request::Attach(attachment) => raw(&self.attach(attachment).await?),
-            Request::CheckAttached => raw(&self.check_attached()?),
-            Request::Detach => raw(&self.detach().await?),
-            Request::Freeze { service } => raw(&services.freeze(&service).await?),
-            Request::Thaw { service } => raw(&services.thaw(&service).await?),
-            Request::Skew { service, offset_ns } => raw(&skews.skew(&service, offset_ns).await?),
-            Request::Unskew { service } => raw(&skews.unskew(&service).await?),
-            Request::Clocks { service } => raw(&skews.read(&service).await?),
-            Request::ClockUsage { service } => raw(&skews.usage(&service).await?),
-            Request::SetMachineClock(wrong) => raw(&self.own_clock.set(wrong)?),
-            Request::HealMachineClock => raw(&self.own_clock.heal()?),
-            Request::MachineClock => raw(&self.own_clock.look()?),
-            Request::TellTime { ahead_ns } => raw(&self.own_clock.tell(ahead_ns)?),
-            Request::Kill { service, signal } => raw(&services.kill(&service, signal).await?),
-            Request::Stop { service, grace } => raw(&services.stop(&service, grace).await?),
-            Request::Processes { service } => raw(&services.processes(&service).await?),
-            Request::Act(call) => raw(&self.actions.run(&self.context(), &call).await?),
-            Request::Run(command) => raw(&services.run(&self.dir, &command).await?),
+            Request::Inspect(service) => to_raw_json(&attached::inspect(service).await?),
+            Request::Attach(attachment) => to_raw_json(&self.attach(attachment).await?),
+            Request::CheckAttached => to_raw_json(&self.check_attached()?),
+            Request::Detach => to_raw_json(&self.detach().await?),
+            Request::Freeze { service } => to_raw_json(&services.freeze(&service).await?),
+            Request::Thaw { service } => to_raw_json(&services.thaw(&service).await?),
+            Request::Skew { service, offset_ns } => {
+                to_raw_json(&skews.skew(&service, offset_ns).await?)
+            }
+            Request::Unskew { service } => to_raw_json(&skews.unskew(&service).await?),
+            Request::Clocks { service } => to_raw_json(&skews.read(&service).await?),
+            Request::ClockUsage { service } => to_raw_json(&skews.usage(&service).await?),
+            Request::SetMachineClock(skew) => to_raw_json(&self.system_clock.set(skew)?),
+            Request::HealMachineClock => to_raw_json(&self.system_clock.heal()?),
+            Request::MachineClock => to_raw_json(&self.system_clock.measure()?),
+            Request::TellTime { ahead_ns } => to_raw_json(&self.system_clock.initialize(ahead_ns)?),
+            Request::Kill { service, signal } => {
+                to_raw_json(&services.kill(&service, signal).await?)
+            }
+            Request::Stop { service, grace } => to_raw_json(&services.stop(&service, grace).await?),
+            Request::Processes { service } => to_raw_json(&services.processes(&service).await?),
+            Request::Act(call) => to_raw_json(&self.actions.run(&self.context(), &call).await?),
+            Request::Run(command) => to_raw_json(&services.run(&self.dir, &command).await?),
             Request::Sizes { ending } => {
                 let dir = self.dir.clone();
-                raw(&blocking(move || Ok(files::sizes(&dir, &ending))).await?)
+                to_raw_json(&blocking(move || Ok(files::sizes(&dir, &ending))).await?)
             }
-            Request::Connect { to, within } => raw(&connect(to, within).await?),
+            Request::Connect { to, within } => to_raw_json(&connect(to, within).await?),
             Request::Find { ending } => {
                 let dir = self.dir.clone();
-                raw(&blocking(move || Ok(files::find(&dir, &ending))).await?)
+                to_raw_json(&blocking(move || Ok(files::find(&dir, &ending))).await?)
             }
             Request::Fetch { path, offset, len } => {
-                let path = files::inside(&self.dir, &path)?;
+                let path = files::confined_path(&self.dir, &path)?;
                 let bytes = blocking(move || files::read(&path, offset, len)).await?;
-                return Ok((raw(&()), bytes));
+                return Ok((to_raw_json(&()), bytes));
             }
             Request::Follow { path } => {
                 let (path, followers) = (
-                    files::inside(&self.dir, &path)?,
+                    files::confined_path(&self.dir, &path)?,
                     Arc::clone(&self.followers),
                 );
                 let read = move || {
@@ -328,37 +332,39 @@ impl Agent {
                     read.map_err(Refusal::io(format!("follow {}", path.display())))
                 };
                 let (generation, bytes) = blocking(read).await?;
-                return Ok((raw(&generation), bytes));
+                return Ok((to_raw_json(&generation), bytes));
             }
             Request::Tail { path, lines } => {
-                let path = files::inside(&self.dir, &path)?;
-                raw(&blocking(move || files::tail(&path, lines)).await?)
+                let path = files::confined_path(&self.dir, &path)?;
+                to_raw_json(&blocking(move || files::tail(&path, lines)).await?)
             }
             Request::SendProbe { to, burst } => {
                 let to = SocketAddr::new(to, probe::PORT);
-                raw(&self.probes.send(to, burst).await?)
+                to_raw_json(&self.probes.send(to, burst).await?)
             }
-            Request::Vitals { after_ns } => raw(&self.pulse.vitals(after_ns).await?),
-            // That it came was noted already.
-            Request::Beat => raw(&monotonic_ns()),
-            Request::WallClock => raw(&crate::clock::read_ns(nix::time::ClockId::CLOCK_REALTIME)),
-            Request::ProbeCount { nonce } => raw(&self.probes.count(nonce)),
-            Request::ProbeArrivals { nonce } => raw(&self.probes.arrivals(nonce)),
-            Request::Links(wanted) => {
+            Request::Vitals { after_ns } => to_raw_json(&self.pulse.vitals(after_ns).await?),
+            // The watchdog was already reset when the request arrived.
+            Request::Beat => to_raw_json(&monotonic_ns()),
+            Request::WallClock => {
+                to_raw_json(&crate::clock::read_ns(nix::time::ClockId::CLOCK_REALTIME))
+            }
+            Request::ProbeCount { nonce } => to_raw_json(&self.probes.count(nonce)),
+            Request::ProbeArrivals { nonce } => to_raw_json(&self.probes.arrivals(nonce)),
+            Request::Links(policies) => {
                 let (links, addr) = (Arc::clone(&self.links), self.addr);
                 let waits = Arc::clone(&self.waits).lock_owned().await;
-                let changed = blocking(move || links.apply(addr, &wanted)).await;
+                let changed = blocking(move || links.apply(addr, &policies)).await;
                 drop(waits);
-                raw(&changed?)
+                to_raw_json(&changed?)
             }
             Request::Dropped => {
                 let waits = Arc::clone(&self.waits).lock_owned().await;
-                let dropped = blocking(links::dropped).await;
+                let dropped_packets = blocking(links::dropped_packets).await;
                 drop(waits);
-                raw(&dropped?)
+                to_raw_json(&dropped_packets?)
             }
             Request::Measure(measurement) => {
-                raw(&blocking(move || measure::perform(&measurement)).await?)
+                to_raw_json(&blocking(move || measure::run_measurement(&measurement)).await?)
             }
         };
         if let Some(change) = change {

@@ -40,7 +40,7 @@ impl Probes {
         tokio::spawn(async move {
             let mut datagram = [0_u8; PAYLOAD_BYTES];
             loop {
-                // An error here reports an earlier send that was refused, not an end.
+                // An error here only reports that an earlier send was refused.
                 let Ok(len) = receiver.recv(&mut datagram).await else {
                     continue;
                 };

@@ -8,26 +8,26 @@ use std::sync::{Arc, Mutex};
 
 use super::blocking::blocking;
 use super::service::Services;
-use super::tree::{self, count_oom_kills};
+use super::tree::{self, parse_oom_kills};
 use crate::error::Refusal;
 use crate::lock::lock;
 use crate::rhythm::{BEAT, Rhythm};
 use crate::vitals::Vitals;
 
-/// How many beats there are between two looks at the services.
-const BEATS_A_LOOK: u32 = 100;
+/// The number of heartbeats between two samples of the services.
+const BEATS_PER_SAMPLE: u32 = 100;
 
-/// Held while the waits of threads are sampled.
+/// Held while the run queue delays of threads are sampled.
 static SAMPLING: Mutex<()> = Mutex::new(());
 
-/// What an agent knows of how its node could run.
+/// Collects the vitals of a node.
 pub(super) struct Pulse {
     services: Arc<Services>,
     since_ns: u64,
     rhythm: Mutex<Rhythm>,
-    /// By service.
-    waits: Arc<Mutex<BTreeMap<String, Waits>>>,
-    /// What the kernel had counted when the agent began.
+    /// The run queue delays by service.
+    waits: Arc<Mutex<BTreeMap<String, RunQueueDelays>>>,
+    /// The OOM kill count when the agent started.
     oom_kills_before: Option<u64>,
 }
 
@@ -43,22 +43,22 @@ impl Pulse {
         }
     }
 
-    /// Beats. Never returns.
-    pub(super) async fn keep(&self) {
+    /// Records heartbeats and samples the services periodically. Never returns.
+    pub(super) async fn collect_forever(&self) {
         loop {
-            for _ in 0..BEATS_A_LOOK {
+            for _ in 0..BEATS_PER_SAMPLE {
                 tokio::time::sleep(BEAT).await;
                 lock(&self.rhythm).beat();
             }
-            if let Err(refusal) = self.look().await {
+            if let Err(refusal) = self.sample_delays().await {
                 eprintln!("agent: {refusal}");
             }
         }
     }
 
-    /// What is known by now, with those gaps that ended after this time.
+    /// The current vitals, with the gaps that ended after `after_ns`.
     pub(super) async fn vitals(&self, after_ns: u64) -> Result<Vitals, Refusal> {
-        self.look().await?;
+        self.sample_delays().await?;
         let (at_ns, gaps) = {
             let mut rhythm = lock(&self.rhythm);
             rhythm.beat();
@@ -78,14 +78,14 @@ impl Pulse {
         })
     }
 
-    /// Looks how long the threads of all services have waited.
-    async fn look(&self) -> Result<(), Refusal> {
+    /// Samples the run queue delays of the threads of all services.
+    async fn sample_delays(&self) -> Result<(), Refusal> {
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
         blocking(move || {
             // Samples that were added out of order would count waits twice.
             let _sampling = lock(&SAMPLING);
             for (name, service) in services.started() {
-                let processes = service.look()?;
+                let processes = service.live_processes()?;
                 let threads = processes
                     .iter()
                     .flat_map(|process| tree::threads_waited_ns(process.pid));
@@ -98,40 +98,39 @@ impl Pulse {
     }
 }
 
-/// How long the threads of one service have waited for a processor.
+/// How long the threads of one service have waited for a CPU.
 #[derive(Debug, Default)]
-struct Waits {
-    /// The longest wait of a single thread between two looks, summed over all looks. Many threads
-    /// that wait a little, each for its turn, are a busy service and not one that cannot run.
+struct RunQueueDelays {
+    /// The longest delay of any thread in each sampling interval, summed over all intervals. Many
+    /// threads with short delays indicate a busy service, not a starved one.
     longest_ns: u64,
-    /// By thread, as it was last seen.
+    /// The total delay of each thread at the last sample.
     threads: HashMap<i32, u64>,
 }
 
-impl Waits {
+impl RunQueueDelays {
     fn add(&mut self, threads: HashMap<i32, u64>) {
-        let since_last_look = threads.iter().map(|(thread, &waited_ns)| {
-            // A thread that has waited less than before is another one under the same number.
+        let since_last_sample = threads.iter().map(|(thread, &waited_ns)| {
+            // A total that has decreased belongs to a new thread with a reused id.
             let known_ns = self
                 .threads
                 .get(thread)
                 .filter(|&&known| known <= waited_ns);
             waited_ns - known_ns.copied().unwrap_or(0)
         });
-        self.longest_ns += since_last_look.max().unwrap_or(0);
+        self.longest_ns += since_last_sample.max().unwrap_or(0);
         self.threads = threads;
     }
 }
 
-/// How many processes the kernel has killed for want of memory, in this control group or, where
-/// that cannot be read, on this machine.
+/// The number of OOM kills in this cgroup or, if that cannot be read, on this host.
 fn oom_kills() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = groups.lines().find_map(|line| line.strip_prefix("0::"));
     let events = group.map(|group| format!("/sys/fs/cgroup{group}/memory.events"));
     events
-        .and_then(|events| count_oom_kills(&fs::read_to_string(events).ok()?))
-        .or_else(|| count_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?))
+        .and_then(|events| parse_oom_kills(&fs::read_to_string(events).ok()?))
+        .or_else(|| parse_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?))
 }
 
 #[cfg(test)]
@@ -139,21 +138,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_only_grow_by_that_of_one_thread() {
-        let mut waits = Waits::default();
+    fn each_sample_adds_only_the_longest_thread_delay() {
+        let mut waits = RunQueueDelays::default();
         waits.add(HashMap::from([(7, 10), (8, 5)]));
         waits.add(HashMap::from([(7, 12), (8, 6)]));
         assert_eq!(waits.longest_ns, 12);
-        // 7 is gone, and 8 is another thread.
+        // Thread 7 has exited, and the id 8 was reused.
         waits.add(HashMap::from([(8, 3)]));
         assert_eq!(waits.longest_ns, 15);
     }
 
     #[test]
-    fn the_kernels_counters_are_read() {
+    fn oom_kill_counters_are_parsed() {
         let events = "low 0\nhigh 0\nmax 12\noom 3\noom_kill 2\noom_group_kill 0\n";
-        assert_eq!(count_oom_kills(events), Some(2));
-        assert_eq!(count_oom_kills("nr_free_pages 1\n"), None);
+        assert_eq!(parse_oom_kills(events), Some(2));
+        assert_eq!(parse_oom_kills("nr_free_pages 1\n"), None);
         assert!(oom_kills().is_some(), "every kernel since 4.13 counts them");
     }
 }

@@ -35,20 +35,21 @@ const KILL_LIMIT: Duration = Duration::from_secs(10);
 /// How much is read from a client's standard output at once.
 const READ_BYTES: usize = 64 << 10;
 
-/// A service that was started, and may have ended; or those of its processes that run one program.
+/// A started service, which may have exited, or only its processes that run one program.
 #[derive(Clone)]
 pub(super) struct Service {
     shim: i32,
     gone: watch::Receiver<bool>,
     program: Option<String>,
-    /// Whether the controller talks to it: a client or an observer.
+    /// Whether its standard input and output are relayed to the controller, as for a client or an
+    /// observer.
     is_relayed: bool,
     /// Set for a service that schism did not start, which has no shim.
     attached: Option<Arc<AttachedService>>,
 }
 
 enum Entry {
-    /// Being executed; nobody else may take the name.
+    /// The name is reserved while the service is launched.
     Starting,
     Started(Service),
 }
@@ -81,11 +82,11 @@ impl Services {
         if let Some(attached) = self.find(&name).ok().and_then(|service| service.attached) {
             return blocking(move || attached.start()).await;
         }
-        self.settle(&name).await?;
+        self.await_previous_exit(&name).await?;
         self.reserve(&name)?;
-        // The ends exist before the answer is sent: what the client says first must find them.
+        // Open the stream before responding, so that its first data is not lost.
         let relay = stream.map(|id| self.wire.stream(id));
-        let log = files::inside(dir, &spec.log);
+        let log = files::confined_path(dir, &spec.log);
         let launched = blocking(move || launch(&spec, &log?, stream.is_some())).await;
         let (launched, ours) = match launched {
             Ok(launched) => launched,
@@ -118,18 +119,18 @@ impl Services {
         Ok(pid)
     }
 
-    /// When no process of an earlier service of this name is left, waits until its shim has seen
-    /// that, too: whoever looked and saw none may start it again.
-    async fn settle(&self, name: &str) -> Result<(), Refusal> {
+    /// If an earlier service of this name has no processes left, waits for its shim to exit, so
+    /// that a caller who saw no processes can restart it.
+    async fn await_previous_exit(&self, name: &str) -> Result<(), Refusal> {
         if let Ok(mut service) = self.find(name)
             && blocking({
                 let service = service.clone();
-                move || service.look()
+                move || service.live_processes()
             })
             .await?
             .is_empty()
         {
-            let _ = tokio::time::timeout(KILL_LIMIT, service.ended()).await;
+            let _ = tokio::time::timeout(KILL_LIMIT, service.wait_until_gone()).await;
         }
         Ok(())
     }
@@ -153,7 +154,7 @@ impl Services {
         Ok(())
     }
 
-    /// A service by its name, or a part of it: `db/patroni`.
+    /// Finds a service by name, or one of its programs, as in `db/patroni`.
     pub(super) fn find(&self, name: &str) -> Result<Service, Refusal> {
         let (name, program) = service_and_program(name);
         match lock(&self.table).get(name) {
@@ -215,7 +216,7 @@ impl Services {
             if let Some(attached) = &service.attached {
                 attached.refresh()?;
             }
-            service.look()
+            service.live_processes()
         })
         .await
     }
@@ -224,14 +225,14 @@ impl Services {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(true);
-        blocking(move || freeze::freeze(&name, &|| service.look())).await
+        blocking(move || freeze::freeze(&name, &|| service.live_processes())).await
     }
 
     pub(super) async fn thaw(&self, name: &str) -> Result<ThawEvidence, Refusal> {
         let service = self.find(name)?;
         let name = name.to_owned();
         service.set_paused(false);
-        blocking(move || freeze::thaw(&name, &|| service.look())).await
+        blocking(move || freeze::thaw(&name, &|| service.live_processes())).await
     }
 
     pub(super) async fn kill(&self, name: &str, signal: i32) -> Result<KillEvidence, Refusal> {
@@ -252,7 +253,7 @@ impl Services {
         if signal != Signal::SIGKILL {
             return Ok(evidence);
         }
-        self.see_the_end(name, service, evidence).await
+        self.await_killed(name, service, evidence).await
     }
 
     pub(super) async fn stop(&self, name: &str, grace: Duration) -> Result<KillEvidence, Refusal> {
@@ -262,16 +263,19 @@ impl Services {
         let evidence = blocking(move || {
             let evidence = target.signal(Signal::SIGTERM)?;
             // A stopped process would only get the signal when it continues.
-            freeze::thaw(&owned, &|| target.look())?;
+            freeze::thaw(&owned, &|| target.live_processes())?;
             Ok(evidence)
         })
         .await?;
-        if tokio::time::timeout(grace, service.ended()).await.is_ok() {
-            return Ok(evidence.after(Signal::SIGTERM));
+        if tokio::time::timeout(grace, service.wait_until_gone())
+            .await
+            .is_ok()
+        {
+            return Ok(evidence.rechecked(Signal::SIGTERM));
         }
         let target = service.clone();
         let killed = blocking(move || target.signal(Signal::SIGKILL)).await?;
-        self.see_the_end(
+        self.await_killed(
             name,
             service,
             KillEvidence {
@@ -282,9 +286,10 @@ impl Services {
         .await
     }
 
-    /// Waits until nothing of a killed service is left. What is born meanwhile is killed too; but
-    /// of a part of it, which the rest may start again, only those are meant that were there.
-    async fn see_the_end(
+    /// Waits until a killed service has exited, and kills any processes that it forks meanwhile.
+    /// For a single program, which the service may restart, it waits only for the signalled
+    /// processes.
+    async fn await_killed(
         &self,
         name: &str,
         mut service: Service,
@@ -297,13 +302,13 @@ impl Services {
                 let until_ns = monotonic_ns() + KILL_LIMIT.as_nanos() as u64;
                 return blocking(move || {
                     while killed.processes.iter().any(tree::exists) && monotonic_ns() < until_ns {
-                        freeze::pause();
+                        freeze::sleep_briefly();
                     }
                     Ok(())
                 })
                 .await;
             }
-            while tokio::time::timeout(Duration::from_millis(2), service.ended())
+            while tokio::time::timeout(Duration::from_millis(2), service.wait_until_gone())
                 .await
                 .is_err()
             {
@@ -313,7 +318,7 @@ impl Services {
             Ok::<_, Refusal>(())
         };
         match tokio::time::timeout(KILL_LIMIT, all_killed).await {
-            Ok(result) => result.map(|()| evidence.after(Signal::SIGKILL)),
+            Ok(result) => result.map(|()| evidence.rechecked(Signal::SIGKILL)),
             Err(_) => {
                 let message = format!("`{name}` is still running {KILL_LIMIT:?} after SIGKILL");
                 Err(Refusal::new(RefusalKind::NotVerified, message))
@@ -321,8 +326,8 @@ impl Services {
         }
     }
 
-    /// Thaws and kills everything that it started; called when the controller is gone.
-    pub(super) fn end_all(&self) {
+    /// Kills and resumes all processes that the agent started. Called when the controller is gone.
+    pub(super) fn kill_all(&self) {
         let commands = std::mem::take(&mut *lock(&self.commands)).into_iter();
         let commands = commands.map(|command| ("command".to_owned(), command));
         let own = self
@@ -331,7 +336,7 @@ impl Services {
             .filter(|(_, service)| service.attached.is_none());
         for (name, service) in commands.chain(own) {
             let killed = service.signal(Signal::SIGKILL);
-            let thawed = freeze::thaw(&name, &|| service.look());
+            let thawed = freeze::thaw(&name, &|| service.live_processes());
             if let Some(refusal) = killed.err().or(thawed.err()) {
                 eprintln!("agent: {refusal}");
             }
@@ -340,13 +345,14 @@ impl Services {
 }
 
 impl Service {
-    /// Its living processes. The number of a shim that has ended may belong to another by now.
-    pub(super) fn look(&self) -> Result<Vec<ProcessState>, Refusal> {
+    /// The live processes of the service. Empty once the shim has exited, because its pid may be
+    /// reused.
+    pub(super) fn live_processes(&self) -> Result<Vec<ProcessState>, Refusal> {
         if *self.gone.borrow() {
             return Ok(Vec::new());
         }
         let mut all = match &self.attached {
-            Some(attached) => attached.look()?,
+            Some(attached) => attached.live_processes()?,
             None => tree::descendants(self.shim).map_err(Refusal::io("read /proc"))?,
         };
         if let Some(program) = &self.program {
@@ -369,9 +375,9 @@ impl Service {
             ));
         }
         let asked_ns = monotonic_ns();
-        let processes = self.look()?;
+        let processes = self.live_processes()?;
         for process in &processes {
-            freeze::send(process.pid, signal)?;
+            freeze::send_signal(process.pid, signal)?;
         }
         let evidence = KillEvidence {
             signal: signal as i32,
@@ -380,18 +386,18 @@ impl Service {
             processes,
             gone: false,
         };
-        Ok(evidence.after(signal))
+        Ok(evidence.rechecked(signal))
     }
 
-    async fn ended(&mut self) {
-        // The watcher only goes away after it has said so.
+    async fn wait_until_gone(&mut self) {
+        // The sender is dropped only after it has sent `true`.
         let _ = self.gone.wait_for(|gone| *gone).await;
     }
 }
 
 impl KillEvidence {
-    /// The same, with another look at what was signalled.
-    fn after(self, signal: Signal) -> Self {
+    /// Updates the evidence with the current time and whether the signalled processes still exist.
+    fn rechecked(self, signal: Signal) -> Self {
         let gone = !self.processes.iter().any(tree::exists);
         Self {
             signal: signal as i32,
@@ -402,7 +408,7 @@ impl KillEvidence {
     }
 }
 
-/// Our ends of a client's standard input and output.
+/// The agent's ends of a client's standard input and output.
 type Ends = Option<(OwnedFd, OwnedFd)>;
 
 fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess, Ends), Refusal> {
@@ -415,14 +421,14 @@ fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess
             .prepare_hook(&spec.argv.join(" "))
             .map_err(Refusal::io("prepare the event source"))?;
     }
-    files::make_parents(log)?;
+    files::create_parents(log)?;
     let log: OwnedFd = OpenOptions::new()
         .append(true)
         .create(true)
         .open(log)
         .map_err(Refusal::io(format!("open the log of `{}`", spec.name)))?
         .into();
-    let again = |fd: &OwnedFd| {
+    let duplicate = |fd: &OwnedFd| {
         fd.as_fd()
             .try_clone_to_owned()
             .map_err(Refusal::io("duplicate the log's descriptor"))
@@ -446,7 +452,7 @@ fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess
         (
             Stdio {
                 stdin,
-                stdout: again(&log)?,
+                stdout: duplicate(&log)?,
                 stderr: log,
             },
             None,
@@ -455,7 +461,8 @@ fn launch(spec: &ServiceSpec, log: &Path, piped: bool) -> Result<(ServiceProcess
     Ok((shim::launch(&program, stdio)?, ends))
 }
 
-/// Hears from the shim how the main process ended, and that all have.
+/// Reads the shim's status pipe, and reports the exit of the main process and then of the whole
+/// service.
 async fn watch_status(
     service: String,
     pid: i32,
@@ -490,7 +497,7 @@ fn decode_exit(status: i32) -> Exit {
     }
 }
 
-/// From a client's standard output to the controller.
+/// Relays a client's standard output to the controller.
 async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
     let Ok(mut stdout) = pipe::Receiver::from_owned_fd(stdout) else {
         return;
@@ -509,13 +516,13 @@ async fn relay_out(stdout: OwnedFd, writer: PipeWriter) {
     }
 }
 
-/// From the controller to a client's standard input.
+/// Relays the controller's stream to a client's standard input.
 async fn relay_in(mut reader: PipeReader, stdin: OwnedFd) {
     let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin) else {
         return;
     };
     while let Some(first) = reader.read().await {
-        // Small pieces that are here already go into one system call.
+        // Batch small chunks that have already arrived into one write.
         let mut bytes: Bytes = first;
         if bytes.len() < READ_BYTES / 4 {
             let mut gathered = BytesMut::from(&bytes[..]);

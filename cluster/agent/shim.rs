@@ -28,8 +28,9 @@ use crate::backends::containers::init::Identity;
 use crate::backends::containers::init::container::Container;
 use crate::error::{Refusal, RefusalKind};
 
-/// Variables that are the same for every program, whoever starts the test.
-pub(crate) const FIXED: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
+/// Environment variables that are the same for every program, regardless of the controller's
+/// environment.
+pub(crate) const FIXED_ENV: &[(&str, &str)] = &[("LANG", "C.UTF-8"), ("TZ", "UTC")];
 
 /// A program that is ready to be executed; nothing needs to be allocated after the fork.
 pub(super) struct Program {
@@ -41,7 +42,7 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Finds the program and lays out its arguments and environment.
+    /// Resolves the executable and builds the `argv` and `envp` strings.
     pub(super) fn new(argv: &[String], env: &[(String, String)]) -> Result<Self, Refusal> {
         let cannot = |what: &str| Refusal::new(RefusalKind::CannotStart, what);
         let name = argv.first().ok_or_else(|| cannot("the command is empty"))?;
@@ -49,7 +50,7 @@ impl Program {
         let own = ["PATH", "HOME"]
             .into_iter()
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let fixed = FIXED.iter().map(|&(name, value)| (name, value.into()));
+        let fixed = FIXED_ENV.iter().map(|&(name, value)| (name, value.into()));
         let mut variables: BTreeMap<&str, OsString> = own.chain(fixed).collect();
         let image = Container::current().into_iter().flat_map(Container::env);
         variables.extend(image.map(|(name, value)| (name, value.into())));
@@ -104,11 +105,12 @@ pub(super) struct Stdio {
 
 /// The shim and main process of a started service.
 pub(super) struct ServiceProcess {
-    /// The root of its tree, itself not part of the service.
+    /// The shim's pid: the root of the process tree, but not part of the service.
     pub shim: i32,
-    /// Its main process.
+    /// The pid of the main process.
     pub pid: i32,
-    /// Four bytes of wait status when the main process ends, end of file when all have.
+    /// A pipe that yields the 4-byte wait status of the main process, and end of file when all
+    /// processes have exited.
     pub status: OwnedFd,
 }
 
@@ -148,7 +150,7 @@ pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, 
     // SAFETY: the child calls `become_shim` at once, which makes system calls only: it does not
     // allocate, lock or unwind, and so does not care what other threads held at the fork.
     let shim = match unsafe { raw_fork() } {
-        // SAFETY: this is the child, and nothing it would have to clean up is its own.
+        // SAFETY: this is the forked child, which owns nothing that needs cleanup.
         0 => unsafe { become_shim(&exec) },
         pid => Errno::result(pid).map_err(|error| Refusal::io("fork")(error.into()))?,
     };
@@ -196,7 +198,7 @@ unsafe fn raw_fork() -> i32 {
     unsafe { libc::syscall(libc::SYS_clone, libc::SIGCHLD, 0, 0, 0, 0) as i32 }
 }
 
-/// The shim's life.
+/// The shim's main function: forks the service and reaps its descendants.
 ///
 /// # Safety
 /// Only in the child of a fork: it replaces the process's descriptors and never returns.
@@ -213,7 +215,8 @@ unsafe fn become_shim(exec: &Exec<'_>) -> ! {
         libc::sigfillset(&raw mut all);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const all, ptr::null_mut());
         libc::signal(libc::SIGCHLD, libc::SIG_DFL);
-        // First out of the way of the final numbers, then into place.
+        // Move the descriptors above the target range first, so that `dup2` overwrites none of
+        // them.
         let mut high = [0; 5];
         for (at, fd) in exec.fds.into_iter().enumerate() {
             high[at] = libc::fcntl(fd, libc::F_DUPFD, 16);
@@ -242,7 +245,7 @@ unsafe fn become_shim(exec: &Exec<'_>) -> ! {
     }
 }
 
-/// Becomes the service, or says why not.
+/// Executes the service, or writes `errno` to the failure pipe.
 ///
 /// # Safety
 /// As [`become_shim`].
@@ -253,7 +256,7 @@ unsafe fn become_service(exec: &Exec<'_>) -> ! {
         libc::close(STATUS_FD);
         libc::fcntl(FAILURE_FD, libc::F_SETFD, libc::FD_CLOEXEC);
         libc::setsid();
-        // The Rust runtime ignores SIGPIPE, and ignoring survives execution.
+        // The Rust runtime ignores SIGPIPE, and that disposition survives `exec`.
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         let mut none: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&raw mut none);
@@ -275,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_caller_has_set_is_not_handed_on() {
+    fn the_controllers_environment_is_not_inherited() {
         // Cargo sets it for every test.
         assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some());
         let given = [("PATH", "/x"), ("HOME", "/y"), ("MORE", "z")];
@@ -293,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_found_like_a_shell_does() {
+    fn programs_are_resolved_like_execvp() {
         let program = |argv: &[&str]| {
             let argv: Vec<String> = argv.iter().map(|&arg| arg.to_owned()).collect();
             Program::new(&argv, &[("PATH".to_owned(), "/x".to_owned())])

@@ -15,26 +15,26 @@ use crate::error::{Refusal, RefusalKind};
 use crate::evidence::{ClockEvidence, ClockUsage};
 use crate::lock::lock;
 
-/// How often it is looked whether a service with a moved clock has executed something.
-const KEEP_CLOCKS: Duration = Duration::from_millis(20);
+/// How often skewed services are checked for processes that have called `exec`.
+const REPATCH_PERIOD: Duration = Duration::from_millis(20);
 
-/// The services whose clocks are moved.
+/// The services whose clocks are skewed.
 pub(crate) struct Skews {
     services: Arc<Services>,
     by_service: Arc<Mutex<BTreeMap<String, Skew>>>,
     changed: Notify,
-    /// Held by whoever waits for children or for processes that it has stopped.
+    /// Held while waiting for children or for ptrace stops.
     waits: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The wall clock of a service that is moved.
+/// The clock skew of one service.
 #[derive(Debug, Clone)]
 struct Skew {
     deviation: Deviation,
-    /// How many processes were found later.
+    /// The number of processes that were patched after the initial injection.
     late: usize,
-    /// Why the last that were found could not be moved.
-    trouble: Option<Refusal>,
+    /// The error from the last attempt to patch new processes.
+    error: Option<Refusal>,
     usage: UsageTracker,
 }
 
@@ -55,29 +55,29 @@ impl Skews {
     pub(super) async fn skew(&self, name: &str, offset_ns: i64) -> Result<ClockEvidence, Refusal> {
         let service = self.services.find(name)?;
         let owned = name.to_owned();
-        let moved = self
-            .stopping(move || clock::skew(&owned, &|| service.look(), offset_ns))
+        let result = self
+            .with_ptrace(move || clock::skew(&owned, &|| service.live_processes(), offset_ns))
             .await;
-        self.track(name, Deviation::Offset(offset_ns), moved)
+        self.track(name, Deviation::Offset(offset_ns), result)
     }
 
     pub(super) async fn drift(&self, name: &str, percent: u32) -> Result<(), Refusal> {
         let service = self.services.find(name)?;
         let owned = name.to_owned();
         let drifting = self
-            .stopping(move || clock::drift(&owned, &|| service.look(), percent))
+            .with_ptrace(move || clock::drift(&owned, &|| service.live_processes(), percent))
             .await;
         self.track(name, Deviation::Rate(percent), drifting)
     }
 
     pub(super) async fn sample(&self, name: &str) -> Result<Readings, Refusal> {
-        self.keep_one(name).await;
-        if let Some(refusal) = self.lock().get(name).and_then(|skew| skew.trouble.clone()) {
+        self.patch_service(name).await;
+        if let Some(refusal) = self.lock().get(name).and_then(|skew| skew.error.clone()) {
             return Err(refusal);
         }
         let service = self.services.find(name)?;
         let name = name.to_owned();
-        self.stopping(move || clock::sample(&name, &|| service.look()))
+        self.with_ptrace(move || clock::sample(&name, &|| service.live_processes()))
             .await
     }
 
@@ -86,16 +86,16 @@ impl Skews {
         &self,
         name: &str,
         deviation: Deviation,
-        moved: Result<T, Refusal>,
+        result: Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         let mut skews = self.lock();
-        if moved.is_err() {
+        if result.is_err() {
             skews.remove(name);
         } else {
             let skew = Skew {
                 deviation,
                 late: 0,
-                trouble: None,
+                error: None,
                 // A strobing clock is set many times during one fault.
                 usage: skews
                     .remove(name)
@@ -105,28 +105,28 @@ impl Skews {
             skews.insert(name.to_owned(), skew);
             self.changed.notify_one();
         }
-        moved
+        result
     }
 
     pub(super) async fn unskew(&self, name: &str) -> Result<ClockEvidence, Refusal> {
         self.lock().remove(name);
         let service = self.services.find(name)?;
         let name = name.to_owned();
-        self.stopping(move || clock::unskew(&name, &|| service.look()))
+        self.with_ptrace(move || clock::unskew(&name, &|| service.live_processes()))
             .await
     }
 
     pub(super) async fn read(&self, name: &str) -> Result<ClockEvidence, Refusal> {
-        self.keep_one(name).await;
+        self.patch_service(name).await;
         let service = self.services.find(name)?;
         let owned = name.to_owned();
         let read = self
-            .stopping(move || clock::read(&owned, &|| service.look()))
+            .with_ptrace(move || clock::read(&owned, &|| service.live_processes()))
             .await?;
         match self.lock().get(name) {
             None => Ok(read),
             Some(Skew {
-                trouble: Some(refusal),
+                error: Some(refusal),
                 ..
             }) => Err(refusal.clone()),
             Some(&Skew { late, .. }) => Ok(ClockEvidence { late, ..read }),
@@ -134,7 +134,7 @@ impl Skews {
     }
 
     pub(super) async fn usage(&self, name: &str) -> Result<ClockUsage, Refusal> {
-        self.keep_one(name).await;
+        self.patch_service(name).await;
         let usage = self.lock().get(name).map(|skew| skew.usage.usage());
         usage.ok_or_else(|| {
             let message = format!("the clock of `{name}` is not changed");
@@ -142,22 +142,23 @@ impl Skews {
         })
     }
 
-    /// Moves the clocks of what services execute while theirs are moved. Never returns.
-    pub(super) async fn keep(&self) {
+    /// Periodically patches the processes of skewed services that have called `exec`. Never
+    /// returns.
+    pub(super) async fn repatch_forever(&self) {
         loop {
             let names: Vec<String> = self.lock().keys().cloned().collect();
             if names.is_empty() {
                 self.changed.notified().await;
             }
             for name in names {
-                self.keep_one(&name).await;
+                self.patch_service(&name).await;
             }
-            tokio::time::sleep(KEEP_CLOCKS).await;
+            tokio::time::sleep(REPATCH_PERIOD).await;
         }
     }
 
-    /// Moves the clocks of those processes of a service that still have their own.
-    async fn keep_one(&self, name: &str) {
+    /// Patches the unpatched processes of a skewed service.
+    async fn patch_service(&self, name: &str) {
         if !self.lock().contains_key(name) {
             return;
         }
@@ -165,7 +166,9 @@ impl Skews {
             return;
         };
         let target = service.clone();
-        if let Ok(samples) = blocking(move || clock::survey(&|| target.look())).await {
+        if let Ok(samples) =
+            blocking(move || clock::sample_usage(&|| target.live_processes())).await
+        {
             let all_are_patched = samples.iter().all(|sample| sample.reads.is_some());
             if let Some(skew) = self.lock().get_mut(name) {
                 skew.usage.observe(samples);
@@ -175,29 +178,30 @@ impl Skews {
             }
         }
         let (name, skews) = (name.to_owned(), Arc::clone(&self.by_service));
-        let kept = self
-            .stopping(move || {
-                // It may have been moved back since.
+        let patched = self
+            .with_ptrace(move || {
+                // The skew may have been healed meanwhile.
                 let Some(deviation) = lock(&skews).get(&name).map(|skew| skew.deviation) else {
                     return Ok(());
                 };
-                let kept = clock::keep(&name, &|| service.look(), deviation);
+                let patched =
+                    clock::patch_new_processes(&name, &|| service.live_processes(), deviation);
                 if let Some(skew) = lock(&skews).get_mut(&name) {
-                    match kept {
-                        Ok(late) => (skew.late, skew.trouble) = (skew.late + late, None),
-                        Err(refusal) => skew.trouble = Some(refusal),
+                    match patched {
+                        Ok(late) => (skew.late, skew.error) = (skew.late + late, None),
+                        Err(refusal) => skew.error = Some(refusal),
                     }
                 }
                 Ok(())
             })
             .await;
-        if let Err(refusal) = kept {
+        if let Err(refusal) = patched {
             eprintln!("agent: {refusal}");
         }
     }
 
-    /// Does something that stops processes, while nobody else waits for any.
-    async fn stopping<T: Send + 'static>(
+    /// Runs blocking ptrace work while no other thread waits for children.
+    async fn with_ptrace<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {

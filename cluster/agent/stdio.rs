@@ -24,9 +24,9 @@ use crate::protocol::HEARTBEAT_PERIOD;
 pub(super) type Read = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type Write = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// Takes over standard input and output, so that nothing else gets in between: two pipes from a
-/// container engine, a socket from others.
-pub(super) fn take_over() -> io::Result<(Read, Write)> {
+/// Takes over standard input and output as the channel, and redirects them so that no other output
+/// corrupts it. They may be pipes, a socket or a character device.
+pub(super) fn take_channel() -> io::Result<(Read, Write)> {
     let input = io::stdin().as_fd().try_clone_to_owned()?;
     let output = io::stdout().as_fd().try_clone_to_owned()?;
     dup2_stdin(std::fs::File::open("/dev/null")?)?;
@@ -50,8 +50,8 @@ pub(super) fn take_over() -> io::Result<(Read, Write)> {
     ))
 }
 
-/// A character device. It hands over what has come piece by piece, so that a short read does not
-/// say, as it does for pipes and sockets, that nothing is left.
+/// A character device. Unlike with pipes and sockets, a short read does not mean that no more data
+/// is ready.
 struct Port(AsyncFd<OwnedFd>);
 
 impl Port {
@@ -103,26 +103,26 @@ impl AsyncWrite for Port {
     }
 }
 
-/// After so many seconds without a word it is taken for gone.
-const SILENT_BEATS: u32 = 10;
+/// The number of missed heartbeats after which the controller is considered gone.
+const MISSED_HEARTBEATS_MAX: u32 = 10;
 
-/// How long nothing was heard.
+/// Counts the heartbeat periods since the controller's last message.
 #[derive(Debug, Default)]
-pub(super) struct Silence(AtomicU32);
+pub(super) struct Watchdog(AtomicU32);
 
-impl Silence {
-    pub(super) fn heard(&self) {
+impl Watchdog {
+    pub(super) fn reset(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// Waits until the controller is gone. Time in which this process did not run does not count: a
-    /// machine that slept has lost nobody.
-    pub(super) async fn too_long(&self) {
+    /// Waits until the controller has been silent for too long. Time in which the agent could not
+    /// run, as in a suspended guest, does not count.
+    pub(super) async fn expired(&self) {
         let mut ticks = tokio::time::interval(HEARTBEAT_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            if self.0.fetch_add(1, Ordering::Relaxed) > SILENT_BEATS {
+            if self.0.fetch_add(1, Ordering::Relaxed) > MISSED_HEARTBEATS_MAX {
                 return;
             }
         }
@@ -134,19 +134,19 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_controller_is_gone_when_it_says_nothing_for_ten_seconds() {
-        let silence = Silence::default();
-        let heard = async {
+    async fn watchdog_expires_after_ten_silent_seconds() {
+        let watchdog = Watchdog::default();
+        let reset = async {
             for _ in 0..30 {
                 tokio::time::sleep(HEARTBEAT_PERIOD).await;
-                silence.heard();
+                watchdog.reset();
             }
             std::future::pending::<()>().await;
         };
         let began = tokio::time::Instant::now();
         tokio::select! {
-            () = silence.too_long() => {}
-            () = heard => {}
+            () = watchdog.expired() => {}
+            () = reset => {}
         }
         let lasted = began.elapsed().as_secs();
         assert!((40..43).contains(&lasted), "{lasted} s");

@@ -8,7 +8,7 @@ use crate::evidence::ProcessState;
 /// A process flag from `linux/sched.h`.
 const PF_FORKNOEXEC: u32 = 0x40;
 
-/// One line of `/proc/PID/stat`, as far as it matters here.
+/// The relevant fields of `/proc/PID/stat`.
 pub(super) struct Stat {
     pub parent: i32,
     /// Whether it has executed nothing since it was forked.
@@ -18,7 +18,7 @@ pub(super) struct Stat {
     process: ProcessState,
 }
 
-/// All living descendants of a process, itself excluded; zombies do not live.
+/// All descendants of a process, without itself and without zombies.
 pub(super) fn descendants(root: i32) -> io::Result<Vec<ProcessState>> {
     let mut all = Vec::new();
     for entry in fs::read_dir("/proc")? {
@@ -26,7 +26,7 @@ pub(super) fn descendants(root: i32) -> io::Result<Vec<ProcessState>> {
         let Some(pid) = name.to_str().and_then(|name| name.parse::<i32>().ok()) else {
             continue;
         };
-        // A process that ended meanwhile is no longer part of the answer.
+        // Skip a process that exited during the scan.
         if let Some(stat) = read_stat(pid) {
             all.push(stat);
         }
@@ -48,20 +48,21 @@ pub(super) fn descendants(root: i32) -> io::Result<Vec<ProcessState>> {
     Ok(found)
 }
 
-/// Whether this very process (not another under its old number) exists, zombies included.
+/// Whether a process with this pid and start time exists, zombies included.
 pub(super) fn exists(process: &ProcessState) -> bool {
     read_stat(process.pid).is_some_and(|stat| stat.process.start_time == process.start_time)
 }
 
 /// The process with this id, unless all of its threads have exited.
-pub(super) fn living(pid: i32) -> Option<ProcessState> {
+pub(super) fn live_process(pid: i32) -> Option<ProcessState> {
     let is_alive = |state| !matches!(state, 'Z' | 'X');
     let process = read_stat(pid)?.process;
     (is_alive(process.state) || thread_states(pid).into_iter().any(is_alive)).then_some(process)
 }
 
-/// When a process was started, if it exists.
-pub(crate) fn started(pid: i32) -> Option<u64> {
+/// The start time of a process in clock ticks since boot, if it exists. With the pid, it identifies
+/// the process uniquely.
+pub(crate) fn start_time(pid: i32) -> Option<u64> {
     read_stat(pid).map(|stat| stat.process.start_time)
 }
 
@@ -83,14 +84,14 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
         .collect()
 }
 
-/// How many nanoseconds each thread of a process was ready to run and waited for a processor. Empty
-/// when it is gone.
+/// The run queue delay of each thread of a process, in nanoseconds. Empty if the process has
+/// exited.
 pub(super) fn threads_waited_ns(pid: i32) -> Vec<(i32, u64)> {
     let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
         return Vec::new();
     };
     let waited = tasks.flatten().filter_map(|task| {
-        // Time on a processor, time spent waiting for one, and how often it ran.
+        // The fields are CPU time, run queue delay and number of time slices.
         let times = fs::read_to_string(task.path().join("schedstat")).ok()?;
         let waited = times.split_ascii_whitespace().nth(1)?.parse().ok()?;
         Some((task.file_name().to_str()?.parse().ok()?, waited))
@@ -102,7 +103,7 @@ pub(super) fn read_stat(pid: i32) -> Option<Stat> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// `pid (command) state ppid ...`; the command may itself contain blanks and parentheses.
+/// Parses `pid (command) state ppid ...`; the command may itself contain spaces and parentheses.
 fn parse_stat(line: &str) -> Option<Stat> {
     let (pid, rest) = line.split_once(" (")?;
     let (command, rest) = rest.rsplit_once(") ")?;
@@ -120,8 +121,8 @@ fn parse_stat(line: &str) -> Option<Stat> {
     })
 }
 
-/// Both files have lines of a name and a number.
-pub(super) fn count_oom_kills(text: &str) -> Option<u64> {
+/// Parses the `oom_kill` counter of `memory.events` or `/proc/vmstat`.
+pub(super) fn parse_oom_kills(text: &str) -> Option<u64> {
     let line = |line: &str| line.strip_prefix("oom_kill ")?.trim().parse().ok();
     text.lines().find_map(line)
 }
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_with_parentheses_are_read() {
+    fn commands_with_parentheses_are_parsed() {
         let line = "42 (a) b) c) S 7 42 42 0 -1 4194560 99 0 0 0 1 2 3 4 20 0 5 0 123456 1 2 3";
         let stat = parse_stat(line).unwrap();
         assert_eq!(stat.parent, 7);
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_exists_and_is_nobodys_descendant() {
+    fn this_process_exists_and_descends_from_its_parent() {
         let own = read_stat(std::process::id() as i32).unwrap().process;
         assert!(exists(&own));
         assert!(!exists(&ProcessState {

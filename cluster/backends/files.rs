@@ -7,27 +7,27 @@ use std::path::{Path, PathBuf};
 /// The path of the running program, which is also what nodes execute.
 ///
 /// # Errors
-/// What the system said.
+/// If the path cannot be read from `/proc`.
 pub fn own_program() -> io::Result<PathBuf> {
     let path = std::env::current_exe()?;
-    // When a newer build took its place, the kernel says so at the end of the name.
+    // The kernel appends this suffix if a newer build has replaced the file.
     let name = path.to_string_lossy();
     Ok(name
         .strip_suffix(" (deleted)")
         .map_or_else(|| path.clone(), PathBuf::from))
 }
 
-/// What is shared, under its paths without the first slash.
+/// A tar archive of the shared directories, with their paths relative to `/`.
 pub(super) fn archive(shared: &[PathBuf]) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
-    for folder in shared {
-        archive.append_dir_all(folder.strip_prefix("/").unwrap_or(folder), folder)?;
+    for dir in shared {
+        archive.append_dir_all(dir.strip_prefix("/").unwrap_or(dir), dir)?;
     }
     archive.into_inner()
 }
 
-/// The end of a log, to be told beside a failure.
-pub(super) fn said(log: &Path) -> String {
+/// The last five lines of a log, indented for an error message.
+pub(super) fn log_tail(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
     let tail: Vec<&str> = text.lines().rev().take(5).collect();
     let lines = tail.into_iter().rev().map(|line| format!("\n  {line}"));

@@ -13,11 +13,11 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::{Backend, ClusterSpec, NodeNeeds};
 
-/// Makes a cluster. It needs a tokio runtime that outlives it.
+/// Creates a cluster. It needs a tokio runtime that outlives it.
 ///
 /// # Errors
-/// [`Error::Spec`] before anything is made; later ones name the stage that failed, and nothing
-/// stays behind.
+/// [`Error::Spec`] before anything is created. Later errors name the stage that failed, and leave
+/// nothing behind.
 pub async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
     create_for(spec, &[]).await
 }
@@ -64,9 +64,9 @@ pub async fn create_with(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluste
     }
 }
 
-/// Makes a cluster on SSH hosts whose `attached` nodes can [attach](crate::Node::attach) to running
-/// services. Every host must have the [marker](crate::attachment::MARKER). `isolated` is as for
-/// [`create_isolating`], and must not include an attached node.
+/// Creates a cluster on SSH hosts whose `attached` nodes can [attach](crate::Node::attach) to
+/// running services. Every host must have the [marker](crate::attachment::MARKER). `isolated` is as
+/// for [`create_isolating`], and must not include an attached node.
 ///
 /// # Errors
 /// As [`create`].

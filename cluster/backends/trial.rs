@@ -9,37 +9,37 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::{Backend, ClusterSpec};
 
-/// What the folders of trials begin with; the id of the process follows.
-const FOLDER: &str = "schism-doctor-";
+/// The prefix of a trial's directory name, which the process id follows.
+const DIR_PREFIX: &str = "schism-doctor-";
 
 const PROBES: u32 = 10;
 
-/// Makes a cluster of two nodes, lets them talk, and destroys it. `exe` is as in
-/// [`ClusterSpec::exe`]. Says how long that took.
+/// Creates a cluster of two nodes, sends probes between them, and destroys it. Returns a message
+/// with the duration. `exe` is as in [`ClusterSpec::exe`].
 ///
 /// # Errors
-/// What did not work.
+/// If the cluster cannot be created or destroyed, or the probes do not arrive.
 pub async fn try_out(backend: Backend, exe: Option<PathBuf>) -> Result<String, Error> {
     let began_ns = monotonic_ns();
-    sweep();
-    let unique = format!("{FOLDER}{}-{began_ns}", std::process::id());
-    let folder = Folder(std::env::temp_dir().join(unique));
+    remove_stale_dirs();
+    let unique = format!("{DIR_PREFIX}{}-{began_ns}", std::process::id());
+    let trial_dir = TrialDir(std::env::temp_dir().join(unique));
     let is_local = backend == Backend::Local;
     let spec = ClusterSpec {
         nodes: vec!["n1".to_owned(), "n2".to_owned()],
         seed: 0,
-        dir: folder.0.clone(),
+        dir: trial_dir.0.clone(),
         exe,
         backend,
         shared: Vec::new(),
     };
-    // What the sandbox wrote there is in the error already.
+    // The error already includes the sandbox's log.
     let cluster = super::create(&spec).await?;
     if is_local {
-        // Nobody needs a name for it from here on, and what has none cannot stay behind.
-        folder.remove();
+        // The paths are no longer needed, and an unlinked directory cannot be left behind.
+        trial_dir.remove();
     }
-    let arrived = pass_probes(&cluster).await;
+    let arrived = check_connectivity(&cluster).await;
     cluster.destroy().await.and(arrived)?;
     let took_ms = (monotonic_ns() - began_ns) / 1_000_000;
     Ok(format!(
@@ -47,7 +47,7 @@ pub async fn try_out(backend: Backend, exe: Option<PathBuf>) -> Result<String, E
     ))
 }
 
-async fn pass_probes(cluster: &Cluster) -> Result<(), Error> {
+async fn check_connectivity(cluster: &Cluster) -> Result<(), Error> {
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     n1.send_probe(n2.addr(), 0, PROBES).await?;
     let mut arrived = 0;
@@ -64,12 +64,12 @@ async fn pass_probes(cluster: &Cluster) -> Result<(), Error> {
     })
 }
 
-/// A folder that goes when its trial ends, however that is.
-struct Folder(PathBuf);
+/// A trial's directory, which is removed on drop.
+struct TrialDir(PathBuf);
 
-impl Folder {
+impl TrialDir {
     fn remove(&self) {
-        // Agents that are about to end may still write.
+        // Exiting agents may still create files.
         for _ in 0..100 {
             match fs::remove_dir_all(&self.0) {
                 Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => {}
@@ -79,24 +79,24 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TrialDir {
     fn drop(&mut self) {
         self.remove();
     }
 }
 
-/// Removes the folders of trials whose process was killed.
-fn sweep() {
+/// Removes the directories of trials whose process was killed.
+fn remove_stale_dirs() {
     let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten();
     for entry in entries.flatten() {
         let name = entry.file_name();
-        let rest = name.to_str().and_then(|name| name.strip_prefix(FOLDER));
+        let rest = name.to_str().and_then(|name| name.strip_prefix(DIR_PREFIX));
         let Some((pid, _)) = rest.and_then(|rest| rest.split_once('-')) else {
             continue;
         };
         let lives = PathBuf::from("/proc").join(pid).exists();
         if !lives && pid.bytes().all(|byte| byte.is_ascii_digit()) {
-            // It may be another user's.
+            // Ignore failure: it may belong to another user.
             let _ = fs::remove_dir_all(entry.path());
         }
     }

@@ -10,7 +10,7 @@ pub(crate) fn node_addr(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 0, index as u8 + 1)
 }
 
-/// The address at the end of the direct pair, for the first two nodes of a cluster that has one.
+/// A node's address on the direct veth pair, which only the first two nodes can have.
 pub(crate) fn direct_addr(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 1, index as u8 + 1)
 }
@@ -20,7 +20,7 @@ pub(crate) fn node_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x00, 0x00, index as u8 + 1]
 }
 
-/// The Ethernet address of the sandbox's end of a node's pair.
+/// The Ethernet address of the switch's end of a node's veth pair.
 pub(crate) fn port_mac(index: usize) -> Mac {
     [0x02, 0x5c, 0x68, 0x01, 0x00, index as u8 + 1]
 }

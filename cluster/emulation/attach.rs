@@ -13,11 +13,11 @@ use super::netlink::Batch;
 use super::protocol::Attach;
 use super::step::{Step, step};
 use super::switch::Switch;
-use super::{join_network, quiet_ipv6};
+use super::{disable_ipv6, join_network};
 use crate::error::{Refusal, RefusalKind};
 use crate::protocol::FromPeer;
 
-/// The hidden subcommand by which a program becomes a switch.
+/// The hidden subcommand that runs a standalone switch.
 pub(crate) const SUBCOMMAND: &str = "switch";
 
 /// Runs the switch until its input ends.
@@ -36,8 +36,8 @@ fn run() -> Step<()> {
     // SAFETY: nothing else in this process uses standard input and output.
     let (input, output) = unsafe { (OwnedFd::from_raw_fd(0), OwnedFd::from_raw_fd(1)) };
     let mut control = step("take over the channel", Control::new(input, output))?;
-    let (id, wanted) = control.next::<Attach>()?;
-    let switch = match attach(&wanted) {
+    let (id, request) = control.next::<Attach>()?;
+    let switch = match attach(&request) {
         Ok(switch) => switch,
         Err(failure) => {
             let refusal = Refusal::new(RefusalKind::Io, failure.to_string());
@@ -49,16 +49,16 @@ fn run() -> Step<()> {
     serve(&mut control, switch, None)
 }
 
-fn attach(wanted: &Attach) -> Step<Switch> {
-    let mut spaces = Vec::new();
-    for node in &wanted.nodes {
+fn attach(request: &Attach) -> Step<Switch> {
+    let mut namespaces = Vec::new();
+    for node in &request.nodes {
         let path = format!("/proc/{}/ns/net", node.pid);
-        spaces.push(step(
+        namespaces.push(step(
             &format!("open the network namespace of {}", node.name),
             File::open(path),
         )?);
     }
-    // The devices of the switch are in a namespace that goes with this process.
+    // The switch's devices are in a namespace that disappears with this process.
     step(
         "create a network namespace",
         unshare(CloneFlags::CLONE_NEWNET),
@@ -67,20 +67,22 @@ fn attach(wanted: &Attach) -> Step<Switch> {
         "open the switch's network namespace",
         File::open("/proc/thread-self/ns/net"),
     )?;
-    let devices: Vec<String> = (1..=spaces.len()).map(|port| format!("v{port}")).collect();
+    let devices: Vec<String> = (1..=namespaces.len())
+        .map(|port| format!("v{port}"))
+        .collect();
     let mut batch = Batch::default();
-    for (index, (node, device)) in wanted.nodes.iter().zip(&devices).enumerate() {
+    for (index, (node, device)) in request.nodes.iter().zip(&devices).enumerate() {
         batch.node_veth(index, device, node.pid);
     }
-    quiet_ipv6("default")?;
+    disable_ipv6("default")?;
     step("create the nodes' devices", batch.run())?;
-    let names = wanted.nodes.iter().map(|node| node.name.clone()).collect();
-    let switch = Switch::new(names, wanted.seed, &devices);
+    let names = request.nodes.iter().map(|node| node.name.clone()).collect();
+    let switch = Switch::new(names, request.seed, &devices);
     let switch = step("open the switch's ports", switch)?;
-    for (index, space) in spaces.iter().enumerate() {
-        let enter = setns(space.as_fd(), CloneFlags::CLONE_NEWNET);
+    for (index, namespace) in namespaces.iter().enumerate() {
+        let enter = setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET);
         step("enter a node's network namespace", enter)?;
-        join_network(index, spaces.len())?;
+        join_network(index, namespaces.len())?;
     }
     step(
         "return to the switch's network namespace",

@@ -38,8 +38,7 @@ impl Control {
         })
     }
 
-    /// Waits for the next request. When the channel is closed this process ends, and everything
-    /// with it.
+    /// Waits for the next request. Exits the process if the channel is closed.
     pub(crate) fn next<T: DeserializeOwned>(&mut self) -> Step<(u64, T)> {
         loop {
             if let Some(request) = self.next_ready()? {
@@ -49,7 +48,7 @@ impl Control {
         }
     }
 
-    /// The next request, if it is there.
+    /// The next request, if one has arrived.
     fn next_ready<T: DeserializeOwned>(&mut self) -> Step<Option<(u64, T)>> {
         let mut buffer = vec![0_u8; 64 << 10];
         loop {
@@ -70,7 +69,7 @@ impl Control {
         }
     }
 
-    /// Says a message of [`FromPeer`].
+    /// Sends an encoded [`FromPeer`] message.
     pub(crate) fn send(&self, json: Vec<u8>) -> Step<()> {
         let mut bytes = BytesMut::new();
         let blob = Bytes::new();
@@ -101,20 +100,21 @@ fn wait(fd: &OwnedFd, event: PollFlags) -> Result<(), Errno> {
 
 /// An additional event source for the switch's event loop.
 pub(crate) struct EventSource<'a> {
-    /// Becomes readable when it happened.
+    /// The descriptor to watch for readability.
     pub event: BorrowedFd<'a>,
-    /// What is done then.
+    /// The handler to call when it is readable.
     pub act: &'a mut dyn FnMut() -> Step<()>,
 }
 
-/// Waits for whatever happens: frames, due frames, requests. Never returns but with a failure.
+/// The event loop: handles incoming frames, delayed frames that are due, and requests. Returns only
+/// on an error.
 pub(crate) fn serve(
     control: &mut Control,
     mut switch: Switch,
-    mut also: Option<EventSource<'_>>,
+    mut extra: Option<EventSource<'_>>,
 ) -> Step<()> {
     let n = switch.ports() as u64;
-    let (timer_key, control_key, also_key) = (n, n + 1, n + 2);
+    let (timer_key, control_key, extra_key) = (n, n + 1, n + 2);
     let epoll = step(
         "create an epoll instance",
         Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC),
@@ -130,10 +130,10 @@ pub(crate) fn serve(
     }
     watch(switch.timer(), timer_key)?;
     watch(control.input.as_fd(), control_key)?;
-    if let Some(also) = &also {
-        watch(also.event, also_key)?;
+    if let Some(extra) = &extra {
+        watch(extra.event, extra_key)?;
     }
-    hurry();
+    raise_scheduling_priority();
     let mut events = [EpollEvent::empty(); 64];
     loop {
         let ready = match epoll.wait(&mut events, EpollTimeout::NONE) {
@@ -142,7 +142,8 @@ pub(crate) fn serve(
             Err(error) => return step("wait", Err(error)),
         };
         let keys = || events[..ready].iter().map(EpollEvent::data);
-        // Requests first: a new matrix must not wait behind the frames that it is for.
+        // Handle requests first, so that a new matrix does not wait behind the frames that it
+        // applies to.
         if keys().any(|key| key == control_key) {
             while let Some((id, request)) = control.next_ready()? {
                 control.send(match request {
@@ -159,31 +160,31 @@ pub(crate) fn serve(
                 switch.receive(key as usize);
             } else if key == timer_key {
                 switch.release();
-            } else if key == also_key
-                && let Some(also) = &mut also
+            } else if key == extra_key
+                && let Some(extra) = &mut extra
             {
-                (also.act)()?;
+                (extra.act)()?;
             }
         }
     }
 }
 
-/// How long the switch asks to run at a time: it forwards a few frames and waits again.
+/// The scheduler time slice that the switch requests: it forwards a few frames and waits again.
 const SLICE_NS: u64 = 100_000;
 
-/// Asks the scheduler to let the switch run soon after it wakes, since the nodes that it serves
-/// compete with it for processors. Root may also ask to come first. The nodes are not affected:
-/// they exist already. Where the kernel grants nothing, the network is a little less even under
-/// load.
-fn hurry() {
+/// Requests a short time slice and, if permitted, a higher priority, because the nodes compete with
+/// the switch for CPUs. The nodes already exist and do not inherit it. If the kernel refuses,
+/// latency varies more under load.
+fn raise_scheduling_priority() {
     // SAFETY: `sched_attr` is plain data, for which zero is a valid value: the ordinary policy.
-    let mut wish: libc::sched_attr = unsafe { std::mem::zeroed() };
-    wish.size = std::mem::size_of_val(&wish) as u32;
-    wish.sched_runtime = SLICE_NS;
+    let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
+    attributes.size = std::mem::size_of_val(&attributes) as u32;
+    attributes.sched_runtime = SLICE_NS;
     for nice in [-10, 0] {
-        wish.sched_nice = nice;
+        attributes.sched_nice = nice;
         // SAFETY: the attributes outlive the call; 0 is this thread, and there are no flags.
-        let granted = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wish, 0) };
+        let granted =
+            unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
         if granted == 0 {
             return;
         }

@@ -24,7 +24,7 @@ pub(super) struct Schedule {
     pub reordered: bool,
 }
 
-/// What happens to a frame that is not dropped.
+/// The number of copies and the schedule of a frame that is not dropped.
 pub(super) struct Delivery {
     pub copies: usize,
     /// `None` to deliver it at once; otherwise [`Link::release`] must follow.
@@ -76,8 +76,8 @@ impl Link {
         self.lanes.clear();
     }
 
-    /// Limits a frame in flight to the longest delay that a new frame could get. A cut does not
-    /// change when frames are due.
+    /// Limits a frame in flight to the longest delay that a new frame could get. A partition does
+    /// not change when frames are due.
     pub(super) fn reschedule(&mut self, frame: &[u8], schedule: &mut Schedule, now_ns: u64) {
         let (lane, policy) = self.classify(frame);
         if !policy.drop {
@@ -90,7 +90,8 @@ impl Link {
         self.enqueue(lane, *schedule);
     }
 
-    /// Decides about a new frame; `None` drops it. `stream` creates the link's random generator.
+    /// Applies the policies to a new frame; `None` drops it. `stream` creates the link's random
+    /// generator.
     pub(super) fn admit(
         &mut self,
         frame: &[u8],
@@ -139,7 +140,7 @@ impl Link {
         })
     }
 
-    /// Takes a due frame off the link. Returns false if it was cut off in flight.
+    /// Takes a due frame off the link. Returns false if the link was partitioned meanwhile.
     pub(super) fn release(&mut self, frame: &[u8], schedule: Schedule) -> bool {
         let (key, policy) = self.classify(frame);
         if !schedule.reordered
@@ -161,7 +162,7 @@ impl Link {
         let ports = |&rule: &usize| self.rules[rule].policy.ports;
         for (at, selected) in lane.iter().map(ports).enumerate() {
             if !lane[..at].iter().map(ports).any(|other| other == selected) {
-                add(self.traffic.on_mut(selected));
+                add(self.traffic.counts_for_mut(selected));
             }
         }
     }
@@ -265,7 +266,7 @@ mod tests {
         Some(delivery.schedule.map_or(0, |schedule| schedule.due_ns / MS))
     }
 
-    fn slow(ms: u64, ports: &str) -> LinkPolicy {
+    fn delay_policy(ms: u64, ports: &str) -> LinkPolicy {
         LinkPolicy {
             delay: Duration::from_millis(ms),
             ports: ports.parse().unwrap(),
@@ -278,9 +279,14 @@ mod tests {
         let mut link = Link::default();
         let cut = LinkPolicy {
             drop: true,
-            ..slow(0, "82")
+            ..delay_policy(0, "82")
         };
-        link.set(vec![slow(1, ""), slow(10, "80,81"), slow(100, "80"), cut]);
+        link.set(vec![
+            delay_policy(1, ""),
+            delay_policy(10, "80,81"),
+            delay_policy(100, "80"),
+            cut,
+        ]);
         let due = [80, 81, 82, 83].map(|port| due_ms(&mut link, port));
         assert_eq!(due, [Some(111), Some(11), None, Some(1)]);
     }
@@ -294,7 +300,7 @@ mod tests {
         };
         link.set(vec![limit]);
         assert_eq!(due_ms(&mut link, 80), Some(400));
-        link.set(vec![limit, slow(1, "80")]);
+        link.set(vec![limit, delay_policy(1, "80")]);
         let due = [80, 81, 81].map(|port| due_ms(&mut link, port));
         assert_eq!(due, [Some(801), Some(1200), None]);
         link.set(Vec::new());
@@ -308,19 +314,20 @@ mod tests {
     }
 
     #[test]
-    fn only_frames_of_the_system_count_and_a_cut_masks_a_delay() {
+    fn probes_are_not_counted_and_a_partition_masks_a_delay() {
         let mut link = Link::default();
         let cut = |ports| LinkPolicy {
             drop: true,
-            ..slow(0, ports)
+            ..delay_policy(0, ports)
         };
-        link.set(vec![slow(1, ""), cut("80"), cut("80"), cut("90")]);
+        link.set(vec![delay_policy(1, ""), cut("80"), cut("80"), cut("90")]);
         let mut probe = frame(PROBE_PORT);
         (probe[23], probe[35]) = (17, 90);
         assert!(link.admit(&probe, 0, || Seed::new(1).stream()).is_none());
         let due = [80, 80, 81].map(|port| due_ms(&mut link, port));
         assert_eq!(due, [None, None, Some(1)]);
-        let affected = [slow(1, ""), cut("80"), cut("90")].map(|of| link.traffic.affected(&of));
+        let affected =
+            [delay_policy(1, ""), cut("80"), cut("90")].map(|of| link.traffic.affected(&of));
         assert_eq!(affected, [1, 2, 0]);
     }
 

@@ -41,7 +41,7 @@ use crate::error::Error;
 use crate::links::{Applied, LinkCounters, LinkMatrix};
 use crate::traffic::Traffic;
 
-/// The switch as the controller sees it.
+/// The controller's handle to the switch.
 #[derive(Debug)]
 pub(crate) struct Emulated {
     pub peer: Arc<Peer>,
@@ -66,13 +66,13 @@ impl Fabric for Emulated {
     }
 }
 
-/// Makes `eth0` of this network namespace the device of a node, by its place among so many.
+/// Configures `eth0` in this network namespace for node `index` of `nodes`.
 pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
-    quiet_ipv6("eth0")?;
+    disable_ipv6("eth0")?;
     let device = step("find eth0", if_nametoindex("eth0"))?;
     let mut batch = Batch::default();
     batch.up(1);
-    // Neighbours first: whoever speaks at once must not have to ask for them.
+    // Add the neighbours first, so that even the first packet needs no ARP request.
     for peer in (0..nodes).filter(|&peer| peer != index) {
         batch.neighbour(device, node_addr(peer), node_mac(peer));
     }
@@ -84,7 +84,7 @@ pub(crate) fn join_network(index: usize, nodes: usize) -> Step<()> {
     step("set up the device", batch.run())
 }
 
-/// The hosts file of each of these nodes.
+/// The content of `/etc/hosts` for these nodes.
 pub(crate) fn hosts<'a>(nodes: impl Iterator<Item = &'a str>) -> String {
     let mut hosts = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
     for (index, name) in nodes.enumerate() {
@@ -93,11 +93,11 @@ pub(crate) fn hosts<'a>(nodes: impl Iterator<Item = &'a str>) -> String {
     hosts
 }
 
-/// Keeps a device from speaking IPv6 on its own (router solicitations, duplicate detection).
-pub(crate) fn quiet_ipv6(device: &str) -> Step<()> {
+/// Disables IPv6 on a device, so that it sends no router solicitations or duplicate address probes.
+pub(crate) fn disable_ipv6(device: &str) -> Step<()> {
     let path = format!("/proc/sys/net/ipv6/conf/{device}/disable_ipv6");
     match std::fs::write(path, "1") {
-        // A kernel without IPv6 is quiet already.
+        // The kernel has no IPv6 support.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => step("disable IPv6", result),
     }

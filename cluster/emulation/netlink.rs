@@ -15,7 +15,7 @@ use super::addresses::{Mac, node_mac, port_mac};
 const NLMSG_HEAD_BYTES: usize = 16;
 /// The acknowledgements of this many requests fit into a socket's default receive buffer.
 const REQUESTS_AT_ONCE: usize = 64;
-/// The kind of a veth pair's data that describes its other end (`linux/veth.h`).
+/// The attribute that describes the peer of a veth device (`linux/veth.h`).
 const VETH_INFO_PEER: u16 = 1;
 /// A neighbour that needs no confirmation (`linux/neighbour.h`).
 const NUD_PERMANENT: u16 = 0x80;
@@ -24,16 +24,16 @@ const NUD_PERMANENT: u16 = 0x80;
 pub(crate) struct End<'a> {
     pub name: &'a str,
     pub mac: Mac,
-    /// The process in whose network namespace the device appears; ours when `None`.
+    /// The process in whose network namespace the device is created; `None` for the caller's.
     pub namespace_of: Option<i32>,
     pub up: bool,
 }
 
-/// Requests to be carried out in order.
+/// Netlink requests to execute in order.
 #[derive(Default)]
 pub(crate) struct Batch {
     bytes: Vec<u8>,
-    /// Where each request begins.
+    /// The offset of each request in `bytes`.
     starts: Vec<usize>,
 }
 
@@ -53,8 +53,8 @@ impl Batch {
         self.bytes[start..start + 4].copy_from_slice(&len.to_ne_bytes());
     }
 
-    /// `struct ifinfomsg`.
-    fn link_head(&mut self, index: u32, up: bool) {
+    /// Appends a `struct ifinfomsg`.
+    fn link_header(&mut self, index: u32, up: bool) {
         let flags = if up { libc::IFF_UP as u32 } else { 0 };
         self.bytes
             .extend_from_slice(&[libc::AF_UNSPEC as u8, 0, 0, 0]);
@@ -77,7 +77,7 @@ impl Batch {
         self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
     }
 
-    fn end_of_pair(&mut self, end: &End<'_>) {
+    fn veth_end_attributes(&mut self, end: &End<'_>) {
         let mut name = end.name.as_bytes().to_vec();
         name.push(0);
         self.attribute(libc::IFLA_IFNAME, &name);
@@ -87,17 +87,17 @@ impl Batch {
         }
     }
 
-    /// Makes a virtual Ethernet pair.
+    /// Creates a veth pair.
     pub(crate) fn veth(&mut self, near: &End<'_>, far: &End<'_>) {
         self.begin(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
-        self.link_head(0, near.up);
-        self.end_of_pair(near);
+        self.link_header(0, near.up);
+        self.veth_end_attributes(near);
         self.nested(libc::IFLA_LINKINFO, |batch| {
             batch.attribute(libc::IFLA_INFO_KIND, b"veth");
             batch.nested(libc::IFLA_INFO_DATA, |batch| {
                 batch.nested(VETH_INFO_PEER, |batch| {
-                    batch.link_head(0, far.up);
-                    batch.end_of_pair(far);
+                    batch.link_header(0, far.up);
+                    batch.veth_end_attributes(far);
                 });
             });
         });
@@ -124,11 +124,11 @@ impl Batch {
     /// Brings a device up.
     pub(crate) fn up(&mut self, index: u32) {
         self.begin(libc::RTM_NEWLINK, 0);
-        self.link_head(index, true);
+        self.link_header(index, true);
         self.end();
     }
 
-    /// Gives a device an address, and the network of that prefix a route.
+    /// Adds an address to a device, with a route for its prefix.
     pub(crate) fn address(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
         self.begin(libc::RTM_NEWADDR, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
         self.bytes
@@ -157,7 +157,7 @@ impl Batch {
         self.end();
     }
 
-    /// Says for good which Ethernet address a neighbour has, so that nobody ever asks.
+    /// Adds a permanent neighbour entry, so that no ARP request is needed.
     pub(crate) fn neighbour(&mut self, index: u32, addr: Ipv4Addr, mac: Mac) {
         self.begin(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE | libc::NLM_F_REPLACE);
         self.bytes
@@ -170,10 +170,10 @@ impl Batch {
         self.end();
     }
 
-    /// Carries the batch out in the calling thread's network namespace.
+    /// Executes the batch in the calling thread's network namespace.
     ///
     /// # Errors
-    /// The first refusal of the kernel; later requests may have been carried out all the same.
+    /// The kernel's first error. Later requests may still have been executed.
     pub(crate) fn run(self) -> io::Result<()> {
         let socket = socket(
             AddressFamily::Netlink,

@@ -5,21 +5,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::links::LinkPolicy;
 
-/// Asked of a switch that stands.
+/// A request to a running switch.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum SwitchRequest {
-    /// Replaces the whole matrix; links that are not named become clear. Answered with
+    /// Replaces the whole matrix; links that are not listed become clear. Returns
     /// [`Applied`](crate::Applied).
     Apply { links: Vec<(u16, u16, LinkPolicy)> },
-    /// Answered with [`LinkCounters`](crate::LinkCounters).
+    /// Returns [`LinkCounters`](crate::LinkCounters).
     Counters,
-    /// Answered with [`Traffic`](crate::Traffic).
+    /// Returns [`Traffic`](crate::Traffic).
     Traffic,
 }
 
-/// The first message to a switch between nodes that exist already. Answered when they are
-/// connected.
+/// The first request to a standalone switch: the existing nodes to connect. The response follows
+/// when they are connected.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Attach {
     pub seed: u64,

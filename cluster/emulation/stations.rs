@@ -11,7 +11,7 @@ use super::addresses::{Mac, node_mac};
 /// A full table is cleared, after which frames are flooded until their addresses are learned again.
 const LEARNED_MAX: usize = 4096;
 
-/// Where Ethernet addresses are.
+/// The switch's MAC address table.
 #[derive(Default)]
 pub(super) struct Stations {
     /// The last sender that used an address, by receiver and address.
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_reaches_the_owner_that_it_heard_last() {
+    fn a_shared_mac_is_learned_per_receiver() {
         let (shared, broadcast) = ([0, 0, 0x5e, 0, 1, 51], [0xff; 6]);
         let mut stations = Stations::default();
         let to = |destination: Mac| [destination, node_mac(2)].concat();

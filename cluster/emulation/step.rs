@@ -6,40 +6,28 @@ use std::fmt::Display;
 /// An error from a step of creating or running a sandbox.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StepError {
-    /// The kernel refused.
+    /// An operation failed.
     #[error("cannot {what}: {why}")]
-    Refused {
-        /// What was being done.
-        what: String,
-        /// What the kernel said.
-        why: String,
-    },
-    /// The controller is gone, so nobody wants this sandbox.
+    Refused { what: String, why: String },
     #[error("the controller exited during sandbox startup")]
     ControllerEnded,
     /// Another step failed while this node waited for its device.
     #[error("sandbox setup was aborted")]
-    GivenUp,
-    /// The first process of a node could not become its agent.
+    Aborted,
+    /// The first process of a node could not execute its agent.
     #[error("node {node}: {why}")]
-    Node {
-        /// The node's name.
-        node: String,
-        /// What its first process said.
-        why: String,
-    },
-    /// The controller sent what no sandbox is asked for.
+    Node { node: String, why: String },
     #[error("expected a request frame on the control channel")]
     NoRequest,
-    /// It was done, and looking showed that it did not work.
+    /// A check failed, with this complete message.
     #[error("{0}")]
-    Seen(String),
+    Check(String),
 }
 
-/// What came of a step.
+/// The result of a setup step.
 pub(crate) type Step<T> = Result<T, StepError>;
 
-/// Says what was being done if it failed.
+/// Adds a description of the step to its error.
 pub(crate) fn step<T, E: Display>(what: &str, result: Result<T, E>) -> Step<T> {
     result.map_err(|error| StepError::Refused {
         what: what.to_owned(),

@@ -37,7 +37,7 @@ use crate::traffic::Traffic;
 
 /// `struct virtio_net_hdr` without the fields of mergeable buffers.
 const VNET_HEAD_BYTES: usize = 10;
-/// The largest segment train the kernel hands over, with room to spare.
+/// The largest offloaded segment that the kernel delivers, with room to spare.
 const FRAME_BYTES_MAX: usize = 128 << 10;
 /// How many frames of one node are forwarded before others, and new matrices, get their turn.
 const FRAMES_AT_ONCE: usize = 32;
@@ -92,7 +92,7 @@ impl Switch {
         })
     }
 
-    /// How many ports it has.
+    /// The number of ports.
     pub(crate) fn ports(&self) -> usize {
         self.ports.len()
     }
@@ -122,7 +122,7 @@ impl Switch {
         }
         self.generation += 1;
         let at_ns = monotonic_ns();
-        self.hurry(at_ns);
+        self.reschedule_delayed(at_ns);
         let named = impaired
             .map(|(from, to, policy)| (self.names[from].clone(), self.names[to].clone(), policy));
         journal::record(|| Change::Links(named.collect()));
@@ -133,8 +133,9 @@ impl Switch {
         }
     }
 
-    /// Lets no held frame come later than one that is sent now. The order within a link stays.
-    fn hurry(&mut self, now_ns: u64) {
+    /// Reschedules delayed frames so that none arrives later than a frame sent now. The order
+    /// within a link is preserved.
+    fn reschedule_delayed(&mut self, now_ns: u64) {
         let n = self.names.len();
         let mut held = std::mem::take(&mut self.held).into_vec();
         for Reverse(frame) in &mut held {
@@ -143,7 +144,7 @@ impl Switch {
         }
         self.held = held.into();
         if let Some(Reverse(next)) = self.held.peek() {
-            self.arm(next.schedule.due_ns);
+            self.arm_timer(next.schedule.due_ns);
         }
     }
 
@@ -162,7 +163,7 @@ impl Switch {
         }
     }
 
-    /// Forwards what a node has sent, up to a limit.
+    /// Forwards the pending frames of one node, up to a limit.
     pub(crate) fn receive(&mut self, from: usize) {
         let mut buffer = std::mem::take(&mut self.buffer);
         for _ in 0..FRAMES_AT_ONCE {
@@ -225,7 +226,7 @@ impl Switch {
             .is_none_or(|Reverse(next)| due_ns < next.schedule.due_ns);
         self.held.push(Reverse(held));
         if first {
-            self.arm(due_ns);
+            self.arm_timer(due_ns);
         }
     }
 
@@ -242,9 +243,9 @@ impl Switch {
         }
     }
 
-    /// Delivers held frames that are due, unless their link was cut since.
+    /// Delivers the delayed frames that are due, unless their link has been partitioned.
     pub(crate) fn release(&mut self) {
-        // Reading resets the timer; that it was not ready after all is no error.
+        // Reading resets the timer. Ignore failure: it may not have expired.
         let mut expirations = [0_u8; 8];
         let _ = read(&self.timer, &mut expirations);
         let n = self.ports.len();
@@ -252,7 +253,7 @@ impl Switch {
         while let Some(Reverse(next)) = self.held.peek() {
             if next.schedule.due_ns > now_ns {
                 let due_ns = next.schedule.due_ns;
-                self.arm(due_ns);
+                self.arm_timer(due_ns);
                 return;
             }
             let Some(Reverse(held)) = self.held.pop() else {
@@ -268,7 +269,7 @@ impl Switch {
         }
     }
 
-    fn arm(&self, due_ns: u64) {
+    fn arm_timer(&self, due_ns: u64) {
         let at = TimeSpec::from_duration(Duration::from_nanos(due_ns.max(1)));
         let set = self.timer.set(
             Expiration::OneShot(at),
@@ -278,13 +279,13 @@ impl Switch {
     }
 }
 
-/// Opens a packet socket on a device, with offload heads on every frame.
+/// Opens a packet socket on a device, with an offload header on every frame.
 pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
     let kind = libc::SOCK_RAW | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
     // SAFETY: no pointers. Protocol 0 receives nothing until the socket is bound.
     let raw = unsafe { libc::socket(libc::AF_PACKET, kind, 0) };
     Errno::result(raw)?;
-    // SAFETY: the descriptor was just made and nobody else has it.
+    // SAFETY: the descriptor is new and has no other owner.
     let socket = unsafe { OwnedFd::from_raw_fd(raw) };
     for option in [
         PACKET_VNET_HDR,
@@ -298,7 +299,7 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
         (libc::SO_RCVBUFFORCE, libc::SO_RCVBUF),
         (libc::SO_SNDBUFFORCE, libc::SO_SNDBUF),
     ] {
-        // Only root of the machine may exceed its limit; others get what it allows.
+        // Only the host's root may exceed the buffer limit; other users get the maximum.
         if set_option(&socket, libc::SOL_SOCKET, forced, buffer_bytes).is_err() {
             set_option(&socket, libc::SOL_SOCKET, plain, buffer_bytes)?;
         }
@@ -316,7 +317,7 @@ pub(crate) fn open_port(device: &str) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Offload heads before every frame, and sending past the queueing discipline
+/// Socket options for offload headers and for bypassing the queueing discipline
 /// (`linux/if_packet.h`).
 const PACKET_VNET_HDR: i32 = 15;
 const PACKET_QDISC_BYPASS: i32 = 20;
@@ -337,7 +338,7 @@ fn set_option(socket: &OwnedFd, level: i32, option: i32, value: i32) -> io::Resu
     Ok(())
 }
 
-/// How many frames the kernel dropped before this socket since the last time it was asked.
+/// The number of frames that the kernel dropped on this socket since the last call.
 fn read_overruns(socket: &OwnedFd) -> io::Result<u64> {
     // `struct tpacket_stats`: packets, drops.
     let mut statistics = [0_u32; 2];
@@ -362,7 +363,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn held_frames_leave_in_order() {
+    fn delayed_frames_are_ordered_by_due_time_then_arrival() {
         let held = |due_ns, sequence| {
             Reverse(DelayedFrame {
                 schedule: Schedule {

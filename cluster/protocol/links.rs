@@ -8,30 +8,30 @@ use serde::{Deserialize, Serialize};
 use crate::clock::Timed;
 use crate::links::LinkPolicy;
 
-/// All links of a node.
+/// The policies of all links of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeLinks {
-    /// The ports of sshd on all machines. They are never harmed: nodes are commanded there, and one
-    /// may be reached by way of another.
+    /// The sshd ports of all hosts. Faults never affect them, because they carry the control
+    /// channels, and one host may be the jump host for another.
     pub spared: BTreeSet<u16>,
     /// The UDP port of tunnels that end on this host. Their packets belong to other links.
     pub tunnel_port: Option<u16>,
-    /// Those to the other nodes.
+    /// The links to the other nodes.
     pub links: Vec<NodeLink>,
 }
 
-/// What is to happen between a node and another one.
+/// The policies between a node and one peer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeLink {
-    /// The other one's place in the cluster.
+    /// The peer's index in the cluster.
     pub index: usize,
-    /// Its address.
+    /// The peer's address.
     pub addr: IpAddr,
-    /// The device that leads there; by default the one with this node's address.
+    /// The device that leads to the peer; by default the one with this node's address.
     pub device: Option<String>,
-    /// To what comes from it: what is lost is lost here.
+    /// The policies for packets from the peer. This node applies their drops.
     pub from: Vec<LinkPolicy>,
-    /// To what goes there: it is delayed here.
+    /// The policy for packets to the peer. This node applies its delay.
     pub to: LinkPolicy,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct LinkUpdate {
 }
 
 impl Timed for LinkUpdate {
-    fn each_time(&mut self, change: &mut dyn FnMut(&mut u64)) {
+    fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64)) {
         change(&mut self.at_ns);
     }
 }

@@ -29,7 +29,7 @@ impl ClockDrift {
             Stage::Install => {
                 for service in services {
                     node.skews.drift(service, percent).await?;
-                    record(node, service, call.stage);
+                    record_in_journal(node, service, call.stage);
                 }
                 sleep(Duration::from_nanos(DRIFT_LEAD_NS.unsigned_abs())).await;
                 format!("wall clocks were set to {percent}% of the true rate")
@@ -49,7 +49,7 @@ impl ClockDrift {
                 let healed = join_all(services.clone().map(|service| node.skews.unskew(service)));
                 for (service, healed) in services.zip(healed.await) {
                     healed?;
-                    record(node, service, call.stage);
+                    record_in_journal(node, service, call.stage);
                 }
                 "wall clocks were restored".to_owned()
             }
@@ -113,7 +113,7 @@ fn unverified(service: &str, why: &str) -> Refusal {
     Refusal::new(RefusalKind::NotVerified, format!("`{service}`: {why}"))
 }
 
-fn record(node: &Context<'_>, service: &str, stage: Stage) {
+fn record_in_journal(node: &Context<'_>, service: &str, stage: Stage) {
     journal::record(|| Change::Service {
         node: node.name.to_owned(),
         service: service.to_owned(),

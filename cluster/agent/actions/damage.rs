@@ -24,18 +24,18 @@ use crate::agent::service::Service;
 use crate::error::Refusal;
 use crate::lock::lock;
 
-/// How many paths the evidence names.
+/// The maximum number of paths in the evidence.
 const PATHS_MAX: usize = 20;
 
-/// The copies of each active fault.
-pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Copies>>>;
+/// The snapshots of each active fault.
+pub(super) type Backups = Arc<Mutex<BTreeMap<u64, Snapshots>>>;
 
-/// The copies of one fault.
+/// The snapshots of one fault.
 #[derive(Default)]
-pub(super) struct Copies {
-    /// What a rollback restores.
+pub(super) struct Snapshots {
+    /// The snapshot that a rollback restores.
     earlier: Option<Snapshot>,
-    /// Present once the data may have been changed.
+    /// The snapshot from just before the damage; `None` until then.
     undamaged: Option<Snapshot>,
 }
 
@@ -55,7 +55,7 @@ impl Damage {
             Stage::Install => data_dir::require_stopped(node, call).await?,
             Stage::Arm | Stage::Verify | Stage::Heal => {}
         }
-        let data = data_dir::path(node, call).map(|dir| Data {
+        let data = data_dir::path(node, call).map(|dir| DataDir {
             dir,
             scratch: node.dir.to_owned(),
         });
@@ -112,7 +112,7 @@ fn while_paused<T>(
     work: impl FnOnce() -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     let all = || {
-        let trees: Result<Vec<_>, Refusal> = services.iter().map(Service::look).collect();
+        let trees: Result<Vec<_>, Refusal> = services.iter().map(Service::live_processes).collect();
         trees.map(|trees| trees.concat())
     };
     let mut paused = all()?;
@@ -130,13 +130,13 @@ fn while_paused<T>(
     result
 }
 
-/// A data directory, and where its copies are kept.
-struct Data {
+/// A data directory, and the directory for its snapshots.
+struct DataDir {
     dir: PathBuf,
     scratch: PathBuf,
 }
 
-impl Data {
+impl DataDir {
     fn copy(&self) -> Result<Snapshot, Refusal> {
         Snapshot::take(&self.dir, &self.scratch).map_err(Refusal::io("copy the data directory"))
     }
@@ -144,7 +144,7 @@ impl Data {
     fn damage(
         &self,
         damage: &Damage,
-        copies: &mut Copies,
+        copies: &mut Snapshots,
         mut random: Random,
     ) -> Result<ActionReport, Refusal> {
         let current = self.copy()?;
@@ -157,11 +157,11 @@ impl Data {
             Damage::Wipe => ("removed the data", snapshot::clear(&self.dir)),
             Damage::Rollback => (
                 "restored the earlier copy",
-                taken(&copies.earlier)?.restore(&self.dir),
+                require_snapshot(&copies.earlier)?.restore(&self.dir),
             ),
             Damage::Corrupt { files, change } => {
                 let result =
-                    matching(&current, files)?
+                    matching_files(&current, files)?
                         .into_iter()
                         .try_for_each(|(name, extents)| {
                             corrupt(&self.dir.join(name), extents, *change, &mut random)
@@ -174,8 +174,8 @@ impl Data {
         Ok(summary.to_owned().into())
     }
 
-    fn verify(&self, damage: &Damage, copies: &Copies) -> Result<ActionReport, Refusal> {
-        let (undamaged, now) = (taken(&copies.undamaged)?, self.copy()?);
+    fn verify(&self, damage: &Damage, copies: &Snapshots) -> Result<ActionReport, Refusal> {
+        let (undamaged, now) = (require_snapshot(&copies.undamaged)?, self.copy()?);
         let compare = |copy| {
             now.differences(copy)
                 .map_err(Refusal::io("compare the data"))
@@ -187,15 +187,15 @@ impl Data {
         let (expected, holds) = match damage {
             Damage::Wipe => (
                 "the directory is empty",
-                snapshot::names(&self.dir).is_ok_and(|names| names.is_empty()),
+                snapshot::entry_names(&self.dir).is_ok_and(|entry_names| entry_names.is_empty()),
             ),
             Damage::Rollback => (
                 "the directory equals the earlier copy",
-                compare(taken(&copies.earlier)?)?.is_empty(),
+                compare(require_snapshot(&copies.earlier)?)?.is_empty(),
             ),
             Damage::Corrupt { files, .. } => (
                 "every matching file differs from its copy",
-                matching(undamaged, files)?
+                matching_files(undamaged, files)?
                     .keys()
                     .all(|name| changed.contains(*name)),
             ),
@@ -219,7 +219,7 @@ impl Data {
     fn heal(&self, undamaged: &Snapshot, services: &[Service]) -> Result<bool, Refusal> {
         let trees: Vec<_> = services
             .iter()
-            .map(Service::look)
+            .map(Service::live_processes)
             .collect::<Result<_, _>>()?;
         let in_use = trees
             .iter()
@@ -254,13 +254,13 @@ impl Data {
     }
 }
 
-fn taken(copy: &Option<Snapshot>) -> Result<&Snapshot, Refusal> {
+fn require_snapshot(copy: &Option<Snapshot>) -> Result<&Snapshot, Refusal> {
     copy.as_ref()
         .ok_or_else(|| not_verified("no copy of the data was taken"))
 }
 
 /// The files that a pattern selects; at least one.
-fn matching<'a>(
+fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,
 ) -> Result<BTreeMap<&'a Path, &'a [Extent]>, Refusal> {

@@ -1,4 +1,4 @@
-//! What the actions on a data directory share.
+//! Helpers for the actions on a data directory.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ pub(super) fn path(node: &Context<'_>, call: &ActionCall) -> Result<PathBuf, Ref
             "no data directory: set `data` in system.toml".to_owned(),
         ));
     };
-    let dir = files::inside(node.dir, relative)?;
+    let dir = files::confined_path(node.dir, relative)?;
     let mut parts = dir.ancestors().take_while(|part| *part != node.dir);
     if parts.any(|part| part.is_symlink()) {
         return Err(unsupported(format!(
@@ -37,7 +37,7 @@ pub(super) async fn require_stopped(node: &Context<'_>, call: &ActionCall) -> Re
     Ok(())
 }
 
-/// The random choices of one fault on one node.
+/// The random stream of one fault on one node.
 pub(super) fn random(node: &Context<'_>, call: &ActionCall) -> Random {
     Seed::new(call.fault).named(node.name).stream()
 }

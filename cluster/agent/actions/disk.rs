@@ -27,7 +27,7 @@ use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::blocking;
 use crate::error::Refusal;
 
-/// How many dropped files a summary names. Its facts list all.
+/// The maximum number of dropped files in a summary. The facts list all of them.
 const NAMED_FILES_MAX: usize = 5;
 
 impl Disk {
@@ -52,7 +52,7 @@ impl Disk {
                 _ => Err(not_verified(absent)),
             };
         };
-        if call.stage == Stage::Verify && !layer.with(|state| state.used).await? {
+        if call.stage == Stage::Verify && !layer.with_state(|state| state.used).await? {
             return Err(not_verified(
                 "no service has written to the data directory: check `data` in system.toml",
             ));
@@ -99,7 +99,7 @@ async fn lose_power(
             data_dir::require_stopped(node, call).await?;
             blocking(move || probe.write_unsynced()).await?;
             let tear = torn.then(|| data_dir::random(node, call));
-            let lost = layer.with(|state| {
+            let lost = layer.with_state(|state| {
                 state.dropped = state.inodes.lose_unsynced(tear)?;
                 Ok(state.dropped.clone())
             });
@@ -110,16 +110,18 @@ async fn lose_power(
             });
         }
         Stage::Verify => {
-            blocking(move || probe.expect_loss()).await?;
+            blocking(move || probe.verify_loss()).await?;
             // Reports show the summary of this stage.
-            let loss = layer.with(|state| describe_loss(&state.dropped)).await?;
+            let loss = layer
+                .with_state(|state| describe_loss(&state.dropped))
+                .await?;
             return Ok(loss.into());
         }
         Stage::Heal => {
             blocking(move || probe.remove()).await?;
             "power restored"
         }
-        Stage::VerifyHealed => return expect_healthy(probe).await,
+        Stage::VerifyHealed => return verify_healthy(probe).await,
         _ => "the services stayed down",
     };
     Ok(summary.to_owned().into())
@@ -137,15 +139,15 @@ async fn impair(
         Stage::Install => {
             let random = data_dir::random(node, call);
             layer
-                .with(move |state| state.rules.add(fault, impairment, random))
+                .with_state(move |state| state.rules.add(fault, impairment, random))
                 .await?;
             Ok("disk rule installed".to_owned().into())
         }
         Stage::Verify => {
-            let observed = blocking(move || probe.expect(impairment)).await?;
+            let observed = blocking(move || probe.verify_impairment(impairment)).await?;
             // A disk that is slow or full by itself is no evidence.
             match layer
-                .with(move |state| state.rules.hits(fault))
+                .with_state(move |state| state.rules.hits(fault))
                 .await?
                 .probe
             {
@@ -158,7 +160,7 @@ async fn impair(
         Stage::Recheck => {
             layer.require_mounted(dir).await?;
             let calls = layer
-                .with(move |state| state.rules.hits(fault))
+                .with_state(move |state| state.rules.hits(fault))
                 .await?
                 .services;
             Ok(ActionReport {
@@ -167,19 +169,29 @@ async fn impair(
             })
         }
         Stage::Heal => {
-            layer.with(move |state| state.rules.remove(fault)).await?;
+            layer
+                .with_state(move |state| state.rules.remove(fault))
+                .await?;
             Ok("disk rule removed".to_owned().into())
         }
-        Stage::VerifyHealed => match layer.with(move |state| state.rules.holds(fault)).await? {
+        Stage::VerifyHealed => match layer
+            .with_state(move |state| state.rules.has_delayed_calls(fault))
+            .await?
+        {
             true => Err(not_verified("calls are still delayed")),
-            false => expect_healthy(probe).await,
+            false => verify_healthy(probe).await,
         },
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),
     }
 }
 
-async fn expect_healthy(probe: Probe) -> Result<ActionReport, Refusal> {
-    blocking(move || probe.exercise().map_err(Refusal::io("use a probe file"))).await?;
+async fn verify_healthy(probe: Probe) -> Result<ActionReport, Refusal> {
+    blocking(move || {
+        probe
+            .write_sync_read()
+            .map_err(Refusal::io("use a probe file"))
+    })
+    .await?;
     Ok("a probe file was written, synced and read"
         .to_owned()
         .into())

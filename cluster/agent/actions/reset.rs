@@ -31,7 +31,7 @@ use crate::lock::lock;
 use crate::ports::Ports;
 
 /// How long verification waits for a first connection to reset.
-const PATIENCE: Duration = Duration::from_secs(3);
+const FIRST_RESET_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between searches for the first connection.
 const SEARCH_PERIOD: Duration = Duration::from_millis(20);
 /// How many connections the evidence lists.
@@ -70,7 +70,8 @@ impl Reset {
             Stage::Install => {
                 let (sender, progress) = watch::channel(Progress::default());
                 let services = Arc::clone(node.services);
-                let handle = tokio::spawn(self.repeat(services, call.services.clone(), sender));
+                let handle =
+                    tokio::spawn(self.reset_until_healed(services, call.services.clone(), sender));
                 lock(tasks).insert(call.fault, Task { progress, handle });
                 "resetting connections"
             }
@@ -95,7 +96,7 @@ impl Reset {
         Ok(summary.to_owned().into())
     }
 
-    async fn repeat(
+    async fn reset_until_healed(
         self,
         services: Arc<Services>,
         names: Vec<String>,
@@ -129,12 +130,13 @@ impl Reset {
     ) -> Result<ActionReport, Refusal> {
         let decided =
             progress.wait_for(|progress| progress.connections > 0 || progress.failure.is_some());
-        let Ok(Ok(progress)) = timeout(PATIENCE, decided).await else {
+        let Ok(Ok(progress)) = timeout(FIRST_RESET_TIMEOUT, decided).await else {
             let scope = match self.ports {
                 Ports::ALL => String::new(),
                 ports => format!(" on port {ports}"),
             };
-            let message = format!("found no TCP connection{scope} to reset within {PATIENCE:?}");
+            let message =
+                format!("found no TCP connection{scope} to reset within {FIRST_RESET_TIMEOUT:?}");
             return Err(Refusal::new(RefusalKind::NotVerified, message));
         };
         match &progress.failure {
@@ -170,15 +172,15 @@ impl Reset {
         blocking(move || {
             // Resetting the connection of a status poll would be no evidence about the system.
             let mut spared = Vec::new();
-            each_socket(&observers, |socket| {
-                spared.extend(socket.local_addr().map(endpoint));
+            for_each_socket(&observers, |socket| {
+                spared.extend(socket.local_addr().map(canonical_addr));
                 Ok(())
             })?;
             let mut reset = Vec::new();
-            each_socket(&processes, |socket| {
+            for_each_socket(&processes, |socket| {
                 if !socket
                     .peer_addr()
-                    .is_ok_and(|peer| spared.contains(&endpoint(peer)))
+                    .is_ok_and(|peer| spared.contains(&canonical_addr(peer)))
                 {
                     reset.extend(self.reset_socket(socket, disconnect)?);
                 }
@@ -215,11 +217,11 @@ impl Reset {
 }
 
 /// An address in the form that both ends of a connection report.
-fn endpoint(addr: SocketAddr) -> SocketAddr {
+fn canonical_addr(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-fn each_socket(
+fn for_each_socket(
     processes: &[ProcessState],
     mut visit: impl FnMut(&TcpStream) -> io::Result<()>,
 ) -> Result<(), Refusal> {
@@ -305,7 +307,7 @@ mod tests {
     use super::*;
 
     /// A reset that selects a new loopback connection, and the connection's ends.
-    fn connection() -> (Reset, [TcpStream; 2]) {
+    fn loopback_connection() -> (Reset, [TcpStream; 2]) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
         let ends = [
@@ -318,7 +320,7 @@ mod tests {
 
     #[test]
     fn both_ends_of_a_selected_connection_see_a_reset() {
-        let (reset, ends) = connection();
+        let (reset, ends) = loopback_connection();
         let other = Reset {
             ports: "1".parse().unwrap(),
             ..reset
@@ -335,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_survives_is_not_verified() {
-        let (reset, ends) = connection();
+        let (reset, ends) = loopback_connection();
         let error = reset.reset_socket(&ends[0], |_| Ok(())).unwrap_err();
         assert!(error.to_string().contains("is still connected"), "{error}");
     }

@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Control {
     scripts: ServiceControl,
-    /// The name of its main process. A stale pid file may point to any other.
+    /// The name of the main process, because a stale pid file may point to an unrelated process.
     program: String,
 }
 
@@ -39,12 +39,12 @@ impl Control {
         if output.succeeded() && output.stdout.split_whitespace().count() > 1 {
             return Err(control.error("`pid` must print only the id of the main process"));
         }
-        let Some(main) = printed_process(&output) else {
+        let Some(main) = process_from_output(&output) else {
             return Err(control.error(format!(
                 "not running (the pid lookup {output}); start it, or correct the attach file"
             )));
         };
-        let processes = family(std::slice::from_ref(&main))?;
+        let processes = with_descendants(std::slice::from_ref(&main))?;
         if main.pid == 1
             || processes
                 .iter()
@@ -72,7 +72,7 @@ impl Control {
     /// The main process, if the service runs.
     pub(super) fn main(&self, shell: &Shell) -> Result<Option<ProcessState>, Refusal> {
         let output = self.run(shell, "pid", &self.scripts.pid, LIMIT)?;
-        Ok(printed_process(&output).filter(|main| main.command == self.program))
+        Ok(process_from_output(&output).filter(|main| main.command == self.program))
     }
 
     /// Starts the service unless it runs, and returns its main process.
@@ -101,10 +101,10 @@ impl Control {
     /// Kills these processes and their descendants, and waits until they are gone.
     pub(super) fn kill(&self, roots: &[ProcessState]) -> Result<(), Refusal> {
         // Paused first, so that none forks or reacts to the death of another.
-        let _ = freeze::freeze(self.name(), &|| family(roots));
-        let processes = family(roots)?;
+        let _ = freeze::freeze(self.name(), &|| with_descendants(roots));
+        let processes = with_descendants(roots)?;
         for process in &processes {
-            freeze::send(process.pid, Signal::SIGKILL)?;
+            freeze::send_signal(process.pid, Signal::SIGKILL)?;
         }
         match exit_within(&processes, LIMIT) {
             true => Ok(()),
@@ -134,8 +134,8 @@ impl Control {
     }
 }
 
-fn printed_process(output: &CommandOutput) -> Option<ProcessState> {
-    tree::living(
+fn process_from_output(output: &CommandOutput) -> Option<ProcessState> {
+    tree::live_process(
         output
             .stdout
             .trim()
@@ -146,14 +146,14 @@ fn printed_process(output: &CommandOutput) -> Option<ProcessState> {
 }
 
 /// The present state of a process, unless it has exited.
-pub(super) fn current(process: &ProcessState) -> Option<ProcessState> {
-    tree::living(process.pid).filter(|now| now.start_time == process.start_time)
+pub(super) fn current_state(process: &ProcessState) -> Option<ProcessState> {
+    tree::live_process(process.pid).filter(|now| now.start_time == process.start_time)
 }
 
-/// Those of these processes that are alive, and their descendants.
-pub(super) fn family(roots: &[ProcessState]) -> Result<Vec<ProcessState>, Refusal> {
+/// The live processes among `roots`, and their descendants.
+pub(super) fn with_descendants(roots: &[ProcessState]) -> Result<Vec<ProcessState>, Refusal> {
     let mut all: Vec<ProcessState> = Vec::new();
-    for root in roots.iter().filter_map(current) {
+    for root in roots.iter().filter_map(current_state) {
         if all.iter().all(|known| known.pid != root.pid) {
             let descendants = tree::descendants(root.pid).map_err(Refusal::io("read /proc"))?;
             all.push(root);
@@ -168,7 +168,7 @@ pub(super) fn exit_within(processes: &[ProcessState], within: Duration) -> bool 
     let are_gone = || {
         processes
             .iter()
-            .all(|process| current(process).is_none())
+            .all(|process| current_state(process).is_none())
             .then_some(())
     };
     poll(within, Duration::from_millis(2), are_gone).is_some()

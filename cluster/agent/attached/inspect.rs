@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 
-use super::control::family;
+use super::control::with_descendants;
 use crate::attachment::Inspection;
 use crate::error::Refusal;
 use crate::evidence::ProcessState;
@@ -45,7 +45,7 @@ struct Socket {
 fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
     const TCP_LISTEN: &str = "0A";
     let mut open = BTreeSet::new();
-    for process in family(std::slice::from_ref(main))? {
+    for process in with_descendants(std::slice::from_ref(main))? {
         let descriptors = fs::read_dir(format!("/proc/{}/fd", process.pid))
             .into_iter()
             .flatten()
@@ -63,21 +63,21 @@ fn sockets(main: &ProcessState) -> Result<Vec<Socket>, Refusal> {
         let columns: Vec<&str> = line.split_whitespace().collect();
         open.get(&format!("socket:[{}]", columns.get(9)?))?;
         Some(Socket {
-            local: socket_address(columns[1])?,
-            remote: socket_address(columns[2])?,
+            local: parse_socket_address(columns[1])?,
+            remote: parse_socket_address(columns[2])?,
             is_listening: columns[3] == TCP_LISTEN,
         })
     });
     Ok(sockets.collect())
 }
 
-fn socket_address(hex: &str) -> Option<SocketAddr> {
+fn parse_socket_address(hex: &str) -> Option<SocketAddr> {
     let (ip, port) = hex.split_once(':')?;
-    Some((address(ip)?, u16::from_str_radix(port, 16).ok()?).into())
+    Some((parse_ip(ip)?, u16::from_str_radix(port, 16).ok()?).into())
 }
 
 /// The kernel prints an address as 32-bit words in the host's byte order.
-fn address(hex: &str) -> Option<IpAddr> {
+fn parse_ip(hex: &str) -> Option<IpAddr> {
     let mut bytes = Vec::new();
     for at in (0..hex.len()).step_by(8) {
         bytes.extend(
@@ -87,6 +87,6 @@ fn address(hex: &str) -> Option<IpAddr> {
         );
     }
     let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
-    let address = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));
-    Some(address.ok()?.to_canonical())
+    let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));
+    Some(ip.ok()?.to_canonical())
 }

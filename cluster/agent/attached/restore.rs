@@ -13,7 +13,7 @@ use nix::unistd::{Pid, getpid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::control::{Control, LIMIT, exit_within, family, poll};
+use super::control::{Control, LIMIT, exit_within, poll, with_descendants};
 use super::shell::Shell;
 use crate::agent::{clock, freeze, links, tree};
 use crate::attachment::MARKER;
@@ -22,9 +22,9 @@ use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::ShellCommand;
 
-/// In memory, because a plan contains the client's secrets.
+/// A tmpfs, because a plan contains the client's secrets.
 const PLAN_DIR: &str = "/run";
-/// Where failures go that no controller can be told about.
+/// The log for failures that cannot be reported to a controller.
 const ERROR_LOG: &str = "/var/lib/schism/attach.log";
 /// The time between two cleanups, in which requests that were in flight take effect.
 const CLEANUP_EVERY: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl RestorePlan {
     fn restart(&self, service: &Control, host: &Shell) -> Result<(), Refusal> {
         // A service that is still shutting down would look healthy, and then stay down.
         if self.stopping.contains(service.name()) {
-            let processes = family(service.main(host)?.as_slice())?;
+            let processes = with_descendants(service.main(host)?.as_slice())?;
             if !processes.is_empty()
                 && (service.stop(host, LIMIT).is_err() || !exit_within(&processes, LIMIT))
             {
@@ -108,10 +108,10 @@ pub(super) struct PlanFile {
 }
 
 impl PlanFile {
-    /// The file of the agent whose parent is `parent`.
-    pub(super) fn of(parent: Pid) -> PlanFile {
-        let started = tree::started(parent.as_raw()).unwrap_or_default();
-        let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{started}.json"));
+    /// The plan file of the agent whose parent is `parent`.
+    pub(super) fn for_process(parent: Pid) -> PlanFile {
+        let start_time = tree::start_time(parent.as_raw()).unwrap_or_default();
+        let path = Path::new(PLAN_DIR).join(format!("schism-attach-{parent}-{start_time}.json"));
         PlanFile {
             path,
             updating: Arc::default(),
@@ -150,11 +150,11 @@ impl PlanFile {
         let Some(plan) = self.read()? else {
             return Ok(());
         };
-        all(plan.services.iter().map(|service| {
+        combine_errors(plan.services.iter().map(|service| {
             let main = service.main(host)?;
-            let look = || family(main.as_slice());
-            freeze::thaw(service.name(), &look)?;
-            match clock::unskew(service.name(), &look) {
+            let list_processes = || with_descendants(main.as_slice());
+            freeze::thaw(service.name(), &list_processes)?;
+            match clock::unskew(service.name(), &list_processes) {
                 // A clock that cannot be changed was never skewed.
                 Err(refusal) if refusal.kind != RefusalKind::Unsupported => Err(refusal),
                 _ => Ok(()),
@@ -167,7 +167,7 @@ impl PlanFile {
         let Some(plan) = self.read()? else {
             return Ok(());
         };
-        all(plan.services.iter().map(|service| {
+        combine_errors(plan.services.iter().map(|service| {
             plan.restart(service, host)?;
             self.set_stopping(service.name(), false)
         }))?;
@@ -176,8 +176,8 @@ impl PlanFile {
     }
 }
 
-/// Takes every step, and combines the errors.
-fn all(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Result<(), Refusal> {
+/// Runs every step, and combines the errors.
+fn combine_errors(steps: impl IntoIterator<Item = Result<(), Refusal>>) -> Result<(), Refusal> {
     let errors = steps.into_iter().filter_map(Result::err);
     let combined =
         errors.reduce(|first, next| Refusal::new(first.kind, format!("{first}; {next}")));
@@ -189,7 +189,7 @@ pub(crate) fn require_marker() -> Step<()> {
     if Path::new(MARKER).is_file() {
         return Ok(());
     }
-    Err(StepError::Seen(format!(
+    Err(StepError::Check(format!(
         "this host does not allow `--attach`; if faults are acceptable there, run on it: sudo install -D /dev/null {MARKER}"
     )))
 }
@@ -207,17 +207,17 @@ impl RestoreGuard {
         let signals = SigSet::from_iter([Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM]);
         step("block signals", signals.thread_block())?;
         Ok(RestoreGuard {
-            host: step("attach", Shell::of(getpid()))?,
-            node: step("attach", Shell::of(agent))?,
+            host: step("attach", Shell::for_process(getpid()))?,
+            node: step("attach", Shell::for_process(agent))?,
         })
     }
 
-    /// Does what the kernel does for a node that has a pid namespace.
+    /// Kills the node's processes, as the kernel would if the node had a pid namespace.
     fn kill_node(&self) {
         poll(LIMIT, Duration::from_millis(10), || {
             let processes = self.node.processes().unwrap_or_default();
             for &pid in &processes {
-                let _ = freeze::send(pid, Signal::SIGKILL);
+                let _ = freeze::send_signal(pid, Signal::SIGKILL);
             }
             processes.is_empty().then_some(())
         });
@@ -229,8 +229,10 @@ impl Drop for RestoreGuard {
         self.kill_node();
         // The cleanup needs a quorum. The caller clears the links again and reports a failure.
         let _ = links::clear();
-        let plan = PlanFile::of(getpid());
-        if let Err(error) = all([plan.resume(&self.host), plan.finish(&self.host, &self.node)]) {
+        let plan = PlanFile::for_process(getpid());
+        if let Err(error) =
+            combine_errors([plan.resume(&self.host), plan.finish(&self.host, &self.node)])
+        {
             let log = File::options()
                 .append(true)
                 .create(true)

@@ -28,13 +28,13 @@ pub(super) struct Shell(Arc<File>);
 
 impl Shell {
     /// The shell in the namespace of a process.
-    pub(super) fn of(pid: Pid) -> Result<Shell, Refusal> {
+    pub(super) fn for_process(pid: Pid) -> Result<Shell, Refusal> {
         let path = format!("/proc/{pid}/ns/mnt");
         let namespace = File::open(&path).map_err(Refusal::io(format!("open {path}")))?;
         Ok(Shell(Arc::new(namespace)))
     }
 
-    /// The processes in its namespace.
+    /// The pids of the processes in this mount namespace.
     pub(super) fn processes(&self) -> io::Result<Vec<i32>> {
         let namespace = self.0.metadata()?.ino();
         let members = fs::read_dir("/proc")?.flatten().filter_map(|entry| {
@@ -50,7 +50,7 @@ impl Shell {
         let (status, theirs) = UnixStream::pair()?;
         status.set_read_timeout(Some(command.timeout))?;
         let mut child = self
-            .wrapper(command)
+            .wrapper_command(command)
             .stdin(OwnedFd::from(theirs))
             .stdout(stdout.try_clone()?)
             .stderr(stderr.try_clone()?)
@@ -79,26 +79,26 @@ impl Shell {
     }
 
     #[expect(clippy::disallowed_methods, reason = "the agent starts this process")]
-    fn wrapper(&self, command: &ShellCommand) -> Command {
+    fn wrapper_command(&self, command: &ShellCommand) -> Command {
         let inherited = ["PATH", "HOME"]
             .into_iter()
             .filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let mut wrapper = Command::new("/bin/sh");
-        wrapper
+        let mut wrapper_command = Command::new("/bin/sh");
+        wrapper_command
             .args(["-c", WRAPPER])
             .env_clear()
             .envs(inherited)
             .envs(command.env.iter().cloned());
-        wrapper.env("SCRIPT", &command.script);
+        wrapper_command.env("SCRIPT", &command.script);
         let namespace = Arc::clone(&self.0);
         // SAFETY: the closure only makes system calls.
         unsafe {
-            wrapper.pre_exec(move || {
+            wrapper_command.pre_exec(move || {
                 setns(&*namespace, CloneFlags::CLONE_NEWNS)?;
                 setsid()?;
                 Ok(SigSet::empty().thread_set_mask()?)
             });
         }
-        wrapper
+        wrapper_command
     }
 }

@@ -1,4 +1,5 @@
-//! Follows an attached service through faults, and tells their effects from outside interference.
+//! Tracks an attached service through faults, and distinguishes their effects from outside
+//! interference.
 
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -6,10 +7,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::control::{Control, LIMIT, current, family};
+use super::control::{Control, LIMIT, current_state, with_descendants};
 use super::restore::PlanFile;
 use super::shell::Shell;
-use crate::agent::tree::count_oom_kills;
+use crate::agent::tree::parse_oom_kills;
 use crate::attachment::UNKNOWN_EXIT;
 use crate::channel::Wire;
 use crate::clock::monotonic_ns;
@@ -19,7 +20,7 @@ use crate::lock::lock;
 use crate::protocol::{AgentEvent, Exit, NodeEventKind};
 
 const WATCH_EVERY: Duration = Duration::from_millis(20);
-/// The longest `grace` of any fault. A fault kills the service when its own is over.
+/// The longest `grace` of any fault. A fault kills the service when its grace period expires.
 const GRACE_MAX: Duration = Duration::from_secs(600);
 
 /// An attached service. Methods that run its scripts block.
@@ -39,12 +40,12 @@ struct State {
     main: Option<ProcessState>,
     /// The main process, and after a signal also the children that it may orphan.
     roots: Vec<ProcessState>,
-    /// How a fault has stopped the service, until it is started again.
+    /// The signal with which a fault stopped the service, until it is started again.
     stopped_by: Option<Signal>,
     is_paused: bool,
-    /// The host's count when the main process was found.
+    /// The host's OOM kill count when the main process was found.
     oom_kills: Option<u64>,
-    /// Why the run cannot continue.
+    /// The reason that the run cannot continue, if any.
     problem: Option<String>,
 }
 
@@ -72,18 +73,18 @@ impl AttachedService {
         self.control.name()
     }
 
-    /// The known processes.
-    pub(crate) fn look(&self) -> Result<Vec<ProcessState>, Refusal> {
+    /// The live processes of the service, without running its `pid` script.
+    pub(crate) fn live_processes(&self) -> Result<Vec<ProcessState>, Refusal> {
         let roots = lock(&self.state).roots.clone();
-        family(&roots)
+        with_descendants(&roots)
     }
 
     /// If no known process is left, looks for one that a supervisor has started.
     pub(crate) fn refresh(&self) -> Result<(), Refusal> {
-        if self.look()?.is_empty() {
-            let _turn = self.turn()?;
+        if self.live_processes()?.is_empty() {
+            let _scripts = self.lock_scripts()?;
             self.report_exit();
-            if self.look()?.is_empty()
+            if self.live_processes()?.is_empty()
                 && let Some(main) = self.control.main(&self.shell)?
             {
                 self.fail("it was restarted while a fault kept it down; `stop` must also keep its supervisor from restarting it".to_owned());
@@ -95,7 +96,7 @@ impl AttachedService {
     }
 
     pub(crate) fn start(&self) -> Result<i32, Refusal> {
-        let _turn = self.turn()?;
+        let _scripts = self.lock_scripts()?;
         self.report_exit();
         let main = self.control.start(&self.shell)?;
         let pid = main.pid;
@@ -108,7 +109,7 @@ impl AttachedService {
     pub(crate) fn kill(self: Arc<Self>, signal: Signal) -> Result<KillEvidence, Refusal> {
         let asked_ns = monotonic_ns();
         self.report_exit();
-        let processes = self.look()?;
+        let processes = self.live_processes()?;
         if processes.is_empty() {
             return Err(Refusal::new(
                 RefusalKind::NotRunning,
@@ -124,7 +125,7 @@ impl AttachedService {
         if gone {
             self.control.kill(&processes)?;
             self.report_exit();
-            let _turn = self.turn()?;
+            let _scripts = self.lock_scripts()?;
             self.control.stop(&self.shell, LIMIT)?;
             // The supervisor may have been faster than `stop`.
             self.control
@@ -142,12 +143,16 @@ impl AttachedService {
     }
 
     fn stop_gracefully(&self) {
-        let Ok(_turn) = self.turn() else { return };
+        let Ok(_scripts) = self.lock_scripts() else {
+            return;
+        };
         if lock(&self.state).stopped_by.is_none() {
             return;
         }
         match self.control.stop(&self.shell, GRACE_MAX) {
-            Ok(output) if output.succeeded() || self.look().is_ok_and(|left| left.is_empty()) => {}
+            Ok(output)
+                if output.succeeded()
+                    || self.live_processes().is_ok_and(|left| left.is_empty()) => {}
             Ok(output) => self.fail(format!("`stop` {output}")),
             Err(refusal) => self.fail(refusal.message),
         }
@@ -181,7 +186,7 @@ impl AttachedService {
         }
     }
 
-    fn turn(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
+    fn lock_scripts(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
         let is_released = lock(&self.is_released);
         match *is_released {
             true => Err(self.control.error("no longer attached")),
@@ -204,10 +209,11 @@ impl AttachedService {
         lock(&self.state).problem.get_or_insert(problem);
     }
 
-    /// Reports an exit of the main process once. One that the host may have caused is no crash.
+    /// Reports an exit of the main process once. An exit that the host may have caused is not
+    /// reported as a crash.
     fn report_exit(&self) {
         let mut state = lock(&self.state);
-        let Some(main) = state.main.take_if(|main| current(main).is_none()) else {
+        let Some(main) = state.main.take_if(|main| current_state(main).is_none()) else {
             return;
         };
         let (exit, problem) = match state.stopped_by {
@@ -239,7 +245,7 @@ impl AttachedService {
 }
 
 fn oom_kills() -> Option<u64> {
-    count_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?)
+    parse_oom_kills(&fs::read_to_string("/proc/vmstat").ok()?)
 }
 
 /// Whether a paused process will receive a terminating signal when it resumes.

@@ -1,16 +1,19 @@
-//! The error type for operations on a process's clock.
+//! The error type of clock patching.
 
 /// An error from an operation on a process's clock.
 #[cfg_attr(
     not(target_arch = "x86_64"),
-    expect(dead_code, reason = "there is one reason for all processes")
+    expect(
+        dead_code,
+        reason = "other architectures have only the permanent error"
+    )
 )]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ClockError {
-    /// The process is gone, or another program was executed in it.
+    /// The process has exited or called `exec`.
     Gone,
-    /// It is in a state in which it cannot be done, and will leave it.
-    Later(String),
-    /// It cannot be done.
-    Never(String),
+    /// The process is in a transient state that prevents the operation; retry.
+    Transient(String),
+    /// The operation cannot succeed on this process.
+    Permanent(String),
 }

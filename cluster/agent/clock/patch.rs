@@ -1,5 +1,5 @@
 //! Skews the wall clock of one process: installs and removes the vDSO patch, and reads the
-//! process's clocks. See `place.rs` and `stub.rs` for the injected code, `tracee.rs` for stopping
+//! process's clocks. See `memory.rs` and `stub.rs` for the injected code, `tracee.rs` for stopping
 //! the process, and `clock.rs` for whole services.
 //!
 //! The steps are ordered so that the agent can be killed between any two of them: the process keeps
@@ -8,7 +8,7 @@
 use super::super::tree;
 use super::adjustment::Adjustment;
 use super::error::ClockError;
-use super::place::{ProcessMemory, VdsoState, foreign};
+use super::memory::{ProcessMemory, VdsoState, foreign_vdso_error};
 use super::rate::Reading;
 use super::stub;
 use super::tracee::Tracee;
@@ -17,51 +17,54 @@ use super::vdso::Vdso;
 use crate::clock::monotonic_ns;
 use crate::evidence::{ProcessClock, ProcessState};
 
-/// How far a clock that was asked may be from what it should say, beyond what asking took.
+/// The tolerated error of a clock reading, in addition to its measurement uncertainty.
 const TOLERANCE_NS: u64 = 1_000_000;
 
-/// Moves the wall clock of a process to this many nanoseconds ahead of the true one.
+/// Offsets the wall clock of a process by `offset_ns` from true time.
 pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessClock, ClockError> {
     let none = || {
         let why = "its vDSO differs from the agent's 64-bit vDSO";
-        ClockError::Never(why.to_owned())
+        ClockError::Permanent(why.to_owned())
     };
-    let place = ProcessMemory::of(process.pid)?.ok_or_else(none)?;
-    match place.sight()? {
-        VdsoState::Own(_) => {}
-        VdsoState::Moved(params) => {
-            place.set(params, offset_ns)?;
-            return look(process);
+    let memory = ProcessMemory::of(process.pid)?.ok_or_else(none)?;
+    match memory.vdso_state()? {
+        VdsoState::Unpatched(_) => {}
+        VdsoState::Patched(params) => {
+            memory.set_offset(params, offset_ns)?;
+            return read_clock(process);
         }
-        VdsoState::Foreign => return Err(foreign()),
+        VdsoState::Foreign => return Err(foreign_vdso_error()),
     }
-    let held = StoppedProcess::all(process)?;
-    let Some((place, VdsoState::Own(params))) = held.sight()? else {
-        return Err(changing());
+    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let Some((memory, VdsoState::Unpatched(params))) = stopped.vdso_state()? else {
+        return Err(concurrent_change_error());
     };
     if params.is_none() {
-        place.move_in()?;
+        memory.install_stub()?;
     }
-    held.tracee
-        .leave(&place.pieces(), |at, stack| place.read_some(at, stack))?;
-    let borrowed = held.tracee.borrow(&place.errands())?;
+    stopped
+        .tracee
+        .evacuate(&memory.patch_sites(), |at, stack| {
+            memory.read_partial(at, stack)
+        })?;
+    let remote = stopped.tracee.remote_thread(&memory.remote_call_code())?;
     let params = match params {
         Some(params @ 1..) => params,
-        _ => place.make_page(&borrowed)?,
+        _ => memory.map_parameter_page(&remote)?,
     };
-    place.reset_reads(params)?;
-    // All functions are diverted before any of them says something else.
-    place.set(params, 0)?;
-    let moved = place
-        .divert()
-        .and_then(|()| place.set(params, offset_ns))
-        .and_then(|()| place.ask(&borrowed, params));
-    if moved.is_err() {
-        place.set(params, 0)?;
-        place.restore()?;
+    memory.reset_reads(params)?;
+    // Install all jumps with a zero offset first, so that the functions never disagree.
+    memory.set_offset(params, 0)?;
+    let measured = memory
+        .install_jumps()
+        .and_then(|()| memory.set_offset(params, offset_ns))
+        .and_then(|()| memory.measure_offset(&remote, params));
+    if measured.is_err() {
+        memory.set_offset(params, 0)?;
+        memory.restore()?;
     }
-    drop(borrowed);
-    Ok(held.release(false, moved?))
+    drop(remote);
+    Ok(stopped.release(false, measured?))
 }
 
 /// Lets a patched clock drift from the true time `origin_ns`, or from now if that has passed. The
@@ -71,89 +74,98 @@ pub(super) fn drift(
     percent: u32,
     origin_ns: i64,
 ) -> Result<(), ClockError> {
-    if !is_moved(process.pid)? {
+    if !is_patched(process.pid)? {
         skew(process, 0)?;
     }
-    let held = StoppedProcess::all(process)?;
-    let Some((place, VdsoState::Moved(params))) = held.sight()? else {
-        return Err(changing());
+    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
+        return Err(concurrent_change_error());
     };
     // Forked processes share the page, and a second origin would step their clocks.
-    if place.is_drifting(params)? {
+    if memory.is_drifting(params)? {
         return Ok(());
     }
-    place.adjust(params, Adjustment::drift(percent, origin_ns))
+    memory.adjust(params, Adjustment::drift(percent, origin_ns))
 }
 
 /// Reads the wall clock in a process; `None` if it is not patched.
 pub(super) fn sample(process: &ProcessState) -> Result<Option<Reading>, ClockError> {
-    let held = StoppedProcess::one(process)?;
-    let Some((place, VdsoState::Moved(params))) = held.sight()? else {
+    let stopped = StoppedProcess::stop_one_thread(process)?;
+    let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
         return Ok(None);
     };
-    place
-        .sample(&held.tracee.borrow(&place.errands())?, params)
+    memory
+        .sample(
+            &stopped.tracee.remote_thread(&memory.remote_call_code())?,
+            params,
+        )
         .map(Some)
 }
 
-/// Gives a process its true clock back. Our code stays in it, where nothing leads to it any more:
-/// one of its threads may be in the middle of a call.
+/// Restores the true clock of a process. The stub stays mapped but unreachable, because a thread
+/// may still be executing it.
 pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError> {
-    if !is_moved(process.pid)? {
+    if !is_patched(process.pid)? {
         return Ok(ProcessClock::own(process.clone()));
     }
-    let held = StoppedProcess::all(process)?;
-    let Some((place, VdsoState::Moved(params))) = held.sight()? else {
-        return Err(changing());
+    let stopped = StoppedProcess::stop_all_threads(process)?;
+    let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
+        return Err(concurrent_change_error());
     };
-    place.set(params, 0)?;
-    // A jump is one instruction: no thread can be in the middle of it.
-    place.restore()?;
-    let asked = place.ask(&held.tracee.borrow(&place.errands())?, params)?;
-    let (ahead_ns, within_ns) = asked;
+    memory.set_offset(params, 0)?;
+    // A jump is a single instruction, so no thread can be stopped inside it.
+    memory.restore()?;
+    let measured = memory.measure_offset(
+        &stopped.tracee.remote_thread(&memory.remote_call_code())?,
+        params,
+    )?;
+    let (ahead_ns, within_ns) = measured;
     if ahead_ns.unsigned_abs() > within_ns + TOLERANCE_NS {
         let why = format!("the clock is still {ahead_ns} ns ahead after the reset");
-        return Err(ClockError::Never(why));
+        return Err(ClockError::Permanent(why));
     }
-    Ok(held.release(true, asked))
+    Ok(stopped.release(true, measured))
 }
 
-/// Whether the wall clock of a process is moved. Nothing is stopped.
-pub(super) fn is_moved(pid: i32) -> Result<bool, ClockError> {
+/// Whether the vDSO of a process is patched. Does not stop the process.
+pub(super) fn is_patched(pid: i32) -> Result<bool, ClockError> {
     match ProcessMemory::of(pid)? {
-        Some(place) => Ok(matches!(place.sight()?, VdsoState::Moved(_))),
+        Some(memory) => Ok(matches!(memory.vdso_state()?, VdsoState::Patched(_))),
         None => Ok(false),
     }
 }
 
-/// The clock reads of a process; `None` if it is not patched. Nothing is stopped.
+/// The clock read counters of a process; `None` if it is not patched. Does not stop the process.
 pub(super) fn reads(pid: i32) -> Result<Option<Reads>, ClockError> {
-    let Some(place) = ProcessMemory::of(pid)? else {
+    let Some(memory) = ProcessMemory::of(pid)? else {
         return Ok(None);
     };
-    match place.sight()? {
-        VdsoState::Moved(params) => place.reads(params).map(Some),
+    match memory.vdso_state()? {
+        VdsoState::Patched(params) => memory.reads(params).map(Some),
         _ => Ok(None),
     }
 }
 
-/// What the wall clock of a process says: it is asked in the process if it was moved.
-pub(super) fn look(process: &ProcessState) -> Result<ProcessClock, ClockError> {
-    if !is_moved(process.pid)? {
+/// Measures the wall clock offset of a process, with remote calls if it is patched.
+pub(super) fn read_clock(process: &ProcessState) -> Result<ProcessClock, ClockError> {
+    if !is_patched(process.pid)? {
         return Ok(ProcessClock::own(process.clone()));
     }
-    let held = StoppedProcess::one(process)?;
-    let Some((place, VdsoState::Moved(params))) = held.sight()? else {
-        return Err(changing());
+    let stopped = StoppedProcess::stop_one_thread(process)?;
+    let Some((memory, VdsoState::Patched(params))) = stopped.vdso_state()? else {
+        return Err(concurrent_change_error());
     };
-    let asked = place.ask(&held.tracee.borrow(&place.errands())?, params)?;
-    Ok(held.release(false, asked))
+    let measured = memory.measure_offset(
+        &stopped.tracee.remote_thread(&memory.remote_call_code())?,
+        params,
+    )?;
+    Ok(stopped.release(false, measured))
 }
 
-/// How processes with a moved clock read the true one.
-pub(super) fn manner() -> &'static str {
-    let prologue = |vdso: &Vdso| stub::movable(&vdso.image[vdso.entries[0]..]);
-    match Vdso::own().ok().and_then(prologue) {
+/// Describes how patched processes read the true clock: through the vDSO or by system call.
+pub(super) fn describe_read_path() -> &'static str {
+    let prologue = |vdso: &Vdso| stub::relocatable_len(&vdso.image[vdso.entries[0]..]);
+    match Vdso::of_this_process().ok().and_then(prologue) {
         Some(_) => "skewed clocks are read at vDSO speed",
         None => {
             "skewed clocks are read by system calls: this kernel's vDSO has an unknown prologue"
@@ -169,15 +181,15 @@ struct StoppedProcess {
 }
 
 impl StoppedProcess {
-    fn all(process: &ProcessState) -> Result<Self, ClockError> {
-        Self::by(process, Tracee::stop)
+    fn stop_all_threads(process: &ProcessState) -> Result<Self, ClockError> {
+        Self::stop_with(process, Tracee::stop)
     }
 
-    fn one(process: &ProcessState) -> Result<Self, ClockError> {
-        Self::by(process, Tracee::stop_one)
+    fn stop_one_thread(process: &ProcessState) -> Result<Self, ClockError> {
+        Self::stop_with(process, Tracee::stop_one)
     }
 
-    fn by(
+    fn stop_with(
         process: &ProcessState,
         stop: impl Fn(i32) -> Result<Tracee, ClockError>,
     ) -> Result<Self, ClockError> {
@@ -193,16 +205,16 @@ impl StoppedProcess {
         })
     }
 
-    /// Its memory, and what is in front of its vDSO now.
-    fn sight(&self) -> Result<Option<(ProcessMemory, VdsoState)>, ClockError> {
-        let Some(place) = ProcessMemory::of(self.process.pid)? else {
+    /// The process's memory and the current patch state of its vDSO.
+    fn vdso_state(&self) -> Result<Option<(ProcessMemory, VdsoState)>, ClockError> {
+        let Some(memory) = ProcessMemory::of(self.process.pid)? else {
             return Ok(None);
         };
-        let sight = place.sight()?;
-        Ok(Some((place, sight)))
+        let vdso_state = memory.vdso_state()?;
+        Ok(Some((memory, vdso_state)))
     }
 
-    /// Lets it go on, and tells what its clock said.
+    /// Detaches from the process and returns the measurement as evidence.
     fn release(self, own: bool, (ahead_ns, within_ns): (i64, u64)) -> ProcessClock {
         let threads = self.tracee.threads();
         drop(self.tracee);
@@ -217,8 +229,8 @@ impl StoppedProcess {
     }
 }
 
-fn changing() -> ClockError {
-    ClockError::Later("its vDSO is being changed".to_owned())
+fn concurrent_change_error() -> ClockError {
+    ClockError::Transient("its vDSO is being changed".to_owned())
 }
 
 #[cfg(test)]
@@ -233,61 +245,62 @@ mod tests {
     use super::super::remote_call::RemoteCall;
     use super::*;
 
-    /// Given up on its way, it would be let go with registers that are not its own.
+    /// A tracer that gave up during the remote call would detach the thread with the wrong
+    /// registers.
     #[test]
-    fn a_thread_that_is_slow_to_come_back_is_waited_for() {
-        /// Longer than a thread may take to stop.
+    fn tracer_waits_for_a_slow_remote_call() {
+        /// Longer than the time limit for stopping a thread.
         const SLOW_MS: u64 = 700;
         #[expect(clippy::disallowed_methods, reason = "a process to be stopped")]
         let mut child = Command::new("sleep").arg("1000").spawn().unwrap();
         let pid = child.id().cast_signed();
         let act = || {
-            // It has none yet while it is being replaced by the program.
-            let place = loop {
+            // The child has no vDSO during `exec`.
+            let memory = loop {
                 match ProcessMemory::of(pid) {
-                    Ok(Some(place)) => break place,
-                    Err(ClockError::Later(_)) => thread::yield_now(),
+                    Ok(Some(memory)) => break memory,
+                    Err(ClockError::Transient(_)) => thread::yield_now(),
                     other => panic!("no vDSO like ours: {:?}", other.err()),
                 }
             };
             let tracee = Tracee::stop(pid)?;
-            place.move_in()?;
-            let borrowed = tracee.borrow(&place.errands())?;
+            memory.install_stub()?;
+            let remote = tracee.remote_thread(&memory.remote_call_code())?;
             let args = [0, 0, SLOW_MS, 0, 0, 0];
-            place.send(&borrowed, &RemoteCall::system_call(libc::SYS_poll, args))
+            memory.call_remote(&remote, &RemoteCall::system_call(libc::SYS_poll, args))
         };
-        // As in `on_its_own_thread`: its end lets the process go.
-        let came: Result<_, ClockError> = thread::scope(|scope| scope.spawn(act).join().unwrap());
-        assert_eq!(came, Ok(0));
-        assert_eq!(child.try_wait().unwrap(), None, "it died of it");
+        // As in `on_tracer_thread`: the exit of the tracer thread detaches the process.
+        let result: Result<_, ClockError> = thread::scope(|scope| scope.spawn(act).join().unwrap());
+        assert_eq!(result, Ok(0));
+        assert_eq!(child.try_wait().unwrap(), None, "the tracee died");
         child.kill().unwrap();
         child.wait().unwrap();
     }
 
-    /// Says which part a test plays that was executed once more.
-    const PART: &str = "SCHISM_CLOCK_PART";
+    /// The environment variable that selects the role of a re-executed test process.
+    const ROLE: &str = "SCHISM_CLOCK_ROLE";
     const SECOND_NS: i64 = 1_000_000_000;
     const AHEAD_NS: i64 = 1000 * SECOND_NS;
-    /// How often somebody is killed who moves a clock.
+    /// How many times the tracer is killed.
     const KILLS: u64 = 100;
 
-    /// This test in a process of its own, when it is ready.
-    fn again(part: &str) -> Child {
+    /// Re-executes this test in the given role, and waits until the child is ready.
+    fn spawn_in_role(role: &str) -> Child {
         #[expect(clippy::disallowed_methods, reason = "a process to be killed")]
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "--nocapture"])
-            .arg("agent::clock::patch::tests::a_process_survives_whoever_moves_its_clock")
-            .env(PART, part)
+            .arg("agent::clock::patch::tests::tracee_survives_the_death_of_its_tracer")
+            .env(ROLE, role)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut said = BufReader::new(child.stdout.as_mut().unwrap()).lines();
-        assert!(said.any(|line| line.unwrap().ends_with("ready")));
+        let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().ends_with("ready")));
         child
     }
 
-    /// Reads its clocks in several threads, under a storm of signals, and ends if one is wrong.
-    fn be_the_victim() {
+    /// Reads the clocks in several threads under frequent signals, and exits if a reading is wrong.
+    fn read_clocks_forever() {
         let clock = |id| i64::try_from(Duration::from(clock_gettime(id).unwrap()).as_nanos());
         let apart = move || {
             clock(ClockId::CLOCK_REALTIME).unwrap() - clock(ClockId::CLOCK_MONOTONIC).unwrap()
@@ -302,8 +315,8 @@ mod tests {
             it_interval: every,
             it_value: every,
         };
-        // SAFETY: the handler does nothing, and the timer is on this stack. Where there is no
-        // `yama` the last call fails, and is not needed.
+        // SAFETY: the handler does nothing, and the timer is on this stack. Without Yama, the last
+        // call fails and is not needed.
         unsafe {
             let handler: extern "C" fn(libc::c_int) = handler;
             libc::signal(libc::SIGALRM, handler as usize);
@@ -313,10 +326,10 @@ mod tests {
         for _ in 0..3 {
             thread::spawn(move || {
                 loop {
-                    let moved_ns = apart() - apart_ns;
-                    let near = |ns: i64| (moved_ns - ns).abs() < 20 * SECOND_NS;
+                    let offset_ns = apart() - apart_ns;
+                    let near = |ns: i64| (offset_ns - ns).abs() < 20 * SECOND_NS;
                     if !near(0) && !near(AHEAD_NS) {
-                        eprintln!("a clock is {moved_ns} ns ahead");
+                        eprintln!("a clock is {offset_ns} ns ahead");
                         std::process::exit(1);
                     }
                 }
@@ -332,38 +345,41 @@ mod tests {
     }
 
     fn find(pid: i32, parent: i32) -> ProcessState {
-        let all = tree::descendants(parent).unwrap();
-        all.into_iter().find(|process| process.pid == pid).unwrap()
+        let processes = tree::descendants(parent).unwrap();
+        processes
+            .into_iter()
+            .find(|process| process.pid == pid)
+            .unwrap()
     }
 
     #[test]
-    fn a_process_survives_whoever_moves_its_clock() {
-        match std::env::var(PART).as_deref() {
+    fn tracee_survives_the_death_of_its_tracer() {
+        match std::env::var(ROLE).as_deref() {
             Err(_) => {}
-            Ok("victim") => be_the_victim(),
+            Ok("victim") => read_clocks_forever(),
             Ok(pid) => {
                 let victim = find(pid.parse().unwrap(), nix::unistd::getppid().as_raw());
                 println!("ready");
                 loop {
-                    // Where somebody was killed before, a thread may still be on its way.
+                    // A thread may still be in the remote call of a tracer that was killed.
                     for moved in [skew(&victim, AHEAD_NS), unskew(&victim)] {
                         assert!(
-                            matches!(moved, Ok(_) | Err(ClockError::Later(_))),
+                            matches!(moved, Ok(_) | Err(ClockError::Transient(_))),
                             "{moved:?}"
                         );
                     }
                 }
             }
         }
-        let mut victim = again("victim");
+        let mut victim = spawn_in_role("victim");
         let pid = victim.id().cast_signed();
         for kill in 0..KILLS {
-            let mut mover = again(&pid.to_string());
+            let mut tracer = spawn_in_role(&pid.to_string());
             #[expect(clippy::disallowed_methods, reason = "any moment will do")]
             thread::sleep(Duration::from_micros(kill * 7919 % 5000));
-            assert_eq!(mover.try_wait().unwrap(), None, "it ended by itself");
-            mover.kill().unwrap();
-            mover.wait().unwrap();
+            assert_eq!(tracer.try_wait().unwrap(), None, "the tracer exited early");
+            tracer.kill().unwrap();
+            tracer.wait().unwrap();
             assert_eq!(victim.try_wait().unwrap(), None, "killed {kill} times");
         }
         let process = find(pid, std::process::id().cast_signed());

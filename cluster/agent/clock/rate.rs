@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-/// What a clock showed at some true time between `from_ns` and `until_ns`.
+/// A clock reading that was taken at some true time between `from_ns` and `until_ns`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading {
     pub from_ns: i64,

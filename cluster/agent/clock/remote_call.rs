@@ -1,8 +1,8 @@
 //! A call to run on a thread of the traced process, encoded for the code in `stub.rs`.
 
-/// The signals that are kept away from a thread on an errand: all but those that the processor
-/// raises, for blocking them would make the kernel forget their handlers.
-pub(super) const AWAY: u64 = {
+/// The signal mask during a remote call: all signals except synchronous ones, because the kernel
+/// resets the handler of a synchronous signal that is blocked.
+pub(super) const BLOCKED_SIGNALS: u64 = {
     const fn bit(signal: libc::c_int) -> u64 {
         1 << (signal - 1)
     }
@@ -13,15 +13,15 @@ pub(super) const AWAY: u64 = {
         | bit(libc::SIGFPE))
 };
 
-/// Something that a thread does for us.
+/// A function call or system call to execute in the tracee.
 pub(super) struct RemoteCall {
-    /// A function, or 0 for a system call.
+    /// The function's address, or 0 for a system call.
     function: u64,
     /// The number of the system call.
     number: u64,
-    /// What it is done with.
+    /// The arguments.
     args: [u64; 6],
-    /// The stack on which a function is called.
+    /// The stack pointer for a function call.
     stack: u64,
 }
 
@@ -36,7 +36,7 @@ impl RemoteCall {
         }
     }
 
-    /// A call of a function, on a stack that grows down from here.
+    /// A function call with the stack pointer at `stack`.
     pub(super) fn call(function: u64, [first, second]: [u64; 2], stack: u64) -> Self {
         Self {
             function,
@@ -46,15 +46,44 @@ impl RemoteCall {
         }
     }
 
-    /// What the code needs for it, and to let a thread go on with these registers and signals.
-    pub(super) fn bytes(&self, home: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
+    /// Encodes the stub's argument block: the call, and the registers and signal mask with which
+    /// the thread resumes.
+    pub(super) fn bytes(&self, resume_registers: &libc::user_regs_struct, mask: u64) -> Vec<u8> {
         let [rdi, rsi, rdx, r10, r8, r9] = self.args;
         let words = [
-            [AWAY, self.function, self.stack, self.number, rdi, rsi],
-            [rdx, r10, r8, r9, mask, home.eflags],
-            [home.rsp, home.rip, home.rax, home.rbx, home.rcx, home.rdx],
-            [home.rsi, home.rdi, home.rbp, home.r8, home.r9, home.r10],
-            [home.r11, home.r12, home.r13, home.r14, home.r15, 0],
+            [
+                BLOCKED_SIGNALS,
+                self.function,
+                self.stack,
+                self.number,
+                rdi,
+                rsi,
+            ],
+            [rdx, r10, r8, r9, mask, resume_registers.eflags],
+            [
+                resume_registers.rsp,
+                resume_registers.rip,
+                resume_registers.rax,
+                resume_registers.rbx,
+                resume_registers.rcx,
+                resume_registers.rdx,
+            ],
+            [
+                resume_registers.rsi,
+                resume_registers.rdi,
+                resume_registers.rbp,
+                resume_registers.r8,
+                resume_registers.r9,
+                resume_registers.r10,
+            ],
+            [
+                resume_registers.r11,
+                resume_registers.r12,
+                resume_registers.r13,
+                resume_registers.r14,
+                resume_registers.r15,
+                0,
+            ],
         ];
         words
             .as_flattened()

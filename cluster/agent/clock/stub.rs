@@ -17,39 +17,39 @@
 //! kernel's `clock_gettime` and adds the offset to wall clocks only, so other clocks and errors
 //! pass through unchanged.
 //!
-//! A **remote call** (`errand` in the code) runs on a thread of the process. It blocks signals,
-//! makes a system call or calls a function, restores the signal mask and resumes the interrupted
-//! code. None of this needs the tracer, so the thread recovers even if the tracer dies.
+//! A **remote call** runs on a thread of the process. It blocks signals, makes a system call or
+//! calls a function, restores the signal mask and resumes the interrupted code. None of this needs
+//! the tracer, so the thread recovers even if the tracer dies.
 
 use std::arch::global_asm;
 use std::ops::Range;
 
 pub(super) const PAGE: u64 = 4096;
-/// Where in the code the address of the parameter page is.
+/// The offset in the stub of the pointer to the parameter page.
 pub(super) const PARAMS: usize = 8;
-/// Room for the first instructions of a function and a jump behind them.
+/// The size of a trampoline: a relocated prologue and the jump back.
 const COPY: usize = 32;
-/// How much of a function is overwritten: a jump to an address within 2 GiB.
+/// The size of the `jmp rel32` that overwrites a function's prologue.
 pub(super) const JUMP: usize = 5;
 
-/// Where things are in the parameter page.
+/// Offsets in the parameter page.
 pub(super) const SEQUENCE: u64 = 0;
 pub(super) const SLOTS: u64 = 64;
 pub(super) const SLOT: u64 = 64;
-pub(super) const ANSWER: u64 = 192;
+pub(super) const RESULT: u64 = 192;
 pub(super) const READS: u64 = 256;
 
-// The functions keep to the C ABI of x86-64. On entry the stack is 8 beyond a multiple of 16, and a
-// call needs it at such a multiple.
+// The functions follow the x86-64 System V ABI: on entry `rsp` is 8 modulo 16, and a call needs it
+// 16-byte aligned.
 global_asm!(
     ".pushsection .rodata.schism_clock, \"a\", @progbits",
     ".balign 16",
     ".hidden schism_clock_begin, schism_clock_gettime, schism_clock_gettimeofday",
-    ".hidden schism_clock_time, schism_clock_errand, schism_clock_quiet",
-    ".hidden schism_clock_done, schism_clock_needs, schism_clock_end",
+    ".hidden schism_clock_time, schism_clock_call, schism_clock_masked",
+    ".hidden schism_clock_done, schism_clock_args, schism_clock_end",
     ".globl schism_clock_begin, schism_clock_gettime, schism_clock_gettimeofday",
-    ".globl schism_clock_time, schism_clock_errand, schism_clock_quiet",
-    ".globl schism_clock_done, schism_clock_needs, schism_clock_end",
+    ".globl schism_clock_time, schism_clock_call, schism_clock_masked",
+    ".globl schism_clock_done, schism_clock_args, schism_clock_end",
     "schism_clock_begin:",
     ".ascii \"schismtm\"",
     "2: .quad 0", // the parameter page
@@ -173,62 +173,63 @@ global_asm!(
     "4: add rsp, 16",
     "pop rbx",
     "ret",
-    // Keep signals away.
-    "schism_clock_errand:",
+    // Block signals.
+    "schism_clock_call:",
     "mov eax, 14", // rt_sigprocmask
     "mov edi, 2",  // SIG_SETMASK
-    "lea rsi, [rip + schism_clock_needs]",
+    "lea rsi, [rip + schism_clock_args]",
     "xor edx, edx",
     "mov r10d, 8",
     "syscall",
-    // Do it.
-    "schism_clock_quiet:",
+    // Make the call.
+    "schism_clock_masked:",
     "cld",
-    "mov r11, [rip + schism_clock_needs + 8]",
-    "mov rsp, [rip + schism_clock_needs + 16]",
-    "mov rax, [rip + schism_clock_needs + 24]",
-    "mov rdi, [rip + schism_clock_needs + 32]",
-    "mov rsi, [rip + schism_clock_needs + 40]",
-    "mov rdx, [rip + schism_clock_needs + 48]",
-    "mov r10, [rip + schism_clock_needs + 56]",
-    "mov r8, [rip + schism_clock_needs + 64]",
-    "mov r9, [rip + schism_clock_needs + 72]",
+    "mov r11, [rip + schism_clock_args + 8]",
+    "mov rsp, [rip + schism_clock_args + 16]",
+    "mov rax, [rip + schism_clock_args + 24]",
+    "mov rdi, [rip + schism_clock_args + 32]",
+    "mov rsi, [rip + schism_clock_args + 40]",
+    "mov rdx, [rip + schism_clock_args + 48]",
+    "mov r10, [rip + schism_clock_args + 56]",
+    "mov r8, [rip + schism_clock_args + 64]",
+    "mov r9, [rip + schism_clock_args + 72]",
     "test r11, r11",
     "jz 4f",
     "call r11",
     "jmp 5f",
     "4: syscall",
-    // Let signals in again. The flags survive that, and the answer stays in r8.
+    // Restore the flags and the signal mask. The system call preserves the flags, and the result
+    // stays in r8.
     "5: mov r8, rax",
-    "lea rsp, [rip + schism_clock_needs + 88]",
+    "lea rsp, [rip + schism_clock_args + 88]",
     "popfq",
-    "mov rsp, [rip + schism_clock_needs + 96]",
+    "mov rsp, [rip + schism_clock_args + 96]",
     "mov eax, 14",
     "mov edi, 2",
-    "lea rsi, [rip + schism_clock_needs + 80]",
+    "lea rsi, [rip + schism_clock_args + 80]",
     "mov edx, 0",
     "mov r10d, 8",
     "syscall",
-    // Go home.
+    // Restore the registers and resume the interrupted code.
     "schism_clock_done:",
-    "mov rax, [rip + schism_clock_needs + 112]",
-    "mov rbx, [rip + schism_clock_needs + 120]",
-    "mov rcx, [rip + schism_clock_needs + 128]",
-    "mov rdx, [rip + schism_clock_needs + 136]",
-    "mov rsi, [rip + schism_clock_needs + 144]",
-    "mov rdi, [rip + schism_clock_needs + 152]",
-    "mov rbp, [rip + schism_clock_needs + 160]",
-    "mov r8, [rip + schism_clock_needs + 168]",
-    "mov r9, [rip + schism_clock_needs + 176]",
-    "mov r10, [rip + schism_clock_needs + 184]",
-    "mov r11, [rip + schism_clock_needs + 192]",
-    "mov r12, [rip + schism_clock_needs + 200]",
-    "mov r13, [rip + schism_clock_needs + 208]",
-    "mov r14, [rip + schism_clock_needs + 216]",
-    "mov r15, [rip + schism_clock_needs + 224]",
-    "jmp [rip + schism_clock_needs + 104]",
+    "mov rax, [rip + schism_clock_args + 112]",
+    "mov rbx, [rip + schism_clock_args + 120]",
+    "mov rcx, [rip + schism_clock_args + 128]",
+    "mov rdx, [rip + schism_clock_args + 136]",
+    "mov rsi, [rip + schism_clock_args + 144]",
+    "mov rdi, [rip + schism_clock_args + 152]",
+    "mov rbp, [rip + schism_clock_args + 160]",
+    "mov r8, [rip + schism_clock_args + 168]",
+    "mov r9, [rip + schism_clock_args + 176]",
+    "mov r10, [rip + schism_clock_args + 184]",
+    "mov r11, [rip + schism_clock_args + 192]",
+    "mov r12, [rip + schism_clock_args + 200]",
+    "mov r13, [rip + schism_clock_args + 208]",
+    "mov r14, [rip + schism_clock_args + 216]",
+    "mov r15, [rip + schism_clock_args + 224]",
+    "jmp [rip + schism_clock_args + 104]",
     ".balign 8",
-    "schism_clock_needs:",
+    "schism_clock_args:",
     ".zero 240",
     "schism_clock_end:",
     ".popsection",
@@ -239,36 +240,36 @@ unsafe extern "C" {
     safe static schism_clock_gettime: u8;
     safe static schism_clock_gettimeofday: u8;
     safe static schism_clock_time: u8;
-    safe static schism_clock_errand: u8;
-    safe static schism_clock_quiet: u8;
+    safe static schism_clock_call: u8;
+    safe static schism_clock_masked: u8;
     safe static schism_clock_done: u8;
-    safe static schism_clock_needs: u8;
+    safe static schism_clock_args: u8;
     safe static schism_clock_end: u8;
 }
 
-/// How far a label is from the beginning.
+/// The offset of a label from the start of the stub.
 fn offset(label: &'static u8) -> u64 {
     (&raw const *label).addr() as u64 - (&raw const schism_clock_begin).addr() as u64
 }
 
-/// The addresses of our code in a process.
+/// The addresses of the stub in a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stub {
-    /// Where it begins.
+    /// The base address.
     pub(super) base: u64,
 }
 
-/// A function of the kernel's, as far as our jump overwrites it.
+/// The prologue of a vDSO function: the instructions that the jump overwrites.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Prologue<'a> {
-    /// Its first instructions, if they do the same at any address.
+    /// The instructions, if they are position-independent.
     pub(super) code: Option<&'a [u8]>,
-    /// Where the function is.
+    /// The function's address.
     pub(super) at: u64,
 }
 
 impl Stub {
-    /// What replaces `clock_gettime`, `gettimeofday` and `time`, in this order.
+    /// The entry points that replace `clock_gettime`, `gettimeofday` and `time`, in this order.
     pub(super) fn entries(self) -> [u64; 3] {
         [
             self.base + offset(&schism_clock_gettime),
@@ -277,42 +278,42 @@ impl Stub {
         ]
     }
 
-    /// Where an errand begins.
-    pub(super) fn errand(self) -> u64 {
-        self.base + offset(&schism_clock_errand)
+    /// The entry point of a remote call.
+    pub(super) fn remote_call_entry(self) -> u64 {
+        self.base + offset(&schism_clock_call)
     }
 
-    /// Where it goes on when signals are kept away.
-    pub(super) fn quiet(self) -> u64 {
-        self.base + offset(&schism_clock_quiet)
+    /// The address in a remote call at which signals are blocked.
+    pub(super) fn remote_call_masked(self) -> u64 {
+        self.base + offset(&schism_clock_masked)
     }
 
-    /// Where a thread is when its errand is done and signals are let in again. The answer is in
-    /// `r8`.
-    pub(super) fn done(self) -> u64 {
+    /// The address in a remote call at which the signal mask is restored and the result is in `r8`.
+    pub(super) fn remote_call_done(self) -> u64 {
         self.base + offset(&schism_clock_done)
     }
 
-    /// Where what an errand needs is written: see `remote_call.rs`.
-    pub(super) fn needs(self) -> u64 {
-        self.base + offset(&schism_clock_needs)
+    /// The address of the remote call's argument block: see `remote_call.rs`.
+    pub(super) fn argument_block(self) -> u64 {
+        self.base + offset(&schism_clock_args)
     }
 
-    /// Which of the bytes change while the code is in a process: the address of the parameter page,
-    /// and what errands need.
-    pub(super) fn changing(self) -> [Range<usize>; 2] {
-        let [needs, end] = [&schism_clock_needs, &schism_clock_end].map(|at| offset(at) as usize);
-        [PARAMS..PARAMS + 8, needs..end]
+    /// The byte ranges that change while the stub is installed: the pointer to the parameter page,
+    /// and the argument block.
+    pub(super) fn mutable_ranges(self) -> [Range<usize>; 2] {
+        let [argument_block, end] =
+            [&schism_clock_args, &schism_clock_end].map(|at| offset(at) as usize);
+        [PARAMS..PARAMS + 8, argument_block..end]
     }
 
-    /// Where the first instructions of a function are once more.
-    pub(super) fn copy(self, function: usize) -> u64 {
+    /// The address of a function's trampoline, which holds its relocated prologue.
+    pub(super) fn trampoline(self, function: usize) -> u64 {
         self.base + offset(&schism_clock_end) + (function * COPY) as u64
     }
 
-    /// The bytes of the code, without the address of the parameter page. If the beginning of the
-    /// kernel's `clock_gettime` cannot be copied, the true clock is read by a system call, which
-    /// takes some forty times as long.
+    /// The stub's machine code, without the pointer to the parameter page. If the prologue of the
+    /// vDSO's `clock_gettime` cannot be relocated, the true clock is read by a system call, which
+    /// is about forty times slower.
     pub(super) fn bytes(self, functions: [Prologue<'_>; 3]) -> Vec<u8> {
         let len = offset(&schism_clock_end) as usize;
         // SAFETY: both labels are in one section of this program, which is mapped and never
@@ -320,33 +321,33 @@ impl Stub {
         let code = unsafe { std::slice::from_raw_parts(&raw const schism_clock_begin, len) };
         let mut bytes = code.to_vec();
         if functions[0].code.is_some() {
-            bytes[16..24].copy_from_slice(&self.copy(0).to_le_bytes());
+            bytes[16..24].copy_from_slice(&self.trampoline(0).to_le_bytes());
         }
         for Prologue { code, at } in functions {
-            let mut copy = Vec::with_capacity(COPY);
+            let mut trampoline = Vec::with_capacity(COPY);
             if let Some(code) = code {
-                copy.extend_from_slice(code);
+                trampoline.extend_from_slice(code);
                 // jmp [rip]; the address
-                copy.extend_from_slice(&[0xff, 0x25, 0, 0, 0, 0]);
-                copy.extend_from_slice(&(at + code.len() as u64).to_le_bytes());
+                trampoline.extend_from_slice(&[0xff, 0x25, 0, 0, 0, 0]);
+                trampoline.extend_from_slice(&(at + code.len() as u64).to_le_bytes());
             }
-            copy.resize(COPY, 0);
-            bytes.extend_from_slice(&copy);
+            trampoline.resize(COPY, 0);
+            bytes.extend_from_slice(&trampoline);
         }
         bytes
     }
 }
 
-/// A jump from one address to another in the same vDSO.
-pub(super) fn jump(from: u64, to: u64) -> [u8; JUMP] {
+/// Encodes a `jmp rel32` at `from` to `to`.
+pub(super) fn encode_jump(from: u64, to: u64) -> [u8; JUMP] {
     let distance = to.wrapping_sub(from + JUMP as u64) as u32;
-    let mut jump = [0xe9, 0, 0, 0, 0];
-    jump[1..].copy_from_slice(&distance.to_le_bytes());
-    jump
+    let mut encode_jump = [0xe9, 0, 0, 0, 0];
+    encode_jump[1..].copy_from_slice(&distance.to_le_bytes());
+    encode_jump
 }
 
-/// Where a jump at this address goes, if it is one.
-pub(super) fn target(from: u64, bytes: &[u8]) -> Option<u64> {
+/// Decodes the target of a `jmp rel32` at `from`; `None` for any other instruction.
+pub(super) fn jump_target(from: u64, bytes: &[u8]) -> Option<u64> {
     let [0xe9, distance @ ..] = bytes.first_chunk::<JUMP>()? else {
         return None;
     };
@@ -354,17 +355,17 @@ pub(super) fn target(from: u64, bytes: &[u8]) -> Option<u64> {
     Some((from + JUMP as u64).wrapping_add_signed(distance))
 }
 
-/// How many bytes the first whole instructions of a function take that a jump would overwrite, if
-/// all of them do the same at any address. Only what compilers begin functions with is known.
-pub(super) fn movable(code: &[u8]) -> Option<usize> {
+/// The length of the whole instructions that a jump at the start of `code` would overwrite; `None`
+/// unless all are position-independent. Only common prologue instructions are decoded.
+pub(super) fn relocatable_len(code: &[u8]) -> Option<usize> {
     let mut len = 0;
     while len < JUMP {
-        len += movable_instruction(code.get(len..)?)?;
+        len += relocatable_instruction_len(code.get(len..)?)?;
     }
     Some(len)
 }
 
-fn movable_instruction(code: &[u8]) -> Option<usize> {
+fn relocatable_instruction_len(code: &[u8]) -> Option<usize> {
     const REGISTERS_ONLY: std::ops::RangeInclusive<u8> = 0xc0..=0xff;
     let (rex, rest) = match code.first()? {
         0x40..=0x4f => (1, &code[1..]),
@@ -377,7 +378,7 @@ fn movable_instruction(code: &[u8]) -> Option<usize> {
         [0x50..=0x57, ..] => 1,
         // xor, mov
         [0x31 | 0x33 | 0x89 | 0x8b, modrm, ..] if REGISTERS_ONLY.contains(modrm) => 2,
-        // and, sub, cmp, ... with a small number
+        // and, sub, cmp, ... with an 8-bit immediate
         [0x83, modrm, _, ..] if REGISTERS_ONLY.contains(modrm) => 3,
         _ => return None,
     };
@@ -393,7 +394,7 @@ mod tests {
     use super::super::adjustment::Adjustment;
     use super::*;
 
-    /// The stub in this very process, where it can be called.
+    /// A stub that is mapped in the test process, so that it can be called directly.
     struct LocalStub {
         stub: Stub,
         params: *mut u8,
@@ -407,7 +408,7 @@ mod tests {
         fn new() -> LocalStub {
             let map = |prot| {
                 let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-                // SAFETY: a new mapping, wherever there is room.
+                // SAFETY: a new anonymous mapping at an address that the kernel chooses.
                 let page = unsafe { libc::mmap(ptr::null_mut(), 4096, prot, flags, -1, 0) };
                 assert_ne!(page, libc::MAP_FAILED);
                 page.cast::<u8>()
@@ -429,12 +430,12 @@ mod tests {
             LocalStub { stub, params }
         }
 
-        fn set(&self, seconds: i64, nanoseconds: i64) {
+        fn set_offset(&self, seconds: i64, nanoseconds: i64) {
             self.adjust(Adjustment::Offset(seconds * 1_000_000_000 + nanoseconds));
         }
 
         fn adjust(&self, adjustment: Adjustment) {
-            // SAFETY: the parameter page is ours and aligned; nobody reads it at this moment.
+            // SAFETY: the parameter page is ours and aligned, and has no concurrent reader.
             unsafe {
                 let next = *self.params.add(SEQUENCE as usize) + 1;
                 let slot = SLOTS + SLOT * u64::from(next & 1);
@@ -451,61 +452,65 @@ mod tests {
         }
 
         fn clock(&self, clock: libc::clockid_t) -> Result<i128, libc::c_int> {
-            let mut answer = libc::timespec {
+            let mut result = libc::timespec {
                 tv_sec: -1,
                 tv_nsec: -1,
             };
-            match self.call::<ClockGettime>(0)(clock, &raw mut answer) {
-                0 => Ok(i128::from(answer.tv_sec) * 1_000_000_000 + i128::from(answer.tv_nsec)),
+            match self.call::<ClockGettime>(0)(clock, &raw mut result) {
+                0 => Ok(i128::from(result.tv_sec) * 1_000_000_000 + i128::from(result.tv_nsec)),
                 error => Err(error),
             }
         }
     }
 
-    fn truth(clock: libc::clockid_t) -> Option<i128> {
+    fn true_time_ns(clock: libc::clockid_t) -> Option<i128> {
         let now = nix::time::clock_gettime(clock.into()).ok()?;
         Some(i128::from(now.tv_sec()) * 1_000_000_000 + i128::from(now.tv_nsec()))
     }
 
     #[test]
-    fn wall_clocks_are_moved_and_no_others() {
-        let here = LocalStub::new();
+    fn only_wall_clocks_are_offset() {
+        let local = LocalStub::new();
         for (seconds, nanoseconds) in [(0, 0), (1000, 0), (-501, 500_000_000), (7, 999_999_999)] {
-            here.set(seconds, nanoseconds);
+            local.set_offset(seconds, nanoseconds);
             let moved = i128::from(seconds) * 1_000_000_000 + i128::from(nanoseconds);
             for clock in (0..=11).chain([4711]) {
-                let (before, told, after) = (truth(clock), here.clock(clock), truth(clock));
+                let (before, reading, after) =
+                    (true_time_ns(clock), local.clock(clock), true_time_ns(clock));
                 let (Some(before), Some(after)) = (before, after) else {
-                    // There is no such clock here: those of alarms need a device.
+                    // This clock does not exist here: alarm clocks need an RTC device.
                     assert!(matches!(clock, 8..=10 | 4711), "{clock}");
-                    assert_eq!(told, Err(-libc::EINVAL));
+                    assert_eq!(reading, Err(-libc::EINVAL));
                     continue;
                 };
                 let wall = matches!(clock, 0 | 5 | 8 | 11);
-                let told = told.unwrap() - if wall { moved } else { 0 };
-                assert!(before <= told && told <= after, "clock {clock}: {told}");
+                let reading = reading.unwrap() - if wall { moved } else { 0 };
+                assert!(
+                    before <= reading && reading <= after,
+                    "clock {clock}: {reading}"
+                );
             }
         }
     }
 
     #[test]
     fn reads_are_counted() {
-        let here = LocalStub::new();
+        let local = LocalStub::new();
         for clock in [libc::CLOCK_REALTIME, libc::CLOCK_MONOTONIC] {
-            here.clock(clock).unwrap();
+            local.clock(clock).unwrap();
         }
-        here.call::<Time>(2)(ptr::null_mut());
+        local.call::<Time>(2)(ptr::null_mut());
         // SAFETY: the parameter page is ours and aligned.
-        let counts = unsafe { here.params.add(READS as usize).cast::<[u64; 2]>().read() };
+        let counts = unsafe { local.params.add(READS as usize).cast::<[u64; 2]>().read() };
         assert_eq!(counts, [3, 2]);
     }
 
     #[test]
     fn drift_scales_the_time_after_its_origin() {
-        let here = LocalStub::new();
+        let local = LocalStub::new();
         for (percent, age_s) in [(25, 1000), (100_000, 1000), (25, -1000)] {
-            let origin = truth(libc::CLOCK_REALTIME).unwrap() - age_s * 1_000_000_000;
-            here.adjust(Adjustment::Drift {
+            let origin = true_time_ns(libc::CLOCK_REALTIME).unwrap() - age_s * 1_000_000_000;
+            local.adjust(Adjustment::Drift {
                 percent,
                 origin_ns: origin as i64,
                 tai_ahead_s: 37,
@@ -517,10 +522,10 @@ mod tests {
                 (libc::CLOCK_MONOTONIC, i128::MAX),
             ] {
                 let expected = || {
-                    let now = truth(clock).unwrap();
+                    let now = true_time_ns(clock).unwrap();
                     now.min(origin) + (now - origin).max(0) * i128::from(percent) / 100
                 };
-                let readings = [expected(), here.clock(clock).unwrap(), expected()];
+                let readings = [expected(), local.clock(clock).unwrap(), expected()];
                 assert!(
                     readings.is_sorted(),
                     "clock {clock} at {percent}%: {readings:?}"
@@ -530,38 +535,38 @@ mod tests {
     }
 
     #[test]
-    fn all_three_functions_tell_the_same_time() {
-        let here = LocalStub::new();
-        here.set(-1_000_000, 250_000_000);
+    fn all_three_functions_return_the_same_time() {
+        let local = LocalStub::new();
+        local.set_offset(-1_000_000, 250_000_000);
         let mut zone = [7, 7];
         let mut of_day = libc::timeval {
             tv_sec: 0,
             tv_usec: 0,
         };
-        let before = here.clock(libc::CLOCK_REALTIME).unwrap();
-        let answer = here.call::<Gettimeofday>(1)(&raw mut of_day, &raw mut zone);
-        let after = here.clock(libc::CLOCK_REALTIME).unwrap();
-        assert_eq!(answer, 0);
-        let told = i128::from(of_day.tv_sec) * 1_000_000 + i128::from(of_day.tv_usec);
-        assert!(before / 1000 <= told && told <= after / 1000);
+        let before = local.clock(libc::CLOCK_REALTIME).unwrap();
+        let result = local.call::<Gettimeofday>(1)(&raw mut of_day, &raw mut zone);
+        let after = local.clock(libc::CLOCK_REALTIME).unwrap();
+        assert_eq!(result, 0);
+        let reading = i128::from(of_day.tv_sec) * 1_000_000 + i128::from(of_day.tv_usec);
+        assert!(before / 1000 <= reading && reading <= after / 1000);
         assert!((0..1_000_000).contains(&of_day.tv_usec));
         assert_ne!(zone, [7, 7], "the time zone is the kernel's");
-        let nothing = here.call::<Gettimeofday>(1)(ptr::null_mut(), ptr::null_mut());
+        let nothing = local.call::<Gettimeofday>(1)(ptr::null_mut(), ptr::null_mut());
         assert_eq!(nothing, 0);
 
-        let before = here.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
+        let before = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
         let mut written = 0;
-        let returned = here.call::<Time>(2)(&raw mut written);
-        let after = here.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
+        let returned = local.call::<Time>(2)(&raw mut written);
+        let after = local.clock(libc::CLOCK_REALTIME_COARSE).unwrap();
         assert_eq!(returned, written);
-        let told = i128::from(returned);
-        assert!(before / 1_000_000_000 <= told && told <= after / 1_000_000_000);
-        let again = here.call::<Time>(2)(ptr::null_mut());
+        let reading = i128::from(returned);
+        assert!(before / 1_000_000_000 <= reading && reading <= after / 1_000_000_000);
+        let again = local.call::<Time>(2)(ptr::null_mut());
         assert!(again - returned <= 1);
     }
 
     #[test]
-    fn the_first_instructions_are_copied() {
+    fn prologues_are_copied_to_trampolines() {
         let stub = Stub { base: 0x1000 };
         let function = |at| Prologue {
             code: Some(&[0x55, 0x90]),
@@ -570,46 +575,52 @@ mod tests {
         let unknown = Prologue { code: None, at: 7 };
         let bytes = stub.bytes([function(0x5000), unknown, function(0x6000)]);
         assert!(bytes.starts_with(b"schismtm"));
-        assert_eq!(bytes[16..24], stub.copy(0).to_le_bytes());
-        let last = (stub.copy(2) - stub.base) as usize;
+        assert_eq!(bytes[16..24], stub.trampoline(0).to_le_bytes());
+        let last = (stub.trampoline(2) - stub.base) as usize;
         assert_eq!(bytes[last..last + 4], [0x55, 0x90, 0xff, 0x25]);
         assert_eq!(bytes[last + 8..last + 16], 0x6002_u64.to_le_bytes());
         assert_eq!(bytes.len(), last + COPY);
     }
 
     #[test]
-    fn only_known_beginnings_are_moved() {
+    fn only_known_prologues_are_relocatable() {
         // push rbp; mov rbp, rsp; push r14; push rbx; and rsp, -16
         let now = [
             0x55, 0x48, 0x89, 0xe5, 0x41, 0x56, 0x53, 0x48, 0x83, 0xe4, 0xf0,
         ];
-        assert_eq!(movable(&now), Some(6));
+        assert_eq!(relocatable_len(&now), Some(6));
         // endbr64; push rbp
-        assert_eq!(movable(&[0xf3, 0x0f, 0x1e, 0xfa, 0x55, 0x90]), Some(5));
+        assert_eq!(
+            relocatable_len(&[0xf3, 0x0f, 0x1e, 0xfa, 0x55, 0x90]),
+            Some(5)
+        );
         // cmp edi, 23; mov r12, rsi
-        assert_eq!(movable(&[0x83, 0xff, 0x17, 0x49, 0x89, 0xf4]), Some(6));
+        assert_eq!(
+            relocatable_len(&[0x83, 0xff, 0x17, 0x49, 0x89, 0xf4]),
+            Some(6)
+        );
         // push rbp; lea r10, [rip - ...]
         assert_eq!(
-            movable(&[0x55, 0x4c, 0x8d, 0x15, 0xe8, 0x97, 0xff, 0xff]),
+            relocatable_len(&[0x55, 0x4c, 0x8d, 0x15, 0xe8, 0x97, 0xff, 0xff]),
             None
         );
         // mov eax, [rdi]: not between registers
-        assert_eq!(movable(&[0x8b, 0x07, 0x55, 0x55, 0x55]), None);
-        // It is torn.
-        assert_eq!(movable(&[0x55, 0x55, 0x48]), None);
+        assert_eq!(relocatable_len(&[0x8b, 0x07, 0x55, 0x55, 0x55]), None);
+        // A truncated instruction.
+        assert_eq!(relocatable_len(&[0x55, 0x55, 0x48]), None);
     }
 
     proptest! {
         #[test]
-        fn a_jump_goes_where_it_should(from in 0x1000_u64..1 << 47, by in any::<i32>()) {
+        fn jump_encoding_round_trips(from in 0x1000_u64..1 << 47, by in any::<i32>()) {
             let to = from.wrapping_add_signed(i64::from(by) + JUMP as i64);
-            prop_assert_eq!(target(from, &jump(from, to)), Some(to));
+            prop_assert_eq!(jump_target(from, &encode_jump(from, to)), Some(to));
         }
 
         #[test]
-        fn any_bytes_are_looked_at_in_peace(code in proptest::collection::vec(any::<u8>(), 0..20)) {
-            prop_assert!(movable(&code).is_none_or(|len| len <= code.len()));
-            target(0x1000, &code);
+        fn decoding_arbitrary_bytes_never_panics(code in proptest::collection::vec(any::<u8>(), 0..20)) {
+            prop_assert!(relocatable_len(&code).is_none_or(|len| len <= code.len()));
+            jump_target(0x1000, &code);
         }
     }
 }

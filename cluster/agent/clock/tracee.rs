@@ -18,17 +18,17 @@ use nix::errno::Errno;
 
 use super::super::freeze;
 use super::error::ClockError;
-use super::remote_call::AWAY;
+use super::remote_call::BLOCKED_SIGNALS;
 use crate::clock::monotonic_ns;
 
-/// How long the threads of a process may take to stop. A parent in `vfork` stops only when its
-/// child has executed something.
+/// The time limit for stopping the threads of a process. A parent in `vfork` stops only after its
+/// child has called `exec`.
 const STOP_LIMIT_NS: u64 = 500_000_000;
-/// How often it is looked again at once, before the processor is left to others.
-const EAGER_LOOKS: u32 = 50;
-/// How far above the top of a stack an interrupted handler's frame is looked for.
+/// How many times `waitpid` is polled with only a yield in between, before sleeping.
+const YIELDING_POLLS: u32 = 50;
+/// How many bytes above the stack pointer are searched for signal frames.
 const STACK_BYTES: usize = 64 << 10;
-/// The code segment of 64-bit programs, as every signal frame has it.
+/// The code segment selector of 64-bit programs, which every signal frame contains.
 const USER_CS: u64 = 0x33;
 
 /// Registers of a thread.
@@ -41,14 +41,14 @@ pub(super) struct Tracee {
 
 /// A state change of a traced thread.
 enum ThreadEvent {
-    /// It stopped because we, or a stop of its whole process, interrupted it.
+    /// It stopped for `PTRACE_INTERRUPT` or a group-stop.
     Interrupted,
-    /// It enters a system call, or has left one.
-    Call,
-    /// It is about to get this signal.
+    /// It is in a syscall-enter-stop or syscall-exit-stop.
+    Syscall,
+    /// It is in a signal-delivery-stop for this signal.
     Signal(i32),
-    /// It is gone.
-    Ended,
+    /// It has exited.
+    Exited,
 }
 
 impl Tracee {
@@ -59,7 +59,7 @@ impl Tracee {
         };
         let deadline_ns = monotonic_ns() + STOP_LIMIT_NS;
         let mut known = Vec::new();
-        // A thread may be born while the list is read; once all are stopped, none can.
+        // A running thread may create another during the scan, so repeat until all are stopped.
         loop {
             let threads = threads(pid)?;
             let mut interrupted = Vec::new();
@@ -100,23 +100,29 @@ impl Tracee {
         self.stopped.len()
     }
 
-    /// Takes every thread out of these pieces of code, whose first instruction may be replaced
-    /// after that: none is in the middle, and none will come back there.
-    pub(super) fn leave(
+    /// Moves every thread that is inside a patch site to the matching trampoline, so that the site
+    /// can be overwritten. Fails with a transient error if a site has no trampoline, or a signal
+    /// handler would return into one.
+    pub(super) fn evacuate(
         &self,
-        pieces: &[PatchSite],
+        patch_sites: &[PatchSite],
         read: impl Fn(u64, &mut [u8]) -> usize,
     ) -> Result<(), ClockError> {
         for &thread in &self.stopped {
             let mut registers = registers(thread)?;
-            if let Some(piece) = pieces.iter().find(|piece| piece.is_around(registers.rip)) {
-                let copy = piece.copy.ok_or_else(|| {
-                    ClockError::Later("a thread is in the prologue of a vDSO function".to_owned())
+            if let Some(site) = patch_sites
+                .iter()
+                .find(|site| site.is_inside(registers.rip))
+            {
+                let trampoline = site.trampoline.ok_or_else(|| {
+                    ClockError::Transient(
+                        "a thread is in the prologue of a vDSO function".to_owned(),
+                    )
                 })?;
-                registers.rip = copy + (registers.rip - piece.code.start);
+                registers.rip = trampoline + (registers.rip - site.code.start);
                 set_registers(thread, &registers)?;
             }
-            // A handler that interrupted a thread inside will return there.
+            // A signal handler that interrupted the thread inside a site would return there.
             let mut stack = vec![0; STACK_BYTES];
             let len = read(registers.rsp, &mut stack);
             let words: Vec<u64> = stack[..len]
@@ -127,45 +133,49 @@ impl Tracee {
                 .collect();
             // In a signal frame the instruction pointer is followed by flags and the segment.
             let is_frame = |frame: &[u64]| {
-                frame[2] & 0xffff == USER_CS && pieces.iter().any(|piece| piece.is_around(frame[0]))
+                frame[2] & 0xffff == USER_CS
+                    && patch_sites.iter().any(|site| site.is_inside(frame[0]))
             };
             if words.windows(3).any(is_frame) {
                 let why = "a running signal handler interrupted a vDSO call".to_owned();
-                return Err(ClockError::Later(why));
+                return Err(ClockError::Transient(why));
             }
         }
         Ok(())
     }
 
-    /// Takes one of the stopped threads for errands, whose code is here; when it is dropped the
-    /// thread is as it was.
-    pub(super) fn borrow(&self, errands: &Range<u64>) -> Result<RemoteThread, ClockError> {
+    /// Selects a stopped thread for remote calls, whose code is at `remote_call_code`. Dropping the
+    /// result restores the thread's registers and signal mask.
+    pub(super) fn remote_thread(
+        &self,
+        remote_call_code: &Range<u64>,
+    ) -> Result<RemoteThread, ClockError> {
         for &thread in &self.stopped {
-            if errands.contains(&registers(thread)?.rip) {
+            if remote_call_code.contains(&registers(thread)?.rip) {
                 let why = "a thread is still in an earlier tracer's remote call".to_owned();
-                return Err(ClockError::Later(why));
+                return Err(ClockError::Transient(why));
             }
         }
         let thread = self.stopped[0];
         Ok(RemoteThread {
             saved: registers(thread)?,
-            mask: mask(thread)?,
+            signal_mask: signal_mask(thread)?,
             thread,
         })
     }
 }
 
-/// The beginning of a function that will be overwritten.
+/// A function prologue that a jump will overwrite.
 pub(super) struct PatchSite {
-    /// What will be.
+    /// The addresses to overwrite.
     pub(super) code: Range<u64>,
-    /// Where the same instructions are that go on behind it, if there are any.
-    pub(super) copy: Option<u64>,
+    /// The trampoline with the relocated instructions, if there is one.
+    pub(super) trampoline: Option<u64>,
 }
 
 impl PatchSite {
-    /// Whether this is behind its first instruction.
-    fn is_around(&self, at: u64) -> bool {
+    /// Whether the address is inside the site, past its first byte.
+    fn is_inside(&self, at: u64) -> bool {
         self.code.start < at && at < self.code.end
     }
 }
@@ -173,7 +183,7 @@ impl PatchSite {
 impl Drop for Tracee {
     fn drop(&mut self) {
         for &thread in &self.stopped {
-            // One that was killed meanwhile is gone.
+            // Ignore failure: the thread may have been killed.
             let _ = ptrace(libc::PTRACE_DETACH, thread, 0, 0);
         }
     }
@@ -183,53 +193,55 @@ impl Drop for Tracee {
 pub(super) struct RemoteThread {
     thread: i32,
     saved: Registers,
-    /// Which signals it keeps away itself.
-    pub(super) mask: u64,
+    /// The thread's original signal mask.
+    pub(super) signal_mask: u64,
 }
 
 impl RemoteThread {
-    /// The registers with which it goes on if nobody sets them back. The kernel would begin a
-    /// system call again that was interrupted, so that is what they do.
-    pub(super) fn home(&self) -> Registers {
-        /// What only the kernel sees: `ERESTARTSYS`, `ERESTARTNOINTR`, `ERESTARTNOHAND` and
+    /// The registers with which the thread resumes if the tracer dies. They restart an interrupted
+    /// system call, as the kernel would.
+    pub(super) fn resume_registers(&self) -> Registers {
+        /// Kernel-internal error codes: `ERESTARTSYS`, `ERESTARTNOINTR`, `ERESTARTNOHAND` and
         /// `ERESTART_RESTARTBLOCK`.
-        const AGAIN: [i64; 3] = [-512, -513, -514];
-        const GO_ON: i64 = -516;
-        /// `syscall`
+        const RESTART: [i64; 3] = [-512, -513, -514];
+        const RESTART_BLOCK: i64 = -516;
+        /// The length of the `syscall` instruction.
         const INSTRUCTION_BYTES: u64 = 2;
-        let mut home = self.saved;
-        let again = match home.rax.cast_signed() {
-            _ if home.orig_rax.cast_signed() < 0 => None,
-            answer if AGAIN.contains(&answer) => Some(home.orig_rax),
-            GO_ON => Some(libc::SYS_restart_syscall.cast_unsigned()),
+        let mut resume_registers = self.saved;
+        let restarted_call = match resume_registers.rax.cast_signed() {
+            _ if resume_registers.orig_rax.cast_signed() < 0 => None,
+            code if RESTART.contains(&code) => Some(resume_registers.orig_rax),
+            RESTART_BLOCK => Some(libc::SYS_restart_syscall.cast_unsigned()),
             _ => None,
         };
-        if let Some(number) = again {
-            home.rax = number;
-            home.rip -= INSTRUCTION_BYTES;
+        if let Some(number) = restarted_call {
+            resume_registers.rax = number;
+            resume_registers.rip -= INSTRUCTION_BYTES;
         }
-        home
+        resume_registers
     }
 
-    /// Runs an errand and waits until it is done. Returns the answer. The errand begins at the
-    /// first of these places, keeps signals away until the second, and is done at the third.
-    pub(super) fn run(&self, [errand, quiet, done]: [u64; 3]) -> Result<u64, ClockError> {
+    /// Runs a remote call to completion and returns its result. The arguments are the addresses of
+    /// its entry point, of the code after blocking signals, and of its completion.
+    pub(super) fn run(&self, [entry, signals_blocked, done]: [u64; 3]) -> Result<u64, ClockError> {
         let mut registers = self.saved;
-        // Not in a system call: there is nothing to be begun again.
+        // Keep the kernel from restarting an interrupted system call.
         registers.orig_rax = u64::MAX;
-        // From here on the thread comes home by itself, so that signals can be kept away for it.
-        registers.rip = errand;
+        // From here on the thread restores its own state even if the tracer dies, so blocking its
+        // signals is safe.
+        registers.rip = entry;
         set_registers(self.thread, &registers)?;
-        set_mask(self.thread, AWAY)?;
-        registers.rip = quiet;
+        set_signal_mask(self.thread, BLOCKED_SIGNALS)?;
+        registers.rip = signals_blocked;
         set_registers(self.thread, &registers)?;
         let mut signal = 0;
         loop {
             ptrace(libc::PTRACE_SYSCALL, self.thread, 0, signal as usize)?;
-            signal = match wait(self.thread, NEVER_NS)? {
-                ThreadEvent::Call => {
+            signal = match wait(self.thread, NO_DEADLINE_NS)? {
+                ThreadEvent::Syscall => {
                     let now = self::registers(self.thread)?;
-                    // When it enters its last call, `rax` does not hold an answer yet.
+                    // The last system call stops twice at this address; `rax` is 0 only at the
+                    // syscall-exit-stop.
                     if now.rip == done && now.rax == 0 {
                         return Ok(now.r8);
                     }
@@ -238,11 +250,11 @@ impl RemoteThread {
                 ThreadEvent::Interrupted => 0,
                 ThreadEvent::Signal(libc::SIGSTOP) => libc::SIGSTOP,
                 ThreadEvent::Signal(signal) => {
-                    return Err(ClockError::Never(format!(
+                    return Err(ClockError::Permanent(format!(
                         "received signal {signal} during a remote call"
                     )));
                 }
-                ThreadEvent::Ended => return Err(ClockError::Gone),
+                ThreadEvent::Exited => return Err(ClockError::Gone),
             };
         }
     }
@@ -250,20 +262,20 @@ impl RemoteThread {
 
 impl Drop for RemoteThread {
     fn drop(&mut self) {
-        // A thread that was killed meanwhile has no registers any more.
-        let _ = set_mask(self.thread, self.mask);
+        // Ignore failure: the thread may have been killed.
+        let _ = set_signal_mask(self.thread, self.signal_mask);
         let _ = set_registers(self.thread, &self.saved);
     }
 }
 
 const PTRACE_GETSIGMASK: libc::c_uint = 0x420a;
 const PTRACE_SETSIGMASK: libc::c_uint = 0x420b;
-/// Tells stops at system calls from traps. A thread that stops at one when we die would take a
-/// plain trap for a signal, and die of it.
+/// Distinguishes syscall-stops from traps. Otherwise a thread in a syscall-stop would receive a
+/// fatal SIGTRAP if the tracer died.
 const OPTIONS: usize = libc::PTRACE_O_TRACESYSGOOD as usize;
-const CALL: i32 = libc::SIGTRAP | 0x80;
+const SYSCALL_STOP: i32 = libc::SIGTRAP | 0x80;
 
-/// One request of `ptrace`; a thread that is gone, or runs, is [`ClockError::Gone`].
+/// Makes a `ptrace` request. A thread that has exited or is not stopped gives [`ClockError::Gone`].
 fn ptrace(
     request: libc::c_uint,
     thread: i32,
@@ -276,12 +288,14 @@ fn ptrace(
     match Errno::result(result) {
         Ok(_) => Ok(()),
         Err(Errno::ESRCH) => Err(ClockError::Gone),
-        Err(error) => Err(ClockError::Never(format!("ptrace of {thread}: {error}"))),
+        Err(error) => Err(ClockError::Permanent(format!(
+            "ptrace of {thread}: {error}"
+        ))),
     }
 }
 
 fn registers(thread: i32) -> Result<Registers, ClockError> {
-    // SAFETY: registers are numbers, of which zero is one.
+    // SAFETY: the struct consists of integers, for which zero is valid.
     let mut registers: Registers = unsafe { std::mem::zeroed() };
     let address = (&raw mut registers).expose_provenance();
     ptrace(libc::PTRACE_GETREGS, thread, 0, address)?;
@@ -293,15 +307,15 @@ fn set_registers(thread: i32, registers: &Registers) -> Result<(), ClockError> {
     ptrace(libc::PTRACE_SETREGS, thread, 0, address)
 }
 
-fn mask(thread: i32) -> Result<u64, ClockError> {
-    let mut mask = 0_u64;
-    let address = (&raw mut mask).expose_provenance();
+fn signal_mask(thread: i32) -> Result<u64, ClockError> {
+    let mut signal_mask = 0_u64;
+    let address = (&raw mut signal_mask).expose_provenance();
     ptrace(PTRACE_GETSIGMASK, thread, size_of::<u64>(), address)?;
-    Ok(mask)
+    Ok(signal_mask)
 }
 
-fn set_mask(thread: i32, mask: u64) -> Result<(), ClockError> {
-    let address = (&raw const mask).expose_provenance();
+fn set_signal_mask(thread: i32, signal_mask: u64) -> Result<(), ClockError> {
+    let address = (&raw const signal_mask).expose_provenance();
     ptrace(PTRACE_SETSIGMASK, thread, size_of::<u64>(), address)
 }
 
@@ -309,20 +323,20 @@ fn threads(pid: i32) -> Result<Vec<i32>, ClockError> {
     let tasks = match fs::read_dir(format!("/proc/{pid}/task")) {
         Ok(tasks) => tasks,
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(ClockError::Gone),
-        Err(error) => return Err(ClockError::Never(format!("cannot read /proc: {error}"))),
+        Err(error) => return Err(ClockError::Permanent(format!("cannot read /proc: {error}"))),
     };
     let ids = tasks.flatten().map(|task| task.file_name());
     Ok(ids.filter_map(|id| id.to_str()?.parse().ok()).collect())
 }
 
-/// Asks a thread to stop; `false` if it has ended.
+/// Seizes and interrupts a thread; `false` if it has exited.
 fn interrupt(pid: i32, thread: i32) -> Result<bool, ClockError> {
     match ptrace(libc::PTRACE_SEIZE, thread, 0, OPTIONS) {
         Ok(()) => {}
         Err(ClockError::Gone) => return Ok(false),
-        // A main thread that has ended before the others is still listed, and cannot be seized.
-        Err(_) if has_ended(pid, thread) => return Ok(false),
-        Err(trouble) => return Err(trouble),
+        // A main thread that exited before the others is still listed, and cannot be seized.
+        Err(_) if has_exited(pid, thread) => return Ok(false),
+        Err(error) => return Err(error),
     }
     match ptrace(libc::PTRACE_INTERRUPT, thread, 0, 0) {
         Err(ClockError::Gone) => Ok(false),
@@ -330,20 +344,20 @@ fn interrupt(pid: i32, thread: i32) -> Result<bool, ClockError> {
     }
 }
 
-/// Whether a thread has ended, though it may still be listed.
-fn has_ended(pid: i32, thread: i32) -> bool {
+/// Whether a thread has exited, including a zombie that is still listed.
+fn has_exited(pid: i32, thread: i32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/task/{thread}/stat"));
     let state = |stat: &str| Some(stat.rsplit_once(") ")?.1.starts_with(['Z', 'X']));
     stat.map_or(true, |stat| state(&stat) == Some(true))
 }
 
-/// Waits until a thread has stopped, and lets it have the signals that come in between; `false` if
-/// it has ended.
+/// Waits until a thread has stopped, and delivers the signals that arrive meanwhile; `false` if it
+/// has exited.
 fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
     loop {
         match wait(thread, deadline_ns)? {
-            ThreadEvent::Interrupted | ThreadEvent::Call => return Ok(true),
-            ThreadEvent::Ended => return Ok(false),
+            ThreadEvent::Interrupted | ThreadEvent::Syscall => return Ok(true),
+            ThreadEvent::Exited => return Ok(false),
             ThreadEvent::Signal(signal) => {
                 match ptrace(libc::PTRACE_CONT, thread, 0, signal as usize) {
                     Err(ClockError::Gone) => {}
@@ -354,13 +368,13 @@ fn await_stop(thread: i32, deadline_ns: u64) -> Result<bool, ClockError> {
     }
 }
 
-/// For a thread on an errand: it needs nothing but the processor, which on a busy machine may take
-/// long.
-const NEVER_NS: u64 = u64::MAX;
+/// The deadline for a remote call, which needs only CPU time but may wait long for it on a busy
+/// host.
+const NO_DEADLINE_NS: u64 = u64::MAX;
 
-/// Waits for the next thing that a thread does.
+/// Waits for the next ptrace stop or the exit of a thread.
 fn wait(thread: i32, deadline_ns: u64) -> Result<ThreadEvent, ClockError> {
-    let mut looks = 0;
+    let mut polls = 0;
     loop {
         let mut status = 0;
         let flags = libc::__WALL | libc::WNOHANG;
@@ -368,23 +382,23 @@ fn wait(thread: i32, deadline_ns: u64) -> Result<ThreadEvent, ClockError> {
         // of `nix` would lose real-time signals.
         match unsafe { libc::waitpid(thread, &raw mut status, flags) } {
             0 if monotonic_ns() > deadline_ns => {
-                return Err(ClockError::Later(format!(
+                return Err(ClockError::Transient(format!(
                     "thread {thread} did not stop in time"
                 )));
             }
-            0 if looks < EAGER_LOOKS => {
-                looks += 1;
+            0 if polls < YIELDING_POLLS => {
+                polls += 1;
                 std::thread::yield_now();
             }
-            0 => freeze::pause(),
+            0 => freeze::sleep_briefly(),
             found if found == thread && libc::WIFSTOPPED(status) => {
                 return Ok(match status >> 16 {
-                    0 if libc::WSTOPSIG(status) == CALL => ThreadEvent::Call,
+                    0 if libc::WSTOPSIG(status) == SYSCALL_STOP => ThreadEvent::Syscall,
                     0 => ThreadEvent::Signal(libc::WSTOPSIG(status)),
                     _ => ThreadEvent::Interrupted,
                 });
             }
-            _ => return Ok(ThreadEvent::Ended),
+            _ => return Ok(ThreadEvent::Exited),
         }
     }
 }

@@ -5,51 +5,43 @@ use super::rate::Reading;
 use super::usage::Reads;
 use crate::evidence::{ProcessClock, ProcessState};
 
-fn refused<T>() -> Result<T, ClockError> {
+fn unsupported_architecture<T>() -> Result<T, ClockError> {
     let why = "per-process clock skew requires x86_64".to_owned();
-    Err(ClockError::Never(why))
+    Err(ClockError::Permanent(why))
 }
 
-/// Refuses.
 pub(super) fn skew(_process: &ProcessState, _offset_ns: i64) -> Result<ProcessClock, ClockError> {
-    refused()
+    unsupported_architecture()
 }
 
-/// Refuses.
 pub(super) fn drift(
     _process: &ProcessState,
     _percent: u32,
     _origin_ns: i64,
 ) -> Result<(), ClockError> {
-    refused()
+    unsupported_architecture()
 }
 
-/// No process is patched.
 pub(super) fn sample(_process: &ProcessState) -> Result<Option<Reading>, ClockError> {
     Ok(None)
 }
 
-/// No process is patched.
 pub(super) fn reads(_pid: i32) -> Result<Option<Reads>, ClockError> {
     Ok(None)
 }
 
-/// There is none.
-pub(super) fn manner() -> &'static str {
+pub(super) fn describe_read_path() -> &'static str {
     "clock skew is unsupported on this architecture"
 }
 
-/// Nothing was ever moved.
 pub(super) fn unskew(process: &ProcessState) -> Result<ProcessClock, ClockError> {
-    look(process)
+    read_clock(process)
 }
 
-/// None was moved.
-pub(super) fn is_moved(_pid: i32) -> Result<bool, ClockError> {
+pub(super) fn is_patched(_pid: i32) -> Result<bool, ClockError> {
     Ok(false)
 }
 
-/// Every clock is its own.
-pub(super) fn look(process: &ProcessState) -> Result<ProcessClock, ClockError> {
+pub(super) fn read_clock(process: &ProcessState) -> Result<ProcessClock, ClockError> {
     Ok(ProcessClock::own(process.clone()))
 }

@@ -6,39 +6,38 @@ use std::sync::OnceLock;
 
 use super::error::ClockError;
 
-/// The functions that tell the wall clock; others are never touched.
+/// The vDSO functions that return the wall clock. No others are patched.
 const FUNCTIONS: [&str; 3] = ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
-/// The kernel's own vDSO.
+/// The unmodified vDSO.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Vdso {
     /// The whole mapping.
     pub(super) image: Vec<u8>,
-    /// Where `clock_gettime`, `gettimeofday` and `time` begin in it.
+    /// The offsets of `clock_gettime`, `gettimeofday` and `time` in the image.
     pub(super) entries: [usize; 3],
-    /// Where all ends that the kernel loaded for programs. Behind it there are section headers,
-    /// which nobody reads, and nothing.
+    /// The end of the `PT_LOAD` segment. Only unused section headers and padding follow it.
     pub(super) loaded: usize,
 }
 
-/// A mapping of a process.
+/// A memory mapping from `/proc/PID/maps`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Mapping {
     pub(super) start: u64,
     pub(super) end: u64,
-    /// A file, a name in brackets, or nothing.
+    /// A path, a pseudo-path such as `[vdso]`, or empty.
     pub(super) name: String,
 }
 
 impl Vdso {
-    /// The vDSO of this process, or why it cannot be used.
-    pub(super) fn own() -> Result<&'static Vdso, ClockError> {
+    /// The vDSO of this process, parsed once.
+    pub(super) fn of_this_process() -> Result<&'static Vdso, ClockError> {
         static OWN: OnceLock<Result<Vdso, ClockError>> = OnceLock::new();
         OWN.get_or_init(Self::read).as_ref().map_err(Clone::clone)
     }
 
     fn read() -> Result<Vdso, ClockError> {
-        let never = |why: &str| ClockError::Never(why.to_owned());
+        let never = |why: &str| ClockError::Permanent(why.to_owned());
         let maps =
             mappings("self").map_err(|error| never(&format!("cannot read /proc: {error}")))?;
         let mapping = find(&maps).ok_or_else(|| never("the kernel maps no vDSO"))?;
@@ -50,7 +49,7 @@ impl Vdso {
         Self::parse(image).ok_or_else(|| never("the kernel's vDSO has an unknown format"))
     }
 
-    /// Finds what is needed in an image; `None` if it is not there, or damaged.
+    /// Parses an ELF image; `None` if it is malformed or lacks a wall clock function.
     pub(super) fn parse(image: &[u8]) -> Option<Vdso> {
         let (loaded, symbols) = symbols(image)?;
         let entry = |name: &str| {
@@ -78,11 +77,11 @@ pub(super) fn find(maps: &[Mapping]) -> Option<&Mapping> {
 /// The mappings of a process, by its id or `self`.
 pub(super) fn mappings(process: impl std::fmt::Display) -> std::io::Result<Vec<Mapping>> {
     let text = std::fs::read_to_string(format!("/proc/{process}/maps"))?;
-    Ok(text.lines().filter_map(mapping).collect())
+    Ok(text.lines().filter_map(parse_mapping).collect())
 }
 
-/// `start-end permissions offset device inode name`
-fn mapping(line: &str) -> Option<Mapping> {
+/// Parses `start-end permissions offset device inode name`.
+fn parse_mapping(line: &str) -> Option<Mapping> {
     let mut fields = line.splitn(6, ' ');
     let (start, end) = fields.next()?.split_once('-')?;
     let address = |text| u64::from_str_radix(text, 16).ok();
@@ -101,11 +100,11 @@ const DT_STRTAB: u64 = 5;
 const DT_SYMTAB: u64 = 6;
 const DT_GNU_HASH: u64 = 0x6fff_fef5;
 
-/// A name, and where it is.
+/// A symbol's name and its offset in the image.
 type Symbol<'a> = (&'a [u8], usize);
 
-/// Where the loaded part of the image ends, and all that it exports: through its program headers
-/// and its dynamic section, as the loader of a program finds it.
+/// The end of the `PT_LOAD` segment and the defined dynamic symbols, read from the program headers
+/// and the dynamic section as a dynamic loader does.
 fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
     if !image.starts_with(b"\x7fELF\x02\x01") {
         return None;
@@ -121,7 +120,7 @@ fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
             .map(|at| headers.saturating_add((at * size) as usize))
             .find(|&at| word(at, 4) == Some(kind))
     };
-    // Addresses are relative to where the image was linked to begin.
+    // Virtual addresses are relative to the link-time base address.
     let load = header(PT_LOAD)?;
     let base = word(load + 16, 8)?.wrapping_sub(word(load + 8, 8)?);
     let loaded = word(load + 8, 8)?.checked_add(word(load + 40, 8)?)?;
@@ -132,13 +131,13 @@ fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
     let (mut names, mut table, mut hash, mut gnu_hash) = (None, None, None, None);
     for at in 0.. {
         let entry = dynamic.checked_add(at * 16)?;
-        let place = (word(entry + 8, 8)?.wrapping_sub(base)) as usize;
+        let address = (word(entry + 8, 8)?.wrapping_sub(base)) as usize;
         match word(entry, 8)? {
             DT_NULL => break,
-            DT_STRTAB => names = Some(place),
-            DT_SYMTAB => table = Some(place),
-            DT_HASH => hash = Some(place),
-            DT_GNU_HASH => gnu_hash = Some(place),
+            DT_STRTAB => names = Some(address),
+            DT_SYMTAB => table = Some(address),
+            DT_HASH => hash = Some(address),
+            DT_GNU_HASH => gnu_hash = Some(address),
             _ => {}
         }
     }
@@ -160,7 +159,7 @@ fn symbols(image: &[u8]) -> Option<(usize, Vec<Symbol<'_>>)> {
     Some((loaded, symbols))
 }
 
-/// The number of symbols: the last one of the last chain is the last of all.
+/// The number of symbols in a `DT_GNU_HASH` table, whose last chain ends with the last symbol.
 fn symbols_in_gnu_hash(at: usize, word: &impl Fn(usize, usize) -> Option<u64>) -> Option<u64> {
     let field = |n: usize| word(at.checked_add(n * 4)?, 4);
     let (buckets, first, bloom) = (field(0)?, field(1)?, field(2)?);
@@ -185,9 +184,9 @@ mod tests {
 
     use super::*;
 
-    /// What the C library finds under a name in this process's vDSO.
-    fn linked(name: &std::ffi::CStr) -> Option<usize> {
-        // SAFETY: the names are strings; the handle is only asked for symbols.
+    /// The address of a vDSO symbol in this process, according to `dlsym`.
+    fn dlsym_address(name: &std::ffi::CStr) -> Option<usize> {
+        // SAFETY: the names are C strings, and the handle is used only for `dlsym`.
         unsafe {
             let handle = libc::dlopen(
                 c"linux-vdso.so.1".as_ptr(),
@@ -200,8 +199,8 @@ mod tests {
     }
 
     #[test]
-    fn the_functions_are_where_the_loader_finds_them() {
-        let vdso = Vdso::own().unwrap();
+    fn entry_points_match_dlsym() {
+        let vdso = Vdso::of_this_process().unwrap();
         let start = find(&mappings("self").unwrap()).unwrap().start as usize;
         let names = [
             c"__vdso_clock_gettime",
@@ -209,35 +208,40 @@ mod tests {
             c"__vdso_time",
         ];
         for (name, entry) in names.into_iter().zip(vdso.entries) {
-            assert_eq!(linked(name), Some(start + entry), "{name:?}");
+            assert_eq!(dlsym_address(name), Some(start + entry), "{name:?}");
         }
         assert!(vdso.entries.iter().all(|&entry| entry < vdso.loaded));
     }
 
     #[test]
-    fn lines_of_maps_are_read() {
-        let vdso = mapping("7ffd1b3c2000-7ffd1b3c4000 r-xp 00000000 00:00 0          [vdso]");
+    fn maps_lines_are_parsed() {
+        let vdso = parse_mapping("7ffd1b3c2000-7ffd1b3c4000 r-xp 00000000 00:00 0          [vdso]");
         let vdso = vdso.unwrap();
         assert_eq!((vdso.start, vdso.end), (0x7ffd_1b3c_2000, 0x7ffd_1b3c_4000));
         assert_eq!(vdso.name, "[vdso]");
-        let file = mapping("1000-2000 rw-s 00000000 00:01 9   /a b (deleted)").unwrap();
+        let file = parse_mapping("1000-2000 rw-s 00000000 00:01 9   /a b (deleted)").unwrap();
         assert_eq!(file.name, "/a b (deleted)");
-        assert_eq!(mapping("1000-2000 r-xp 00000000 00:00 0").unwrap().name, "");
-        assert_eq!(mapping("torn"), None);
+        assert_eq!(
+            parse_mapping("1000-2000 r-xp 00000000 00:00 0")
+                .unwrap()
+                .name,
+            ""
+        );
+        assert_eq!(parse_mapping("torn"), None);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn a_damaged_image_is_no_disaster(
+        fn parsing_a_corrupt_image_never_panics(
             damage in proptest::collection::vec((0_usize..8192, any::<u8>()), 1..20),
             len in 0_usize..9000,
         ) {
-            let mut image = Vdso::own().unwrap().image.clone();
+            let mut image = Vdso::of_this_process().unwrap().image.clone();
             for (at, byte) in damage {
-                if let Some(place) = image.get_mut(at) {
-                    *place = byte;
+                if let Some(address) = image.get_mut(at) {
+                    *address = byte;
                 }
             }
             image.truncate(len);

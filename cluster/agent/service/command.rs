@@ -1,4 +1,4 @@
-//! Runs a shell command to its end. Processes that it leaves behind live until the node stops.
+//! Runs a shell command to completion. Processes that it leaves behind live until the node stops.
 
 use std::fs::File;
 use std::path::Path;

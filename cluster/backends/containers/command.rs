@@ -15,8 +15,8 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 
 use super::engine::{is_podman, require_local};
-use crate::agent::boot;
-use crate::agent::tree::started;
+use crate::agent::boot_id;
+use crate::agent::tree::start_time;
 use crate::clock::read_ns;
 use crate::error::Error;
 
@@ -34,22 +34,22 @@ const ABANDONED_AFTER_S: i64 = 3600;
 /// The owner of one cluster's containers.
 #[derive(Debug)]
 pub(super) struct Controller {
-    /// Its process id and start time.
+    /// The controller's process id and start time.
     process: String,
     cluster: u64,
 }
 
 impl Controller {
-    pub(super) fn this() -> Controller {
+    pub(super) fn for_new_cluster() -> Controller {
         static CLUSTERS: AtomicU64 = AtomicU64::new(0);
         let pid = std::process::id();
         Controller {
-            process: format!("{pid}.{}", started(pid as i32).unwrap_or_default()),
+            process: format!("{pid}.{}", start_time(pid as i32).unwrap_or_default()),
             cluster: CLUSTERS.fetch_add(1, Ordering::Relaxed),
         }
     }
 
-    /// The name of the container of a node.
+    /// The name of a node's container.
     pub(super) fn container(&self, node: &str) -> String {
         format!("schism-{}-{}-{node}", self.process, self.cluster)
     }
@@ -68,7 +68,7 @@ impl Controller {
         args.push(format!("--hostname={node}"));
         let values = [
             self.process.clone(),
-            boot(),
+            boot_id(),
             namespaces(),
             now_s().to_string(),
         ];
@@ -94,7 +94,7 @@ fn now_s() -> i64 {
 }
 
 /// The option that mounts a path of this host. Unlike `--volume`, it never creates the source.
-pub(super) fn bind(source: &Path, target: &Path) -> String {
+pub(super) fn bind_mount(source: &Path, target: &Path) -> String {
     let csv_field = |key: &str, path: &Path| {
         let field = format!("{key}={}", path.display());
         match field.contains([',', '"', '\n']) {
@@ -160,31 +160,31 @@ fn orphan_id(line: &str) -> Option<&str> {
         .strip_prefix(&format!("schism-{process}-"))?
         .split_once('-')?;
     cluster.parse::<u64>().ok()?;
-    if its_boot != boot() || its_namespaces != namespaces() {
+    if its_boot != boot_id() || its_namespaces != namespaces() {
         // Its controller cannot be seen from here.
         let is_old = created
             .parse()
             .is_ok_and(|created: i64| created < now_s() - ABANDONED_AFTER_S);
         return (status.starts_with("Exited") || (status == "Created" && is_old)).then_some(id);
     }
-    let (pid, began) = process.split_once('.')?;
+    let (pid, recorded_start) = process.split_once('.')?;
     let pid = pid.parse().ok()?;
-    let is_gone = match started(pid) {
-        Some(start) => start.to_string() != began,
+    let is_gone = match start_time(pid) {
+        Some(start) => start.to_string() != recorded_start,
         // /proc may hide the processes of other users.
         None => kill(Pid::from_raw(pid), None) == Err(Errno::ESRCH),
     };
     is_gone.then_some(id)
 }
 
-/// The images that an engine has of which the name begins so.
+/// The engine's images whose names start with `prefix`.
 ///
 /// # Errors
-/// [`Error::Engine`] if the engine cannot be asked.
-pub async fn images(engine: &str, begin: &str) -> Result<Vec<String>, Error> {
+/// [`Error::Engine`] if the engine is down or remote.
+pub async fn images(engine: &str, prefix: &str) -> Result<Vec<String>, Error> {
     require_local(engine).await?;
     let listed = run(engine, &["images", "--format", "{{.Repository}}:{{.Tag}}"]).await?;
-    // Podman says where an image is from.
+    // Podman prefixes local images with `localhost/`.
     let names = listed
         .lines()
         .filter(|line| !line.ends_with(":<none>"))
@@ -192,11 +192,11 @@ pub async fn images(engine: &str, begin: &str) -> Result<Vec<String>, Error> {
             line.trim_start_matches("localhost/")
                 .trim_end_matches(":latest")
         });
-    let names = names.filter(|name| name.starts_with(begin));
+    let names = names.filter(|name| name.starts_with(prefix));
     Ok(names.map(str::to_owned).collect())
 }
 
-/// Runs the engine and gives what it printed.
+/// Runs an engine command and returns its standard output.
 pub(super) async fn run(engine: &str, args: &[&str]) -> Result<String, Error> {
     let failed = |why: String| Error::Engine {
         command: format!("{engine} {}", args.first().unwrap_or(&"")),
@@ -204,7 +204,7 @@ pub(super) async fn run(engine: &str, args: &[&str]) -> Result<String, Error> {
     };
     #[expect(
         clippy::disallowed_methods,
-        reason = "the engine runs on no node; it makes them"
+        reason = "the engine runs on the controller"
     )]
     let output = Command::new(engine)
         .args(args)
@@ -221,26 +221,26 @@ pub(super) async fn run(engine: &str, args: &[&str]) -> Result<String, Error> {
     ))
 }
 
-/// Runs a program with a channel for standard input and output; returns our end.
-pub(super) fn channelled(
+/// Spawns a program with a socket as its standard input and output, and returns the other end.
+pub(super) fn spawn_with_channel(
     program: &str,
     args: &[String],
     log: &Path,
 ) -> Result<(Child, StdUnixStream), Error> {
     let failed = || Error::io(format!("run {program}"));
     let (ours, theirs) = StdUnixStream::pair().map_err(failed())?;
-    let again = theirs.try_clone().map_err(failed())?;
+    let duplicate = theirs.try_clone().map_err(failed())?;
     #[expect(
         clippy::disallowed_methods,
-        reason = "it ends when its channel does, and its container with it"
+        reason = "it exits with its container when its channel closes"
     )]
     let mut command = Command::new(program);
     command
         .args(args)
         .stdin(OwnedFd::from(theirs))
-        .stdout(OwnedFd::from(again))
+        .stdout(OwnedFd::from(duplicate))
         .stderr(File::create(log).map_err(failed())?)
-        // A Ctrl-C for the controller must reach the controller alone: it heals first.
+        // Ctrl-C must reach only the controller, which heals faults before it exits.
         .process_group(0);
     let child = command.spawn().map_err(failed())?;
     Ok((child, ours))

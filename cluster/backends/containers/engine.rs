@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Controller, bind, run};
+use super::command::{Controller, bind_mount, run};
 use crate::error::Error;
 use crate::spec::Engine;
 
@@ -12,7 +12,7 @@ use crate::spec::Engine;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Image {
-    /// The name that it was asked for by.
+    /// The name by which the image was requested.
     pub name: String,
     /// Its id: `sha256:` and a digest.
     pub id: String,
@@ -79,7 +79,7 @@ impl Engine {
         let inspect = ["image", "inspect", "--", name];
         let json = match run(command, &inspect).await {
             Ok(json) => json,
-            // Whoever owns this name in a registry is not the source of `schism image build`.
+            // A registry's image of this name would not come from `schism image build`.
             Err(_) if name.starts_with("schism/") => {
                 return Err(Error::Image {
                     image: name.to_owned(),
@@ -131,7 +131,7 @@ impl Engine {
         variables: impl Iterator<Item = &'a str>,
     ) -> Vec<String> {
         let mut args = vec![self.command.clone()];
-        args.extend(Controller::this().run_args("shell"));
+        args.extend(Controller::for_new_cluster().run_args("shell"));
         args.extend(
             [
                 "--security-opt=seccomp=unconfined",
@@ -139,7 +139,12 @@ impl Engine {
             ]
             .map(str::to_owned),
         );
-        args.extend(shared.iter().chain([&dir]).map(|path| bind(path, path)));
+        args.extend(
+            shared
+                .iter()
+                .chain([&dir])
+                .map(|path| bind_mount(path, path)),
+        );
         args.extend(variables.map(|name| format!("--env={name}")));
         args.push(format!("--workdir={}", dir.display()));
         args.extend(["--entrypoint=/bin/sh", &self.image].map(str::to_owned));
@@ -154,7 +159,10 @@ pub(super) fn is_podman(engine: &str) -> bool {
 /// Refuses an engine on another host or in a virtual machine. A remote address is not contacted.
 pub(super) async fn require_local(engine: &str) -> Result<(), Error> {
     if let Some(endpoint) = endpoint(engine).await.filter(|url| !is_local(url)) {
-        return Err(remote(engine, &format!("its address is {endpoint}")));
+        return Err(remote_engine_error(
+            engine,
+            &format!("its address is {endpoint}"),
+        ));
     }
     let ask_podman = ["info", "--format", "{{.Host.Kernel}}"];
     let kernel = if is_podman(engine) {
@@ -174,7 +182,7 @@ pub(super) async fn require_local(engine: &str) -> Result<(), Error> {
     let own = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     match (kernel.trim(), own.trim()) {
         (kernel, own) if kernel == own || kernel.is_empty() || own.is_empty() => Ok(()),
-        (kernel, own) => Err(remote(
+        (kernel, own) => Err(remote_engine_error(
             engine,
             &format!("its kernel is {kernel}, and this host's is {own}"),
         )),
@@ -182,7 +190,7 @@ pub(super) async fn require_local(engine: &str) -> Result<(), Error> {
 }
 
 /// The error for an engine that does not share this host's files and processes.
-pub(super) fn remote(engine: &str, evidence: &str) -> Error {
+pub(super) fn remote_engine_error(engine: &str, evidence: &str) -> Error {
     Error::Engine {
         command: engine.to_owned(),
         why: format!(

@@ -13,17 +13,18 @@ use crate::error::Error;
 
 const SYSTEM_PATHS: &str = "/usr /bin /sbin /lib /lib64 /opt /nix/store /etc/alternatives \
     /etc/ld.so.cache /etc/passwd /etc/java* /etc/crypto-policies /etc/ssl/certs /etc/ssl/openssl.cnf";
-/// What the programs in a directory of `PATH` need from its parent, as in a virtual environment.
+/// The entries that programs in a `PATH` directory need from its parent, as in a virtual
+/// environment.
 const PREFIX_ENTRIES: [&str; 5] = ["lib", "lib64", "libexec", "versions", "pyvenv.cfg"];
 /// The utilities that scripts can use in any image. A server must never come from the host.
 const TOOLS: &str = "sh awk base64 basename cat chmod chown cp cut date dd dirname echo env expr false find \
     flock grep head hostname id ln ls mkdir mkfifo mktemp mv od printf readlink rm rmdir sed seq setpriv \
     sha256sum sleep sort stat tail tee test timeout touch tr true truncate uname uniq unshare wc xargs";
 
-/// Paths on this host.
+/// The host's files and settings that containers use.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct HostFiles {
-    /// What is mounted.
+    /// The paths that are mounted.
     pub mounts: Vec<PathBuf>,
     /// Symbolic links into the mounts, such as `/bin`, with their targets.
     pub links: Vec<(PathBuf, PathBuf)>,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::command::{Controller, bind};
+use super::command::{Controller, bind_mount};
 use super::engine::Image;
 use super::host::HostFiles;
 use super::init::config::{CONFIG_VARIABLE, Config};
@@ -48,7 +48,7 @@ impl ContainerLauncher {
         })
     }
 
-    /// The same, with only these privileges and those that the image and the host require.
+    /// Limits containers to these privileges and those that the image and the host require.
     #[must_use]
     pub fn with_privileges(mut self, mut privileges: Privileges) -> Self {
         // Without it, root cannot inspect the processes of other users.
@@ -59,7 +59,7 @@ impl ContainerLauncher {
         self
     }
 
-    /// The same for another image.
+    /// A launcher with the same settings for another image.
     pub(super) async fn with_image(mut self, image: &str) -> Result<Self, Error> {
         let (command, image) = (self.engine.clone(), image.to_owned());
         self.image = Engine { command, image }.inspect().await?;
@@ -77,10 +77,10 @@ impl ContainerLauncher {
         variables: impl Iterator<Item = &'a str>,
     ) -> Vec<String> {
         let mut args = vec![self.engine.clone()];
-        args.extend(Controller::this().run_args("shell"));
+        args.extend(Controller::for_new_cluster().run_args("shell"));
         args.extend(self.init_options(dir, &[]));
         args.extend(variables.map(|name| format!("--env={name}")));
-        args.extend(self.schism(init::SHELL));
+        args.extend(self.subcommand_args(init::SHELL));
         args.push(within.as_millis().to_string());
         args
     }
@@ -95,7 +95,10 @@ impl ContainerLauncher {
             has_host_view: self.privileges.host_view,
         };
         let json = serde_json::to_string(&config).unwrap_or_default();
-        let mut args: Vec<String> = config.writable().map(|path| bind(path, path)).collect();
+        let mut args: Vec<String> = config
+            .writable()
+            .map(|path| bind_mount(path, path))
+            .collect();
         args.extend([
             format!("--workdir={}", dir.display()),
             format!("--env={}={json}", CONFIG_VARIABLE),
@@ -120,12 +123,12 @@ impl ContainerLauncher {
         // It enters the network namespaces of the nodes, and runs none of the image's programs.
         let options = options.into_iter().chain(Privileges::UNCONFINED.options());
         args.extend(options.map(str::to_owned));
-        args.extend(self.schism(attach::SUBCOMMAND));
+        args.extend(self.subcommand_args(attach::SUBCOMMAND));
         args
     }
 
     /// The end of a command line that runs a subcommand of schism as root.
-    pub(super) fn schism(&self, subcommand: &str) -> Vec<String> {
+    pub(super) fn subcommand_args(&self, subcommand: &str) -> Vec<String> {
         let options = [
             "--user=0:0",
             "--no-healthcheck",
@@ -139,8 +142,8 @@ impl ContainerLauncher {
             .host
             .mounts
             .iter()
-            .map(|path| bind(path, &tools::in_host_view(path)));
-        let exe = bind(&self.exe, Path::new(tools::EXECUTABLE));
+            .map(|path| bind_mount(path, &tools::in_host_view(path)));
+        let exe = bind_mount(&self.exe, Path::new(tools::EXECUTABLE));
         args.extend(mounts.chain([exe]).map(|mount| mount + ",readonly"));
         let mut command = vec![tools::EXECUTABLE.to_owned(), subcommand.to_owned()];
         if !tools::IS_STATIC {

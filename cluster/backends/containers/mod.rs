@@ -30,12 +30,12 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::process::Child;
 
-use self::command::{Controller, channelled, remove_orphans, run};
+use self::command::{Controller, remove_orphans, run, spawn_with_channel};
 pub use self::command::{images, sweep};
 pub use self::engine::Image;
 pub use self::launcher::ContainerLauncher;
 pub use self::privileges::Privileges;
-use super::files::said;
+use super::files::log_tail;
 use super::local::to_tokio;
 use crate::agent::{self, Machine};
 use crate::backend::{Fabric, Nodes};
@@ -45,12 +45,12 @@ use crate::emulation::addresses::node_addr;
 use crate::emulation::protocol::{Attach, AttachNode};
 use crate::emulation::{Emulated, attach};
 use crate::error::Error;
-use crate::node::{MadeNode, Node};
+use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Engine, NodeNeeds};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// Makes a cluster of containers.
+/// Creates a cluster of containers.
 pub(crate) async fn create(
     spec: &ClusterSpec,
     engine: &Engine,
@@ -65,7 +65,7 @@ pub(crate) async fn create(
     let mut containers = Containers {
         launcher,
         other_images,
-        controller: Controller::this(),
+        controller: Controller::for_new_cluster(),
         names: Vec::new(),
         switch: None,
         channels: Vec::new(),
@@ -86,25 +86,25 @@ pub(crate) async fn create(
     }
 }
 
-fn exited(name: String, log: &Path) -> Error {
+fn startup_exit_error(name: String, log: &Path) -> Error {
     Error::Container {
         name,
-        why: format!("exited during startup{}", said(log)),
+        why: format!("exited during startup{}", log_tail(log)),
     }
 }
 
 #[derive(Debug)]
 struct Containers {
     launcher: ContainerLauncher,
-    /// For the nodes that have an image of their own.
+    /// The launchers of nodes that use a different image.
     other_images: BTreeMap<String, ContainerLauncher>,
     controller: Controller,
     names: Vec<String>,
     switch: Option<Arc<Emulated>>,
-    /// Our ends of all channels once more: shutting them down is what ends the agents and the
-    /// switch.
+    /// Duplicates of the controller's ends of all channels. Shutting them down stops the agents and
+    /// the switch.
     channels: Vec<StdUnixStream>,
-    /// The engine's clients, each of which stays as long as its container, and the switch.
+    /// The switch, and the engine's CLI processes, each of which runs as long as its container.
     children: Vec<Child>,
 }
 
@@ -117,7 +117,7 @@ impl Containers {
         &mut self,
         spec: &ClusterSpec,
         needs: &NodeNeeds,
-    ) -> Result<Vec<MadeNode>, Error> {
+    ) -> Result<Vec<CreatedNode>, Error> {
         let dir = std::fs::create_dir_all(&spec.dir).and_then(|()| spec.dir.canonicalize());
         let dir = dir.map_err(Error::io("create the cluster's directory"))?;
         let engine = self.launcher.engine.clone();
@@ -134,7 +134,7 @@ impl Containers {
             }
             let launcher = self.launcher_of(node);
             args.extend(launcher.init_options(&node_dir, &spec.shared));
-            args.extend(launcher.schism(init::NODE));
+            args.extend(launcher.subcommand_args(init::NODE));
             let agent_args = agent::args(
                 node,
                 addr,
@@ -144,7 +144,7 @@ impl Containers {
             );
             args.extend(agent_args.into_iter().skip(1));
             self.names.push(self.controller.container(node));
-            made.push(MadeNode {
+            made.push(CreatedNode {
                 name: node.clone(),
                 addr,
                 dir: node_dir,
@@ -157,7 +157,7 @@ impl Containers {
         for node in &mut made {
             // A container writes one byte when it runs.
             let running = node.channel.read_u8().await;
-            running.map_err(|_| exited(node.name.clone(), &log_of(&node.name)))?;
+            running.map_err(|_| startup_exit_error(node.name.clone(), &log_of(&node.name)))?;
         }
         let pids = self.pids(made.len()).await?;
         self.connect(spec, pids, switch, &switch_log).await?;
@@ -165,7 +165,7 @@ impl Containers {
     }
 
     fn spawn(&mut self, program: &str, args: &[String], log: &Path) -> Result<UnixStream, Error> {
-        let (child, channel) = channelled(program, args, log)?;
+        let (child, channel) = spawn_with_channel(program, args, log)?;
         let ours = channel.try_clone();
         self.children.push(child);
         self.channels.push(channel);
@@ -191,7 +191,7 @@ impl Containers {
         }
     }
 
-    /// The first process of each node's container.
+    /// The host pid of the first process in each node's container.
     async fn pids(&self, nodes: usize) -> Result<Vec<i32>, Error> {
         let (engine, names) = (&self.launcher.engine, &self.names[..nodes]);
         let mut args = vec!["container", "inspect", "--format", "{{.State.Pid}}"];
@@ -210,7 +210,7 @@ impl Containers {
             // Root's switch runs here, and must not add a device to an unrelated process.
             let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
             if geteuid().is_root() && !command.is_ok_and(|command| command.contains(init::NODE)) {
-                return Err(engine::remote(
+                return Err(engine::remote_engine_error(
                     engine,
                     "its processes are not visible to schism",
                 ));
@@ -241,7 +241,7 @@ impl Containers {
         };
         let attached = peer.call::<_, ()>(request, Bytes::new()).await;
         attached.map_err(|error| match error {
-            Error::Closed(name) => exited(name, log),
+            Error::Closed(name) => startup_exit_error(name, log),
             other => other,
         })?;
         self.switch = Some(Arc::new(Emulated { peer }));
@@ -261,7 +261,7 @@ impl Containers {
 impl Nodes for Containers {
     fn fabric(&self, _: &[Node]) -> Arc<dyn Fabric> {
         let switch = self.switch.clone();
-        switch.expect("a cluster is put together when its switch stands")
+        switch.expect("the switch is connected before the cluster is assembled")
     }
 
     fn seen(&self, path: &Path) -> PathBuf {
@@ -285,14 +285,14 @@ impl Nodes for Containers {
         let children = &mut self.children;
         let all_gone = async {
             for child in children {
-                // How it ended says nothing: it was told to.
+                // The exit status is irrelevant during shutdown.
                 let _ = child.wait().await;
             }
         };
         let in_time = tokio::time::timeout(DESTROY_LIMIT, all_gone).await;
         let mut args = vec!["rm", "--force", "--volumes"];
         args.extend(self.names.iter().map(String::as_str));
-        // Those that are gone already are no failure.
+        // Containers that are already gone are not an error.
         let removed = run(&self.launcher.engine, &args).await;
         match (in_time, removed) {
             (Err(_), Err(error)) => Err(error),

@@ -1,4 +1,4 @@
-//! What containers get beyond the engine's default confinement.
+//! The privileges that containers get beyond the engine's default confinement.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ pub struct Privileges {
 }
 
 impl Privileges {
-    /// For nodes of which nothing is known. Actions may add the disk layer.
+    /// The privileges for nodes with unknown needs. Actions may add the disk layer.
     pub const UNCONFINED: Privileges = Privileges {
         host_view: true,
         tracing: true,
@@ -38,7 +38,7 @@ impl Privileges {
         self
     }
 
-    /// The engine's options.
+    /// The engine options that grant these privileges.
     pub(super) fn options(self) -> Vec<&'static str> {
         let mounts = self.host_view || self.disk_layer;
         // Without the device the container still starts, and its agent refuses with a remedy.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::make;
+use super::create_with_options;
 use crate::clock::monotonic_ns;
 use crate::cluster::Cluster;
 use crate::emulation::addresses::direct_addr;
@@ -25,26 +25,26 @@ use crate::spec::ClusterSpec;
 const UDP_PORT: u16 = 4001;
 const TCP_PORT: u16 = 4002;
 const BLAST_PORT: u16 = 4003;
-/// How many probes are under way at once.
-const PORTION: u32 = 100;
+/// The number of probes in flight at once.
+const PROBE_BATCH: u32 = 100;
 
-/// Several measurements of one thing, in nanoseconds.
+/// Summary statistics of a duration, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Spread {
-    /// The smallest.
+    /// The minimum.
     pub min_ns: u64,
-    /// The one in the middle.
+    /// The median.
     pub median_ns: u64,
-    /// The one that 99 of 100 do not exceed.
+    /// The 99th percentile.
     pub p99_ns: u64,
-    /// The largest.
+    /// The maximum.
     pub max_ns: u64,
-    /// How many there were.
+    /// The number of samples.
     pub count: usize,
 }
 
 impl Spread {
-    /// Of at least one measurement; all zero of none.
+    /// Summarizes the samples. All fields are zero if there are none.
     #[must_use]
     pub fn of(mut measured: Vec<u64>) -> Self {
         measured.sort_unstable();
@@ -74,72 +74,72 @@ impl fmt::Display for Spread {
     }
 }
 
-/// How long clusters of one size take to come and to go.
+/// The time to create and destroy clusters of one size.
 #[derive(Debug, Clone, Serialize)]
 pub struct Lifecycle {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// Until every agent is ready.
+    /// The time until every agent is ready.
     pub create: Spread,
-    /// Until no process is left.
+    /// The time until no process is left.
     pub destroy: Spread,
 }
 
-/// The switch against a direct pair of devices between the same two nodes.
+/// The switch compared with a direct veth pair between the same two nodes.
 #[derive(Debug, Clone, Serialize)]
 pub struct Forwarding {
     /// Round trips of single datagrams through the switch.
     pub rtt_switch: Spread,
-    /// The same without it.
+    /// Round trips over the direct pair.
     pub rtt_direct: Spread,
-    /// One TCP connection through the switch, in megabits a second.
+    /// The throughput of one TCP connection through the switch, in Mbit/s.
     pub tcp_switch_mbit_s: f64,
-    /// The same without it.
+    /// The throughput over the direct pair, in Mbit/s.
     pub tcp_direct_mbit_s: f64,
 }
 
-/// How fast a cut cuts, under one datagram every 20 microseconds.
+/// How fast a partition takes effect, with one datagram sent every 20 microseconds.
 #[derive(Debug, Clone, Serialize)]
 pub struct Cuts {
-    /// From the decision on the controller to the time of effect that the switch names.
+    /// The time from the controller's request until the switch applied the partition.
     pub decision_to_effect: Spread,
-    /// From the decision to when the receiver's kernel had the last datagram; 0 when that was
-    /// before.
+    /// The time from the request until the receiver's kernel got the last datagram; 0 if that was
+    /// earlier.
     pub decision_to_last_delivered: Spread,
-    /// How long after the time of effect a datagram was still delivered, at most.
+    /// The longest time by which a datagram arrived after the partition was applied.
     pub delivered_after_effect_max_ns: u64,
 }
 
-/// How exact the emulation is.
+/// The accuracy of emulated latency and packet loss.
 #[derive(Debug, Clone, Serialize)]
 pub struct Accuracy {
-    /// The delay that was asked for, in one direction.
+    /// The configured one-way delay.
     pub delay_asked: Duration,
-    /// Round trips under it.
+    /// Round trips with that delay.
     pub delay_rtt: Spread,
-    /// The share of frames that was to be lost.
+    /// The configured loss rate.
     pub loss_asked: f64,
-    /// The share that did not arrive.
+    /// The measured loss rate.
     pub loss_measured: f64,
-    /// Of how many frames.
+    /// The number of frames sent to measure loss.
     pub loss_frames: u64,
 }
 
-/// How fast the standard input and output of clients travel, through the agent and back.
+/// The speed of a client's standard input and output, through the agent and back.
 #[derive(Debug, Clone, Serialize)]
 pub struct Relay {
-    /// In pieces of 64 KiB, megabytes a second in each direction.
+    /// Megabytes per second in each direction, in chunks of 64 KiB.
     pub bulk_mb_s: f64,
-    /// In lines of 64 bytes, each written by itself, lines a second in each direction.
+    /// Lines per second in each direction, with one write per 64-byte line.
     pub lines_s: f64,
-    /// One line there and back.
+    /// The round trip of one line.
     pub round_trip: Spread,
 }
 
-/// Everything that was measured.
+/// The results of all benchmarks.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
-    /// For several sizes.
+    /// Creation and teardown times for each cluster size.
     pub lifecycles: Vec<Lifecycle>,
     /// See [`Forwarding`].
     pub forwarding: Forwarding,
@@ -151,22 +151,22 @@ pub struct Report {
     pub relay: Relay,
 }
 
-/// How thoroughly to measure.
+/// The sizes and repetitions of the benchmarks.
 #[derive(Debug, Clone)]
 pub struct Effort {
-    /// The sizes of clusters to make.
+    /// The cluster sizes to create.
     pub sizes: Vec<usize>,
-    /// How often each of them is made.
+    /// How often a cluster of each size is created.
     pub repeats: usize,
-    /// How many cuts are made.
+    /// The number of partitions.
     pub cuts: usize,
-    /// How many round trips.
+    /// The number of round trips.
     pub pings: u32,
-    /// For how long TCP is sent, once through the switch and once without it.
+    /// The duration of each TCP transfer, through the switch and direct.
     pub tcp: Duration,
-    /// How many frames pass under loss.
+    /// The number of frames sent to measure loss.
     pub frames: u64,
-    /// How many bytes are relayed, in bulk and again in lines.
+    /// The number of bytes relayed in bulk. A quarter of it is relayed as lines.
     pub relay_bytes: usize,
 }
 
@@ -185,17 +185,16 @@ impl Default for Effort {
     }
 }
 
-/// Measures everything, one thing after another, with clusters below `dir`. `exe` is as in
-/// [`ClusterSpec::exe`].
+/// Runs all benchmarks in sequence, with clusters below `dir`. `exe` is as in [`ClusterSpec::exe`].
 ///
 /// # Errors
-/// Those of making and using clusters.
+/// Any error from creating or using a cluster.
 pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Report, Error> {
     let mut lifecycles = Vec::new();
     for &nodes in &effort.sizes {
-        lifecycles.push(lifecycle(&spec(dir, &exe, nodes), effort.repeats).await?);
+        lifecycles.push(measure_lifecycle(&spec(dir, &exe, nodes), effort.repeats).await?);
     }
-    let cluster = make(&spec(dir, &exe, 2), true).await?;
+    let cluster = create_with_options(&spec(dir, &exe, 2), true).await?;
     let serve = Measurement::Serve {
         udp: UDP_PORT,
         tcp: TCP_PORT,
@@ -203,10 +202,10 @@ pub async fn run(dir: &Path, exe: Option<PathBuf>, effort: &Effort) -> Result<Re
     cluster.nodes()[1].measure(serve).await?;
     let report = Report {
         lifecycles,
-        forwarding: forwarding(&cluster, effort).await?,
-        cuts: cuts(&cluster, effort.cuts).await?,
-        accuracy: accuracy(&cluster, effort).await?,
-        relay: relay(&cluster, effort).await?,
+        forwarding: measure_forwarding(&cluster, effort).await?,
+        cuts: measure_partitions(&cluster, effort.cuts).await?,
+        accuracy: measure_accuracy(&cluster, effort).await?,
+        relay: measure_relay(&cluster, effort).await?,
     };
     cluster.destroy().await?;
     Ok(report)
@@ -224,11 +223,11 @@ fn spec(dir: &Path, exe: &Option<PathBuf>, nodes: usize) -> ClusterSpec {
     }
 }
 
-async fn lifecycle(spec: &ClusterSpec, repeats: usize) -> Result<Lifecycle, Error> {
+async fn measure_lifecycle(spec: &ClusterSpec, repeats: usize) -> Result<Lifecycle, Error> {
     let (mut created, mut destroyed) = (Vec::new(), Vec::new());
     for _ in 0..repeats {
         let began_ns = monotonic_ns();
-        let cluster = make(spec, false).await?;
+        let cluster = create_with_options(spec, false).await?;
         let up_ns = monotonic_ns();
         cluster.destroy().await?;
         created.push(up_ns - began_ns);
@@ -242,7 +241,7 @@ async fn lifecycle(spec: &ClusterSpec, repeats: usize) -> Result<Lifecycle, Erro
     })
 }
 
-async fn forwarding(cluster: &Cluster, effort: &Effort) -> Result<Forwarding, Error> {
+async fn measure_forwarding(cluster: &Cluster, effort: &Effort) -> Result<Forwarding, Error> {
     let n1 = &cluster.nodes()[0];
     let switched = cluster.nodes()[1].addr();
     let direct = IpAddr::V4(direct_addr(1));
@@ -276,7 +275,7 @@ async fn forwarding(cluster: &Cluster, effort: &Effort) -> Result<Forwarding, Er
     })
 }
 
-async fn cuts(cluster: &Cluster, repeats: usize) -> Result<Cuts, Error> {
+async fn measure_partitions(cluster: &Cluster, repeats: usize) -> Result<Cuts, Error> {
     let network = cluster.network();
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let mut cut = network.clear_matrix();
@@ -305,11 +304,11 @@ async fn cuts(cluster: &Cluster, repeats: usize) -> Result<Cuts, Error> {
         let applied = network.apply(&cut).await?;
         let lost = |_| Error::Closed("measurement".to_owned());
         blasting.await.map_err(lost)??;
-        let heard = listening.await.map_err(lost)??;
+        let received = listening.await.map_err(lost)??;
         network.apply(&network.clear_matrix()).await?;
         to_effect.push(applied.at_ns - decided_ns);
-        to_last.push(heard.last_ns.saturating_sub(decided_ns));
-        after_effect = after_effect.max(heard.last_ns.saturating_sub(applied.at_ns));
+        to_last.push(received.last_ns.saturating_sub(decided_ns));
+        after_effect = after_effect.max(received.last_ns.saturating_sub(applied.at_ns));
     }
     Ok(Cuts {
         decision_to_effect: Spread::of(to_effect),
@@ -318,7 +317,7 @@ async fn cuts(cluster: &Cluster, repeats: usize) -> Result<Cuts, Error> {
     })
 }
 
-async fn accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error> {
+async fn measure_accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error> {
     let network = cluster.network();
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let delay_asked = Duration::from_millis(20);
@@ -344,12 +343,12 @@ async fn accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error>
     network.apply(&matrix).await?;
     let before = network.counters().await?;
     let nonce = monotonic_ns();
-    // In portions that fit into every buffer, and each only after the one before was counted, so
-    // that nothing is lost but by the policy.
+    // Send batches that fit every buffer, each after the previous one was counted, so that only the
+    // policy drops frames.
     let (mut sent, mut arrived) = (0, 0);
     while sent < effort.frames {
-        n1.send_probe(n2.addr(), nonce, PORTION).await?;
-        sent += u64::from(PORTION);
+        n1.send_probe(n2.addr(), nonce, PROBE_BATCH).await?;
+        sent += u64::from(PROBE_BATCH);
         loop {
             let now = network.counters().await?;
             let delivered = now.at(0, 1).delivered - before.at(0, 1).delivered;
@@ -370,17 +369,17 @@ async fn accuracy(cluster: &Cluster, effort: &Effort) -> Result<Accuracy, Error>
     })
 }
 
-async fn relay(cluster: &Cluster, effort: &Effort) -> Result<Relay, Error> {
-    let bulk = stream_through(cluster, effort.relay_bytes, 64 << 10).await?;
-    let lines = stream_through(cluster, effort.relay_bytes / 4, 64).await?;
-    let mut pipe = cat(cluster).await?;
+async fn measure_relay(cluster: &Cluster, effort: &Effort) -> Result<Relay, Error> {
+    let bulk = measure_relay_throughput(cluster, effort.relay_bytes, 64 << 10).await?;
+    let lines = measure_relay_throughput(cluster, effort.relay_bytes / 4, 64).await?;
+    let mut pipe = spawn_cat(cluster).await?;
     let mut round_trips = Vec::new();
     for _ in 0..effort.pings {
         let began_ns = monotonic_ns();
         pipe.stdin.write(Bytes::from_static(&[b'x'; 64])).await?;
-        let mut came = 0;
-        while came < 64 {
-            came += pipe
+        let mut received = 0;
+        while received < 64 {
+            received += pipe
                 .stdout
                 .read()
                 .await
@@ -396,8 +395,8 @@ async fn relay(cluster: &Cluster, effort: &Effort) -> Result<Relay, Error> {
     })
 }
 
-/// A client that sends everything back.
-async fn cat(cluster: &Cluster) -> Result<Pipe, Error> {
+/// Spawns a client that echoes its input.
+async fn spawn_cat(cluster: &Cluster) -> Result<Pipe, Error> {
     let spec = ServiceSpec {
         name: format!("cat-{}", monotonic_ns()),
         argv: vec!["cat".to_owned()],
@@ -407,27 +406,31 @@ async fn cat(cluster: &Cluster) -> Result<Pipe, Error> {
     cluster.nodes()[0].spawn(&spec).await
 }
 
-/// Bytes a second through a client and back, written in pieces of one size.
-async fn stream_through(cluster: &Cluster, bytes: usize, piece: usize) -> Result<f64, Error> {
+/// The throughput through an echoing client in bytes per second, with writes of `chunk_bytes`.
+async fn measure_relay_throughput(
+    cluster: &Cluster,
+    bytes: usize,
+    chunk_bytes: usize,
+) -> Result<f64, Error> {
     let Pipe {
         stdin, mut stdout, ..
-    } = cat(cluster).await?;
+    } = spawn_cat(cluster).await?;
     let began_ns = monotonic_ns();
-    let content = Bytes::from(vec![b'x'; piece]);
+    let content = Bytes::from(vec![b'x'; chunk_bytes]);
     let writer = tokio::spawn(async move {
-        for _ in 0..bytes / piece {
+        for _ in 0..bytes / chunk_bytes {
             stdin.write(content.clone()).await?;
         }
         Ok::<(), Error>(())
     });
-    let mut came = 0;
+    let mut received = 0;
     while let Some(chunk) = stdout.read().await {
-        came += chunk.len();
+        received += chunk.len();
     }
     writer
         .await
         .map_err(|_| Error::Closed("cat".to_owned()))??;
-    Ok(came as f64 * 1e9 / (monotonic_ns() - began_ns) as f64)
+    Ok(received as f64 * 1e9 / (monotonic_ns() - began_ns) as f64)
 }
 
 impl fmt::Display for Report {
@@ -500,7 +503,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spread_has_its_middle_and_its_ends() {
+    fn spread_reports_min_median_p99_and_max() {
         let spread = Spread::of((1..=101).rev().collect());
         let expected = Spread {
             min_ns: 1,

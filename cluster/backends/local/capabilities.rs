@@ -1,26 +1,26 @@
-//! Checks whether this host supports the local backend: runs the probes in `attempts.rs`, then
+//! Checks whether this host supports the local backend: runs the probes in `probes.rs`, then
 //! creates a complete cluster. `schism doctor` prints the result.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use super::attempts::PROBE;
-pub use super::attempts::{Capability, WALL_CLOCKS};
-use super::{program, sandbox};
+use super::probes::PROBE;
+pub use super::probes::{Capability, WALL_CLOCKS};
+use super::{executable, sandbox};
 use crate::backends::trial::try_out;
 use crate::error::Error;
 use crate::spec::Backend;
 
-/// Tries everything that the local backend needs. `exe` is as in
+/// Probes every capability of the local backend. `exe` is as in
 /// [`ClusterSpec::exe`](crate::ClusterSpec::exe).
 ///
 /// # Errors
-/// When not even the attempts could be made. That something does not work is no error.
+/// If the probes could not be run. A missing capability is not an error.
 pub async fn capabilities(exe: Option<&Path>) -> Result<Vec<Capability>, Error> {
-    let exe = program(exe);
+    let exe = executable(exe);
     #[expect(
         clippy::disallowed_methods,
-        reason = "the attempts need a process of their own"
+        reason = "the probes need a process of their own"
     )]
     let output = tokio::process::Command::new(&exe)
         .args([sandbox::SUBCOMMAND, PROBE])
@@ -34,12 +34,12 @@ pub async fn capabilities(exe: Option<&Path>) -> Result<Vec<Capability>, Error> 
             peer: exe.display().to_string(),
             what: format!("{error}: {}", String::from_utf8_lossy(&output.stderr)),
         })?;
-    found.push(whole_cluster(exe).await);
+    found.push(probe_whole_cluster(exe).await);
     Ok(found)
 }
 
-/// The proof of all. Where it fails and nothing above does, nobody knows yet what to change.
-async fn whole_cluster(exe: PathBuf) -> Capability {
+/// The end-to-end probe. It has no remedy, because the other probes cover all known causes.
+async fn probe_whole_cluster(exe: PathBuf) -> Capability {
     let result = try_out(Backend::Local, Some(exe)).await;
     Capability {
         name: "local-cluster".to_owned(),

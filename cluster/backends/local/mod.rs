@@ -6,7 +6,7 @@
 //! nodes.rs         node creation
 //! namespaces.rs    namespace primitives
 //! protocol.rs      requests from the controller
-//! attempts.rs      capability probes
+//! probes.rs        capability probes
 //! capabilities.rs  runs the probes and a trial cluster
 //! bench.rs         benchmarks
 //! ```
@@ -15,11 +15,11 @@
 //! the thread that started it exits (so that thread only waits for it), and it exits when its
 //! control channel closes.
 
-pub(crate) mod attempts;
 pub mod bench;
 pub(crate) mod capabilities;
 pub(crate) mod namespaces;
 mod nodes;
+pub(crate) mod probes;
 pub(super) mod protocol;
 pub(crate) mod sandbox;
 
@@ -41,50 +41,49 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use self::protocol::{NodeKind, Setup, SetupNode};
-use super::files::said;
+use super::files::log_tail;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
 use crate::cluster::Cluster;
 use crate::emulation::Emulated;
 use crate::emulation::addresses::node_addr;
 use crate::error::Error;
-use crate::node::{MadeNode, Node};
+use crate::node::{CreatedNode, Node};
 use crate::spec::ClusterSpec;
 
-/// How long the sandbox may take to end once it was told to. The kernel has to kill every process
-/// in it, which takes as long as the slowest of them needs to leave the kernel.
+/// The time limit for the sandbox to exit. The kernel must kill every process in it, and waits for
+/// those in uninterruptible sleep.
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
-/// What to execute: the given program or this one. A process always finds itself under this name,
-/// even when its file was replaced by a newer build.
-fn program(exe: Option<&Path>) -> PathBuf {
+/// The executable to run: `exe`, or else `/proc/self/exe`, which works even if a newer build
+/// replaced the file.
+fn executable(exe: Option<&Path>) -> PathBuf {
     exe.unwrap_or(Path::new("/proc/self/exe")).to_path_buf()
 }
 
-/// Makes a cluster on this machine: namespaces, one agent per node, and the switch between them.
-/// It needs no privilege where unprivileged user namespaces are allowed.
+/// Creates a cluster on this host: namespaces, one agent per node, and the switch between them. It
+/// needs no privileges if unprivileged user namespaces are allowed.
 ///
 /// Must be called inside a tokio runtime that outlives the cluster.
 ///
 /// # Errors
-/// [`Error::Spec`] before anything is made; [`Error::Sandbox`] names the stage that failed, and
-/// nothing stays behind.
+/// [`Error::Sandbox`] names the stage that failed. Nothing is left behind.
 pub(crate) async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
-    make(spec, false).await
+    create_with_options(spec, false).await
 }
 
-/// Like [`create`]; `direct_pair` asks for a second pair of devices that joins the first two nodes
-/// without a switch.
-async fn make(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
-    let (local, made) = Local::make(spec, direct_pair).await?;
+/// Like [`create`]; `direct_pair` adds a veth pair that connects the first two nodes without the
+/// switch.
+async fn create_with_options(spec: &ClusterSpec, direct_pair: bool) -> Result<Cluster, Error> {
+    let (local, made) = Local::create_with_options(spec, direct_pair).await?;
     Cluster::assemble(Box::new(local), made).await
 }
 
-/// A sandbox, as the controller sees it.
+/// The controller's handle to a sandbox.
 #[derive(Debug)]
 pub(super) struct Local {
     switch: Arc<Emulated>,
-    /// The controller's end of the control channel once more: shutting it down is what ends the
+    /// A duplicate of the controller's end of the control channel. Shutting it down stops the
     /// sandbox.
     control: StdUnixStream,
     exited: Option<oneshot::Receiver<io::Result<ExitStatus>>>,
@@ -92,14 +91,17 @@ pub(super) struct Local {
 }
 
 impl Local {
-    async fn make(spec: &ClusterSpec, direct_pair: bool) -> Result<(Self, Vec<MadeNode>), Error> {
-        let (setup, inherited, made) = plan(spec, NodeKind::Namespaces { direct_pair })?;
+    async fn create_with_options(
+        spec: &ClusterSpec,
+        direct_pair: bool,
+    ) -> Result<(Self, Vec<CreatedNode>), Error> {
+        let (setup, inherited, made) = prepare_nodes(spec, NodeKind::Namespaces { direct_pair })?;
         let local = Self::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
         Ok((local, made))
     }
 
-    /// Starts a sandbox, and waits until it has made its nodes. It gets the other ends of their
-    /// channels.
+    /// Starts a sandbox and waits until it has created its nodes. `inherited` are the agents' ends
+    /// of their channels.
     pub(super) async fn start(
         exe: Option<&Path>,
         dir: &Path,
@@ -111,7 +113,7 @@ impl Local {
         let log = dir.join("sandbox.log");
         let (control, control_peer) = StdUnixStream::pair().map_err(io("create a channel"))?;
         inherited.push(control_peer);
-        let exited = start(&program(exe), &dir, &log, inherited).await?;
+        let exited = start(&executable(exe), &dir, &log, inherited).await?;
 
         let ours = control.try_clone().map_err(io("create a channel"))?;
         let peer = Peer::connect("sandbox", to_tokio(ours)?, |_: PeerEvent| {});
@@ -125,12 +127,12 @@ impl Local {
         };
         match peer.call::<_, ()>(setup, Bytes::new()).await {
             Ok(_) => Ok(local),
-            Err(error) => Err(local.explain(error)),
+            Err(error) => Err(local.add_log_to_error(error)),
         }
     }
 
     /// Adds what the sandbox wrote to its log before it died.
-    fn explain(&self, error: Error) -> Error {
+    fn add_log_to_error(&self, error: Error) -> Error {
         match error {
             Error::Refused { refusal, .. } => Error::Sandbox {
                 stage: "setting up".to_owned(),
@@ -138,19 +140,19 @@ impl Local {
             },
             Error::Closed(_) => Error::Sandbox {
                 stage: "starting".to_owned(),
-                cause: format!("exited early{}", said(&self.log)),
+                cause: format!("exited early{}", log_tail(&self.log)),
             },
             other => other,
         }
     }
 }
 
-/// The nodes of a sandbox: what it is told of them, the ends of their channels that it inherits,
-/// and ours.
-pub(super) fn plan(
+/// Creates the nodes' directories and channels. Returns the sandbox's setup request, the channel
+/// ends that it inherits, and the nodes with the controller's ends.
+pub(super) fn prepare_nodes(
     spec: &ClusterSpec,
     made_of: NodeKind,
-) -> Result<(Setup, Vec<StdUnixStream>, Vec<MadeNode>), Error> {
+) -> Result<(Setup, Vec<StdUnixStream>, Vec<CreatedNode>), Error> {
     let io = |what: &str| Error::io(format!("{what} for the sandbox"));
     std::fs::create_dir_all(&spec.dir).map_err(io("create the directory"))?;
     let dir = spec.dir.canonicalize().map_err(io("find the directory"))?;
@@ -165,7 +167,7 @@ pub(super) fn plan(
             channel: theirs.as_raw_fd(),
         });
         inherited.push(theirs);
-        made.push(MadeNode {
+        made.push(CreatedNode {
             name: name.clone(),
             addr: IpAddr::V4(node_addr(index)),
             dir: node_dir,
@@ -190,7 +192,7 @@ pub(super) fn to_tokio(socket: StdUnixStream) -> Result<UnixStream, Error> {
     adopt(socket).map_err(Error::io("adopt a channel"))
 }
 
-/// Executes the sandbox from a thread of its own, which then waits for it.
+/// Spawns the sandbox from a dedicated thread, which then waits for it.
 async fn start(
     exe: &Path,
     dir: &Path,
@@ -219,11 +221,11 @@ async fn start(
     let fds: Vec<RawFd> = inherited.iter().map(AsRawFd::as_raw_fd).collect();
     let inherit = move || {
         for &fd in &fds {
-            // SAFETY: the descriptor is open: this is the child of the process that made it.
+            // SAFETY: the descriptor is open, because this child inherited it from its owner.
             let fd = unsafe { std::os::fd::BorrowedFd::borrow_raw(fd) };
             fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
         }
-        // A Ctrl-C for the controller must reach the controller alone: it heals first.
+        // Ctrl-C must reach only the controller, which heals faults before it exits.
         setsid()?;
         namespaces::die_with_parent()
     };
@@ -257,28 +259,32 @@ impl Nodes for Local {
     }
 
     async fn destroy(&mut self) -> Result<(), Error> {
-        let gone = |cause: String| Error::Sandbox {
+        let shutdown_error = |cause: String| Error::Sandbox {
             stage: "shutting down".to_owned(),
             cause,
         };
         self.control
             .shutdown(Shutdown::Both)
-            .map_err(|error| gone(format!("cannot close its channel: {error}")))?;
+            .map_err(|error| shutdown_error(format!("cannot close its channel: {error}")))?;
         let Some(exited) = self.exited.take() else {
             return Ok(());
         };
         match tokio::time::timeout(DESTROY_LIMIT, exited).await {
             Ok(Ok(Ok(_))) => Ok(()),
-            Ok(Ok(Err(error))) => Err(gone(error.to_string())),
-            Ok(Err(_)) => Err(gone("its exit status was not collected".to_owned())),
-            Err(_) => Err(gone(format!("still running after {DESTROY_LIMIT:?}"))),
+            Ok(Ok(Err(error))) => Err(shutdown_error(error.to_string())),
+            Ok(Err(_)) => Err(shutdown_error(
+                "its exit status was not collected".to_owned(),
+            )),
+            Err(_) => Err(shutdown_error(format!(
+                "still running after {DESTROY_LIMIT:?}"
+            ))),
         }
     }
 }
 
 impl Drop for Local {
     fn drop(&mut self) {
-        // Already shut down when `destroy` came first.
+        // Ignore failure: `destroy` may have shut it down already.
         let _ = self.control.shutdown(Shutdown::Both);
     }
 }

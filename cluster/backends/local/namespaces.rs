@@ -15,7 +15,7 @@ use nix::unistd::{Pid, getegid, geteuid};
 
 use crate::emulation::step::{Step, step};
 
-/// Asks the kernel to kill this process when the thread that forked it ends.
+/// Makes the kernel kill this process when the thread that forked it exits.
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(prctl::set_pdeathsig(Signal::SIGKILL)?)
 }
@@ -28,16 +28,16 @@ pub(crate) fn adopt(fd: i32) -> io::Result<OwnedFd> {
     Ok(owned)
 }
 
-/// Says whether what is executed next gets a channel.
-pub(super) fn inherit(channel: i32, flag: FdFlag) -> io::Result<()> {
+/// Sets or clears close-on-exec on a channel's descriptor.
+pub(super) fn set_fd_flags(channel: i32, flag: FdFlag) -> io::Result<()> {
     // SAFETY: the controller passed this descriptor, and it is open until the node has it.
     let channel = unsafe { BorrowedFd::borrow_raw(channel) };
     fcntl(channel, FcntlArg::F_SETFD(flag))?;
     Ok(())
 }
 
-/// Leaves the machine's namespaces. An ordinary user first becomes root of a user namespace; says
-/// whether that was so.
+/// Enters new namespaces. An unprivileged user first becomes root of a user namespace; returns
+/// whether that was necessary.
 pub(super) fn enter_namespaces() -> Step<bool> {
     let flags = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
@@ -45,7 +45,7 @@ pub(super) fn enter_namespaces() -> Step<bool> {
         | CloneFlags::CLONE_NEWIPC;
     if geteuid().is_root() {
         match unshare(flags) {
-            // Root without the capability, as in a container: it may still be let into its own.
+            // Root without `CAP_SYS_ADMIN`, as in a container, may still create a user namespace.
             Err(Errno::EPERM) => {}
             result => return step("create namespaces", result).map(|()| false),
         }
@@ -55,7 +55,7 @@ pub(super) fn enter_namespaces() -> Step<bool> {
     Ok(true)
 }
 
-/// Becomes root of a user namespace in which nobody else exists.
+/// Becomes root of a new user namespace that maps only this user.
 pub(super) fn enter_user_namespace() -> Step<()> {
     let (uid, gid) = (geteuid(), getegid());
     step(
@@ -73,10 +73,10 @@ pub(super) fn enter_user_namespace() -> Step<()> {
     )
 }
 
-/// Makes this process's view of mounts and processes its own.
-pub(crate) fn separate_mounts() -> Step<()> {
-    // Slave rather than private: what the machine unmounts disappears here too, and nothing that is
-    // mounted here is seen outside.
+/// Stops mounts from propagating to the host, and mounts a new `/proc`.
+pub(crate) fn isolate_mounts() -> Step<()> {
+    // Slave rather than private: the host's unmounts propagate here, but mounts made here do not
+    // propagate out.
     let none: Option<&str> = None;
     let slave = MsFlags::MS_SLAVE | MsFlags::MS_REC;
     step("isolate the mounts", mount(none, "/", none, slave, none))?;

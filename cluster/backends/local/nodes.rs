@@ -13,20 +13,22 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{Pid, execv, pipe2};
 
-use super::namespaces::{adopt, die_with_parent, fork_into, inherit, mount_proc, separate_mounts};
+use super::namespaces::{
+    adopt, die_with_parent, fork_into, isolate_mounts, mount_proc, set_fd_flags,
+};
 use super::protocol::{Setup, SetupNode};
 use crate::agent::{self, Machine};
 use crate::emulation::addresses::{direct_addr, direct_mac, node_addr};
 use crate::emulation::netlink::{Batch, End};
 use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::switch::Switch;
-use crate::emulation::{hosts, join_network, quiet_ipv6};
+use crate::emulation::{disable_ipv6, hosts, join_network};
 
-/// What all nodes share: their own view of mounts and processes, and each other's names.
+/// Sets up the mounts, hosts file and loopback device of the sandbox, before the nodes are forked.
 pub(super) fn prepare(setup: &Setup) -> Step<()> {
-    separate_mounts()?;
-    // Frames are for the nodes: the kernel itself must not talk on the sandbox's ends.
-    quiet_ipv6("default")?;
+    isolate_mounts()?;
+    // The kernel must not send its own frames on the switch's ports.
+    disable_ipv6("default")?;
     let dir = setup
         .nodes
         .first()
@@ -51,32 +53,32 @@ pub(super) fn prepare(setup: &Setup) -> Step<()> {
     step("bring loopback up", batch.run())
 }
 
-/// A node under construction: its first process waits until its device is there.
+/// A node under construction, whose first process waits until its network device exists.
 struct PendingNode {
     pid: Pid,
     release: OwnedFd,
     failure: OwnedFd,
 }
 
-/// Makes all nodes and the switch between them. Returns when every agent was executed.
-pub(super) fn make_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
+/// Creates all nodes and the switch between them. Returns when every agent was executed.
+pub(super) fn create_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
     let n = setup.nodes.len();
     let child_signal = SigSet::from(Signal::SIGCHLD);
     step("block SIGCHLD", child_signal.thread_block())?;
-    let mut unborn = Vec::with_capacity(n);
+    let mut pending = Vec::with_capacity(n);
     for index in 0..n {
-        unborn.push(fork_node(setup, index)?);
+        pending.push(fork_node(setup, index)?);
     }
     let devices: Vec<String> = (1..=n).map(|port| format!("v{port}")).collect();
     let mut batch = Batch::default();
-    for (index, (node, device)) in unborn.iter().zip(&devices).enumerate() {
+    for (index, (node, device)) in pending.iter().zip(&devices).enumerate() {
         batch.node_veth(index, device, node.pid.as_raw());
     }
     if setup.has_direct_pair() && n >= 2 {
         let end = |index: usize| End {
             name: "direct",
             mac: direct_mac(index),
-            namespace_of: Some(unborn[index].pid.as_raw()),
+            namespace_of: Some(pending[index].pid.as_raw()),
             up: false,
         };
         batch.veth(&end(0), &end(1));
@@ -87,11 +89,11 @@ pub(super) fn make_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
         "open the switch's ports",
         Switch::new(names, setup.seed, &devices),
     )?;
-    for node in &unborn {
+    for node in &pending {
         step("release a node", nix::unistd::write(&node.release, b"!"))?;
     }
-    for (node, setup) in unborn.iter_mut().zip(&setup.nodes) {
-        // End of file means that the agent was executed: the pipe is closed on execution.
+    for (node, setup) in pending.iter_mut().zip(&setup.nodes) {
+        // End of file means that the agent was executed, because the pipe is close-on-exec.
         let mut what = String::new();
         let failure = step("read a node's startup status", node.failure.try_clone())?;
         step(
@@ -102,10 +104,10 @@ pub(super) fn make_nodes(setup: &Setup) -> Step<(Switch, Vec<Pid>)> {
             let node = setup.name.clone();
             return Err(StepError::Node { node, why: what });
         }
-        // The agent has its own copy now; ours would hide its death from the controller.
+        // The agent has its own copy now; this one would hide its exit from the controller.
         drop(step("release a channel", adopt(setup.channel))?);
     }
-    Ok((switch, unborn.into_iter().map(|node| node.pid).collect()))
+    Ok((switch, pending.into_iter().map(|node| node.pid).collect()))
 }
 
 /// Forks a node's first process into its own namespaces.
@@ -125,13 +127,13 @@ fn fork_node(setup: &Setup, index: usize) -> Step<PendingNode> {
         });
     }
     drop((release, failure));
-    let Err(failure) = become_node(setup, index, released);
+    let Err(failure) = exec_agent(setup, index, released);
     let _ = fs::File::from(failed).write_all(failure.to_string().as_bytes());
     std::process::exit(1);
 }
 
-/// The rest of a node's first process: it becomes the agent.
-fn become_node(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::convert::Infallible> {
+/// Runs in a node's first process: configures the node and executes the agent.
+fn exec_agent(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::convert::Infallible> {
     let SetupNode { name, dir, channel } = &setup.nodes[index];
     step("set the node's parent-death signal", die_with_parent())?;
     step("set the host name", nix::unistd::sethostname(name))?;
@@ -139,7 +141,7 @@ fn become_node(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conv
     let mut go = [0_u8];
     let ready = step("wait for the device", nix::unistd::read(&released, &mut go))?;
     if ready == 0 {
-        return Err(StepError::GivenUp);
+        return Err(StepError::Aborted);
     }
     join_network(index, setup.nodes.len())?;
     if setup.has_direct_pair() && index < 2 {
@@ -151,7 +153,7 @@ fn become_node(setup: &Setup, index: usize, released: OwnedFd) -> Step<std::conv
         step("set up the direct device", batch.run())?;
     }
 
-    step("pass the channel", inherit(*channel, FdFlag::empty()))?;
+    step("pass the channel", set_fd_flags(*channel, FdFlag::empty()))?;
     step("enter the node's directory", std::env::set_current_dir(dir))?;
     step("unblock signals", SigSet::empty().thread_set_mask())?;
     let addr = IpAddr::V4(node_addr(index));

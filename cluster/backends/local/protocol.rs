@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What the sandbox must make, sent to it as its first message. Answered when the
-/// nodes' namespaces are there and their agents were executed.
+/// The first request to a sandbox: the nodes to create. The response follows when their namespaces
+/// exist and their agents were executed.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
     pub seed: u64,
@@ -25,19 +25,19 @@ pub(crate) struct SetupNode {
 pub(crate) enum NodeKind {
     /// Namespaces.
     Namespaces {
-        /// Whether the first two nodes get a pair of devices past the switch, to measure against.
+        /// Whether the first two nodes also get a direct veth pair, as a baseline for benchmarks.
         direct_pair: bool,
     },
     /// Virtual machines.
     Guests {
-        /// What runs each of them: a program and its arguments, but for those that name its network
-        /// and its channel.
+        /// The QEMU command line of each guest, without the arguments for its network and its
+        /// channel.
         commands: Vec<Vec<String>>,
     },
 }
 
 impl Setup {
-    /// Whether there is a pair of devices past the switch.
+    /// Whether the first two nodes have a direct veth pair.
     pub(super) fn has_direct_pair(&self) -> bool {
         matches!(self.made_of, NodeKind::Namespaces { direct_pair: true })
     }

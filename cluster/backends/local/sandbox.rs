@@ -23,26 +23,26 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getppid};
 
-use super::attempts;
-use super::namespaces::{adopt, die_with_parent, enter_namespaces, inherit};
-use super::nodes::{make_nodes, prepare};
+use super::namespaces::{adopt, die_with_parent, enter_namespaces, set_fd_flags};
+use super::nodes::{create_nodes, prepare};
+use super::probes;
 use super::protocol::{NodeKind, Setup};
-use crate::backends::vm::ports::make_guests;
+use crate::backends::vm::ports::start_guests;
 use crate::emulation::control::{Control, EventSource, serve};
 use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::switch::Switch;
 use crate::error::{Refusal, RefusalKind};
 use crate::protocol::FromPeer;
 
-/// The hidden subcommand by which a program becomes a sandbox.
+/// The hidden subcommand that runs a sandbox.
 pub(crate) const SUBCOMMAND: &str = "sandbox";
 
-/// Runs the sandbox: `schism sandbox CONTROL_FD CONTROLLER_PID DIR`. Returns when it has ended.
+/// Runs the sandbox: `schism sandbox CONTROL_FD CONTROLLER_PID DIR`. Returns when it has exited.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
-    if args == [attempts::PROBE] {
-        return attempts::probe(attempts::ATTEMPTS);
+    if args == [probes::PROBE] {
+        return probes::probe(probes::CAPABILITY_PROBES);
     }
     let [control, controller, _dir] = &args[..] else {
         eprintln!("schism sandbox is an internal command that only schism runs");
@@ -52,13 +52,13 @@ pub(crate) fn main() -> ExitCode {
         eprintln!("schism sandbox: expected a descriptor and a pid, found {control} {controller}");
         return ExitCode::from(2);
     };
-    match outer(control, controller) {
+    match run_outer_process(control, controller) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             eprintln!("sandbox: {failure}");
             // The controller would otherwise only see the channel close.
             let refusal = Refusal::new(RefusalKind::Io, failure.to_string());
-            if let Ok(control) = open(control) {
+            if let Ok(control) = open_control(control) {
                 let _ = control.send(FromPeer::answer::<()>(0, Err(refusal)));
             }
             ExitCode::FAILURE
@@ -66,21 +66,21 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Makes the namespaces, forks pid 1 and waits for it.
-fn outer(control: i32, controller: i32) -> Step<u8> {
+/// Creates the namespaces, forks pid 1 and waits for it.
+fn run_outer_process(control: i32, controller: i32) -> Step<u8> {
     step("set the sandbox's parent-death signal", die_with_parent())?;
     if getppid() != Pid::from_raw(controller) {
         return Err(StepError::ControllerEnded);
     }
     enter_namespaces()?;
-    // Changing credentials has cleared it.
+    // Changing credentials clears the parent-death signal.
     step("set the sandbox's parent-death signal", die_with_parent())?;
     if getppid() != Pid::from_raw(controller) {
         return Err(StepError::ControllerEnded);
     }
     // SAFETY: this process has one thread.
     match step("fork pid 1", unsafe { fork() })? {
-        ForkResult::Child => match init(control) {
+        ForkResult::Child => match run_pid_1(control) {
             Ok(()) => std::process::exit(0),
             Err(failure) => {
                 eprintln!("sandbox: {failure}");
@@ -107,21 +107,22 @@ fn close_inherited() {
     unsafe { libc::close_range(3, u32::MAX, 0) };
 }
 
-/// Pid 1: sets everything up as told, then supervises and switches until told to end.
-fn init(control: i32) -> Step<()> {
+/// The sandbox's pid 1: handles the setup request, then runs the switch until the control channel
+/// closes.
+fn run_pid_1(control: i32) -> Step<()> {
     step("set the parent-death signal of pid 1", die_with_parent())?;
-    let mut control = open(control)?;
+    let mut control = open_control(control)?;
     let (id, setup) = control.next::<Setup>()?;
     // A node must not hold another node's channel: it would hide that node's death.
     for node in &setup.nodes {
         step(
             "keep a channel from being inherited",
-            inherit(node.channel, FdFlag::FD_CLOEXEC),
+            set_fd_flags(node.channel, FdFlag::FD_CLOEXEC),
         )?;
     }
     let made = match &setup.made_of {
-        NodeKind::Namespaces { .. } => prepare(&setup).and_then(|()| make_nodes(&setup)),
-        NodeKind::Guests { commands } => make_guests(&setup, commands),
+        NodeKind::Namespaces { .. } => prepare(&setup).and_then(|()| create_nodes(&setup)),
+        NodeKind::Guests { commands } => start_guests(&setup, commands),
     };
     let (switch, pids) = match made {
         Ok(made) => made,
@@ -135,31 +136,31 @@ fn init(control: i32) -> Step<()> {
     supervise(&mut control, switch, &pids)
 }
 
-/// The control channel that was passed to this process.
-fn open(control: i32) -> Step<Control> {
+/// Opens the inherited control channel.
+fn open_control(control: i32) -> Step<Control> {
     let what = "take over the control channel";
     let input = step(what, adopt(control))?;
     let output = step(what, input.try_clone())?;
     step(what, Control::new(input, output))
 }
 
-/// Is the switch between the nodes, and collects those that die.
+/// Runs the switch, and reaps agents that exit.
 fn supervise(control: &mut Control, switch: Switch, pids: &[Pid]) -> Step<()> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
-    let deaths = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), flags);
-    let deaths = step("watch for child exits", deaths)?;
+    let sigchld = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), flags);
+    let sigchld = step("watch for child exits", sigchld)?;
     let also = EventSource {
-        event: deaths.as_fd(),
+        event: sigchld.as_fd(),
         act: &mut || {
-            let _ = deaths.read_signal();
+            let _ = sigchld.read_signal();
             reap(pids)
         },
     };
     serve(control, switch, Some(also))
 }
 
-/// Collects dead children. Orphans of nodes never come here: each node has its own pid 1. The
-/// controller sees the death of an agent by the end of its channel.
+/// Reaps exited children. Each node's own pid 1 reaps its orphans. The controller detects an
+/// agent's exit when its channel closes.
 fn reap(pids: &[Pid]) -> Step<()> {
     loop {
         let (pid, status) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {

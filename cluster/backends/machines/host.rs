@@ -11,24 +11,24 @@ use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
-use super::place::{self, HOME};
+use super::remote::{self, HOME};
 use super::session::{Login, SshError};
 use crate::error::Error;
 use crate::spec::Machine;
 
-/// How far apart wall clocks may be before a test, in seconds. The faults of clocks are for schism
-/// to make.
+/// The largest tolerated difference between wall clocks before a test, in seconds. Only faults may
+/// skew clocks further.
 const CLOCK_OFF_MAX_S: i64 = 10;
 
-/// This program, as it is copied.
+/// The schism executable that is copied to hosts.
 pub(super) struct Program {
     source: PathBuf,
-    /// Its path on every machine.
+    /// Its path on every host.
     pub path: String,
 }
 
 impl Program {
-    /// The given one or the running one, also if its file was replaced since.
+    /// Hashes `exe`, or else the running executable, even if its file has been replaced.
     pub(super) async fn read(exe: Option<&Path>) -> Result<Arc<Program>, Error> {
         static RUNNING: OnceCell<Arc<Program>> = OnceCell::const_new();
         let read = |exe: PathBuf| blocking(move || Program::read_file(exe).map(Arc::new));
@@ -62,10 +62,10 @@ impl Program {
 /// A host that has the schism executable.
 #[derive(Clone, Copy)]
 pub(super) struct PreparedHost {
-    /// What comes before each command that needs to be root.
+    /// The prefix for commands that need root.
     pub sudo: &'static str,
     pub addr: IpAddr,
-    /// The port of its sshd, by which it is commanded.
+    /// The port of its sshd, which carries the control channel.
     pub port: u16,
 }
 
@@ -76,19 +76,19 @@ pub(super) fn prepare(
     program: &Program,
     controller: &str,
 ) -> Result<PreparedHost, String> {
-    let failed = |trouble: SshError| trouble.to_string();
+    let failed = |error: SshError| error.to_string();
     let path = &program.path;
-    // In one command, since the shell of a user may take its time to start, and whatever it says
-    // first.
-    let look = format!(
+    // Use a single command, because the user's shell may start slowly. Its startup files may print
+    // output first.
+    let check = format!(
         "/bin/sh -c 'sudo=; [ $(id -u) = 0 ] || sudo=\"sudo -n\"; $sudo true && root=yes || root=no; echo; \
          echo schism $(date +%s) $(uname -m) $root $(test -x {path} && echo has || echo lacks) $SSH_CONNECTION $sudo'"
     );
-    let (_, said) = login.run(&look, &[]).map_err(failed)?;
-    let (before, line) = said.rsplit_once("schism ").unwrap_or((&said, ""));
+    let (_, output) = login.run(&check, &[]).map_err(failed)?;
+    let (before, line) = output.rsplit_once("schism ").unwrap_or((&output, ""));
     let words: Vec<&str> = line.split(' ').collect();
     let [time, arch, is_root, has, _, _, addr, port, ref sudo @ ..] = words[..] else {
-        return Err(format!("unexpected output from the remote shell: {said}"));
+        return Err(format!("unexpected output from the remote shell: {output}"));
     };
     if arch != std::env::consts::ARCH {
         let ours = std::env::consts::ARCH;
@@ -107,36 +107,36 @@ pub(super) fn prepare(
     }
     let sudo = if sudo.is_empty() { "" } else { "sudo -n " };
     if has == "lacks" {
-        let folder = path.trim_end_matches("/schism");
+        let dir = path.trim_end_matches("/schism");
         let put = format!(
-            "{sudo}/bin/sh -c 'umask 022 && mkdir -p {folder} && cat >{path}.$$ && chmod 755 {path}.$$ && \
+            "{sudo}/bin/sh -c 'umask 022 && mkdir -p {dir} && cat >{path}.$$ && chmod 755 {path}.$$ && \
              mv {path}.$$ {path} || {{ cat >/dev/null; rm -f {path}.$$; exit 1; }}'"
         );
         let bytes = std::fs::read(&program.source);
         let bytes = bytes.map_err(|error| format!("cannot read the schism executable: {error}"))?;
-        // What is not read would be waited for.
-        let (is_there, said) = login.run(&put, &bytes).map_err(failed)?;
-        if !is_there {
+        // The command drains its input even on failure, because the upload would block otherwise.
+        let (is_copied, output) = login.run(&put, &bytes).map_err(failed)?;
+        if !is_copied {
             let mb = bytes.len() >> 20;
             return Err(format!(
-                "cannot copy the schism executable ({mb} MiB) to {folder}: {said}"
+                "cannot copy the schism executable ({mb} MiB) to {dir}: {output}"
             ));
         }
     }
     if ahead_s.abs() > CLOCK_OFF_MAX_S {
-        // It may be we who set it, and were killed.
-        let recover = format!(
+        // A killed agent may have left the clock skewed.
+        let recover_clock = format!(
             "/bin/sh -c '{sudo}{path} {} {} \"{controller}\" && echo && date +%s'",
-            place::SUBCOMMAND,
-            place::RECOVER
+            remote::SUBCOMMAND,
+            remote::RECOVER
         );
-        let (is_right, said) = login.run(&recover, &[]).map_err(failed)?;
-        if !is_right {
+        let (is_restored, output) = login.run(&recover_clock, &[]).map_err(failed)?;
+        if !is_restored {
             return Err(format!(
-                "its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {said}"
+                "its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {output}"
             ));
         }
-        ahead_s = ahead(said.lines().last().unwrap_or_default());
+        ahead_s = ahead(output.lines().last().unwrap_or_default());
     }
     if ahead_s.abs() > CLOCK_OFF_MAX_S {
         return Err(format!(
@@ -146,7 +146,7 @@ pub(super) fn prepare(
     }
     let (Ok(own), Ok(port)) = (addr.parse(), port.parse()) else {
         return Err(format!(
-            "cannot parse the address and port in $SSH_CONNECTION: {said}"
+            "cannot parse the address and port in $SSH_CONNECTION: {output}"
         ));
     };
     Ok(PreparedHost {
@@ -161,7 +161,7 @@ fn wall_clock_s() -> i64 {
     now.map_or(0, |now| now.tv_sec())
 }
 
-/// Does something that waits for a machine beside the runtime.
+/// Runs `work` on the blocking thread pool, and propagates its panic.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let done = spawn_blocking(work).await;
     done.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))

@@ -16,19 +16,19 @@ use crate::node::Node;
 use crate::protocol::Request;
 use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
 
-/// The agents of all nodes.
+/// The network of SSH hosts, whose agents each enforce their own links.
 #[derive(Debug)]
-pub(super) struct Machines {
+pub(super) struct HostLinks {
     nodes: Vec<Node>,
-    /// The ports by which they are commanded, which no fault may touch.
+    /// The sshd ports, which no fault may affect.
     spared: BTreeSet<u16>,
     overlay: Overlay,
     generation: AtomicU64,
 }
 
-impl Machines {
-    pub(super) fn new(nodes: &[Node], spared: BTreeSet<u16>, overlay: Overlay) -> Machines {
-        Machines {
+impl HostLinks {
+    pub(super) fn new(nodes: &[Node], spared: BTreeSet<u16>, overlay: Overlay) -> HostLinks {
+        HostLinks {
             nodes: nodes.to_vec(),
             spared,
             overlay,
@@ -37,7 +37,7 @@ impl Machines {
     }
 
     /// Refuses different policies for nodes that share an address because they are not isolated.
-    fn is_possible(&self, matrix: &LinkMatrix) -> Result<(), Error> {
+    fn require_distinct_addresses(&self, matrix: &LinkMatrix) -> Result<(), Error> {
         let n = self.nodes.len();
         let mut known = HashMap::new();
         for (from, to) in (0..n * n).map(|at| (at / n, at % n)) {
@@ -56,10 +56,10 @@ impl Machines {
 }
 
 #[async_trait]
-impl Fabric for Machines {
+impl Fabric for HostLinks {
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         matrix.impaired()?;
-        self.is_possible(matrix)?;
+        self.require_distinct_addresses(matrix)?;
         let changes = self.nodes.iter().map(|node| {
             let others = self.nodes.iter();
             let others = others.filter(|other| other.addr() != node.addr());
@@ -80,7 +80,7 @@ impl Fabric for Machines {
                 spared: self.spared.clone(),
                 links: links.collect(),
             };
-            node.ask_timed::<LinkUpdate>(Request::Links(links))
+            node.call_agent_timed::<LinkUpdate>(Request::Links(links))
         });
         let changed = try_join_all(changes).await?;
         let times = || changed.iter().map(|changed| changed.at_ns);
@@ -92,10 +92,10 @@ impl Fabric for Machines {
     }
 
     async fn counters(&self) -> Result<LinkCounters, Error> {
-        let asked = self.nodes.iter().map(Node::dropped);
+        let requests = self.nodes.iter().map(Node::dropped_packets);
         let mut counters = LinkCounters::new(self.nodes.len());
-        for (to, dropped) in try_join_all(asked).await?.into_iter().enumerate() {
-            for (from, packets) in dropped {
+        for (to, dropped_packets) in try_join_all(requests).await?.into_iter().enumerate() {
+            for (from, packets) in dropped_packets {
                 counters.at_mut(from, to).dropped = packets;
             }
         }

@@ -3,23 +3,23 @@
 //! ```text
 //! session.rs    SSH session: host key verification, authentication, one channel
 //! host.rs       checks a host and copies the executable to it
-//! place.rs      remote setup before the agent runs, and cleanup afterwards
+//! remote.rs     remote setup before the agent runs, and cleanup afterwards
 //! overlay.rs    separate addresses for nodes that share a host
 //! logs.rs       logs that survive a lost connection
 //! links.rs      network faults between hosts
-//! attempts.rs   capability probes
+//! probes.rs     capability probes
 //! ```
 //!
 //! The schism executable is copied to each host once, into a root-owned directory named after its
 //! digest. The remote process undoes its changes when its channel closes or has been silent for ten
 //! seconds.
 
-mod attempts;
 mod host;
 mod links;
 mod logs;
 mod overlay;
-pub(crate) mod place;
+mod probes;
+pub(crate) mod remote;
 #[cfg(feature = "ssh")]
 mod session;
 #[cfg(not(feature = "ssh"))]
@@ -40,21 +40,21 @@ use futures_util::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-pub use self::attempts::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
 use self::host::{PreparedHost, Program, blocking, prepare};
-use self::links::Machines as Links;
+use self::links::HostLinks;
 use self::overlay::{Endpoint, Overlay};
-use self::place::{NODE, NodeConfig, SHARED};
+pub use self::probes::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
+use self::remote::{NODE, NodeConfig, SHARED};
 use self::session::{Channel, Login};
-use super::files::{archive, own_program, said};
-use super::local::attempts::{Capability, PROBE};
+use super::files::{archive, log_tail, own_program};
+use super::local::probes::{Capability, PROBE};
 use super::local::to_tokio;
-use crate::agent::boot;
-use crate::agent::tree::started;
+use crate::agent::boot_id;
+use crate::agent::tree::start_time;
 use crate::backend::{Fabric, Nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::node::{MadeNode, Node};
+use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Machine};
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
@@ -62,7 +62,7 @@ const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 /// By default, sshd starts dropping connections when ten are unauthenticated.
 const CONCURRENT_LOGINS: usize = 8;
 
-/// Makes a cluster of these machines. The `isolated` nodes get their own network namespaces.
+/// Creates a cluster on these hosts. The `isolated` nodes get their own network namespaces.
 pub(crate) async fn create(
     spec: &ClusterSpec,
     machines: &[Machine],
@@ -81,10 +81,10 @@ pub(crate) async fn create(
         None => own_program().map_err(Error::io("find the schism executable"))?,
     };
     let program = Program::read(spec.exe.as_deref()).await?;
-    let controller = &controller();
+    let controller = &new_controller_id();
     let nodes = spec.nodes.iter().cloned();
-    let places: Vec<(String, Machine)> = nodes.zip(machines.iter().cloned()).collect();
-    let ready = connect_all(&places, &program, controller).await?;
+    let assignments: Vec<(String, Machine)> = nodes.zip(machines.iter().cloned()).collect();
+    let ready = connect_all(&assignments, &program, controller).await?;
     let endpoints = ready
         .iter()
         .zip(&spec.nodes)
@@ -97,11 +97,11 @@ pub(crate) async fn create(
         && let Some(at) = ready.iter().position(|(_, host)| host.addr.is_ipv6())
     {
         let why = "isolating nodes that share a host needs IPv4: set `address`, or list one host per node";
-        return Err(unusable(&spec.nodes[at], &machines[at], why));
+        return Err(host_error(&spec.nodes[at], &machines[at], why));
     }
     let mut all = Machines {
         exe,
-        exe_there: program.path.clone().into(),
+        remote_exe: program.path.clone().into(),
         dir: spec.dir.clone(),
         spared: ready.iter().map(|(_, host)| host.port).collect(),
         overlay: overlay.clone(),
@@ -109,8 +109,14 @@ pub(crate) async fn create(
         channels: Vec::new(),
         ended: Vec::new(),
     };
-    let agents = start(
-        spec, &program, ready, &places, controller, &overlay, attached,
+    let agents = start_agents(
+        spec,
+        &program,
+        ready,
+        &assignments,
+        controller,
+        &overlay,
+        attached,
     )
     .await?;
     let mut made = Vec::new();
@@ -119,15 +125,15 @@ pub(crate) async fn create(
     }
     let cluster = Cluster::assemble(Box::new(all), made).await;
     let cluster = cluster.map_err(|error| {
-        let place = |name: &str| places.iter().find(|(node, _)| node == name);
+        let assignment_of = |name: &str| assignments.iter().find(|(node, _)| node == name);
         if let Error::Closed(name) = &error
-            && let Some((node, machine)) = place(name)
+            && let Some((node, machine)) = assignment_of(name)
         {
-            let said = said(&log(&spec.dir, node));
-            return unusable(
+            let log_tail = log_tail(&agent_log_path(&spec.dir, node));
+            return host_error(
                 node,
                 machine,
-                format!("the agent exited during startup{said}"),
+                format!("the agent exited during startup{log_tail}"),
             );
         }
         error
@@ -138,28 +144,28 @@ pub(crate) async fn create(
 
 /// Opens a session for each node. Each host is prepared once, through the session of its first node.
 async fn connect_all(
-    places: &[(String, Machine)],
+    assignments: &[(String, Machine)],
     program: &Arc<Program>,
     controller: &str,
 ) -> Result<Vec<(Login, PreparedHost)>, Error> {
     let first_on = |at: usize| {
         (0..at)
-            .find(|&other| places[other].1 == places[at].1)
+            .find(|&other| assignments[other].1 == assignments[at].1)
             .unwrap_or(at)
     };
     let permits = Semaphore::new(CONCURRENT_LOGINS);
-    let sessions = (0..places.len()).map(async |at| {
+    let sessions = (0..assignments.len()).map(async |at| {
         let _permit = permits.acquire().await;
         let (program, controller) = (Arc::clone(program), controller.to_owned());
-        let (to, is_first) = (places[at].1.clone(), first_on(at) == at);
+        let (to, is_first) = (assignments[at].1.clone(), first_on(at) == at);
         blocking(move || {
-            let login = Login::to(&to).map_err(|error| error.to_string())?;
+            let login = Login::connect(&to).map_err(|error| error.to_string())?;
             let host = is_first.then(|| prepare(&login, &to, &program, &controller));
             Ok::<_, String>((login, host.transpose()?))
         })
         .await
     });
-    let (mut hosts, mut results) = (vec![None; places.len()], Vec::new());
+    let (mut hosts, mut results) = (vec![None; assignments.len()], Vec::new());
     for (at, session) in join_all(sessions).await.into_iter().enumerate() {
         match session {
             Ok((login, host)) => {
@@ -168,85 +174,85 @@ async fn connect_all(
             }
             // The host's first node has reported it.
             Err(_) if first_on(at) != at && hosts[first_on(at)].is_none() => {}
-            Err(why) => results.push(Err(unusable(&places[at].0, &places[at].1, why))),
+            Err(why) => results.push(Err(host_error(&assignments[at].0, &assignments[at].1, why))),
         }
     }
-    on_all(results)
+    combine_results(results)
 }
 
-/// Starts an agent on each machine, with its channel as standard input and output.
-async fn start(
+/// Starts the agent of each node, with its channel as standard input and output.
+async fn start_agents(
     spec: &ClusterSpec,
     program: &Program,
     ready: Vec<(Login, PreparedHost)>,
-    places: &[(String, Machine)],
+    assignments: &[(String, Machine)],
     controller: &str,
     overlay: &Overlay,
     attached: &[String],
 ) -> Result<Vec<(Login, Channel)>, Error> {
     let archive = archive(&spec.shared).map_err(Error::io("archive the shared files"))?;
     let archive = Arc::new(archive);
-    let addrs = (0..places.len()).map(|index| overlay.addr(index));
+    let addrs = (0..assignments.len()).map(|index| overlay.addr(index));
     let hosts: Vec<_> = spec.nodes.iter().cloned().zip(addrs).collect();
     let started = ready.into_iter().enumerate();
     let started = started.map(async |(index, (login, ready))| {
-        let at = &places[index];
-        let place = NodeConfig {
+        let at = &assignments[index];
+        let config = NodeConfig {
             node: at.0.clone(),
             addr: overlay.addr(index),
             index,
             overlay: overlay.clone(),
             hosts: hosts.clone(),
             controller: controller.to_owned(),
-            controllers_boot: boot(),
+            controllers_boot: boot_id(),
             archive_bytes: archive.len(),
             attached: attached.to_vec(),
         };
-        let command = format!("{}{} {}", ready.sudo, program.path, place::SUBCOMMAND);
+        let command = format!("{}{} {}", ready.sudo, program.path, remote::SUBCOMMAND);
         let archive = Arc::clone(&archive);
         let started = blocking(move || {
-            let started = login.start(&command, &[&place.to_bytes(), &archive]);
+            let started = login.start(&command, &[&config.to_bytes(), &archive]);
             started.map(|channel| (login, channel))
         });
-        started.await.map_err(|why| unusable(&at.0, &at.1, why))
+        started.await.map_err(|why| host_error(&at.0, &at.1, why))
     });
-    on_all(join_all(started).await)
+    combine_results(join_all(started).await)
 }
 
-/// What each of these machines can do of what faults need, beside what every agent can.
+/// Probes each host for the optional capabilities that faults need.
 ///
 /// # Errors
-/// That this program cannot be read. A machine that cannot be used has an error of its own.
+/// If the schism executable cannot be read. An unusable host has an error in its own entry.
 pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Error>>, Error> {
     let program = Program::read(None).await?;
-    let looks = machines.iter().map(async |machine| {
+    let probes = machines.iter().map(async |machine| {
         let (program, to) = (Arc::clone(&program), machine.clone());
         let found = blocking(move || {
-            let login = Login::to(&to).map_err(|error| error.to_string())?;
-            let ready = prepare(&login, &to, &program, &controller())?;
+            let login = Login::connect(&to).map_err(|error| error.to_string())?;
+            let ready = prepare(&login, &to, &program, &new_controller_id())?;
             let command = format!(
                 "{}{} {} {PROBE} {}",
                 ready.sudo,
                 program.path,
-                place::SUBCOMMAND,
-                boot()
+                remote::SUBCOMMAND,
+                boot_id()
             );
-            let said = login.run(&command, &[]);
-            let (_, said) = said.map_err(|trouble| trouble.to_string())?;
-            let line = said.lines().last().unwrap_or_default();
+            let output = login.run(&command, &[]);
+            let (_, output) = output.map_err(|error| error.to_string())?;
+            let line = output.lines().last().unwrap_or_default();
             serde_json::from_str(line)
-                .map_err(|_| format!("cannot parse the host's capability report: {said}"))
+                .map_err(|_| format!("cannot parse the host's capability report: {output}"))
         });
         found.await.map_err(|why| Error::Machine {
             at: machine.name().to_owned(),
             why,
         })
     });
-    Ok(join_all(looks).await)
+    Ok(join_all(probes).await)
 }
 
-/// What was done on all machines, or what is wrong with those where it was not.
-fn on_all<T>(results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
+/// The results of all hosts, or one error that combines their failures.
+fn combine_results<T>(results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for result in results {
         match result {
@@ -264,46 +270,46 @@ fn on_all<T>(results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
     together.map_or(Ok(done), Err)
 }
 
-fn unusable(node: &str, machine: &Machine, why: impl ToString) -> Error {
+fn host_error(node: &str, machine: &Machine, why: impl ToString) -> Error {
     Error::Machine {
         at: format!("{node}, on {}", machine.name()),
         why: why.to_string(),
     }
 }
 
-fn log(dir: &Path, node: &str) -> PathBuf {
+fn agent_log_path(dir: &Path, node: &str) -> PathBuf {
     dir.join(node).with_extension("agent.log")
 }
 
-/// What names this cluster for good, and says to others whose it is.
-fn controller() -> String {
+/// A unique, readable id of a new cluster, which tells other users who holds a host.
+fn new_controller_id() -> String {
     static CLUSTERS: AtomicU64 = AtomicU64::new(0);
     let host = nix::unistd::gethostname().unwrap_or_default();
     let (pid, cluster) = (std::process::id(), CLUSTERS.fetch_add(1, Ordering::Relaxed));
-    let began = started(pid as i32).unwrap_or_default();
+    let began = start_time(pid as i32).unwrap_or_default();
     let host = host.to_string_lossy();
     format!("process {pid} on {host} (cluster {cluster}, started at tick {began})")
 }
 
 #[derive(Debug)]
 struct Machines {
-    /// This program, here and there.
+    /// The path of the schism executable on the controller, and on the hosts.
     exe: PathBuf,
-    exe_there: PathBuf,
-    /// Where the nodes' files are copied to.
+    remote_exe: PathBuf,
+    /// The directory that the nodes' files are copied to.
     dir: PathBuf,
     spared: BTreeSet<u16>,
     overlay: Overlay,
     /// The task that copies each node's logs.
     mirrors: OnceLock<Vec<(Node, JoinHandle<()>)>>,
-    /// Our ends of all channels once more: shutting them down is what ends the agents.
+    /// Duplicates of the controller's ends of all channels. Shutting them down stops the agents.
     channels: Vec<StdUnixStream>,
-    /// Said when a machine is clean.
+    /// Each completes when a node's session has ended, after the host's cleanup.
     ended: Vec<oneshot::Receiver<()>>,
 }
 
 impl Machines {
-    /// Gives a session to a thread that carries its channel.
+    /// Moves a session to a thread that relays its channel.
     fn connect(
         &mut self,
         login: Login,
@@ -311,16 +317,17 @@ impl Machines {
         node: &str,
         addr: IpAddr,
         dir: &Path,
-    ) -> Result<MadeNode, Error> {
+    ) -> Result<CreatedNode, Error> {
         let failed = || Error::io("create a channel");
         let (ours, theirs) = StdUnixStream::pair().map_err(failed())?;
-        let mut log = File::create(log(dir, node)).map_err(Error::io("create an agent's log"))?;
+        let mut log =
+            File::create(agent_log_path(dir, node)).map_err(Error::io("create an agent's log"))?;
         let (end, ended) = oneshot::channel();
-        let carry = move || {
-            if let Err(trouble) = login.carry(&mut channel, &theirs, &mut log, true) {
+        let relay = move || {
+            if let Err(error) = login.relay(&mut channel, &theirs, &mut log, true) {
                 use std::io::Write;
-                // That the channel is closed says the rest.
-                let _ = writeln!(log, "connection closed: {trouble}");
+                // Ignore write errors: the closed channel also reports the failure.
+                let _ = writeln!(log, "connection closed: {error}");
                 let _ = writeln!(
                     log,
                     "the host retains the complete logs in {}",
@@ -330,10 +337,10 @@ impl Machines {
             let _ = end.send(());
         };
         let thread = std::thread::Builder::new().name(format!("ssh-{node}"));
-        thread.spawn(carry).map_err(Error::io("start a thread"))?;
+        thread.spawn(relay).map_err(Error::io("start a thread"))?;
         self.ended.push(ended);
         self.channels.push(ours.try_clone().map_err(failed())?);
-        Ok(MadeNode {
+        Ok(CreatedNode {
             name: node.to_owned(),
             addr,
             dir: NODE.into(),
@@ -347,7 +354,7 @@ impl Machines {
             mirror.abort();
         }
         for channel in &self.channels {
-            // Already closed when its other end was first.
+            // Ignore failure: the other end may have closed first.
             let _ = channel.shutdown(Shutdown::Both);
         }
     }
@@ -356,7 +363,11 @@ impl Machines {
 #[async_trait]
 impl Nodes for Machines {
     fn fabric(&self, nodes: &[Node]) -> Arc<dyn Fabric> {
-        Arc::new(Links::new(nodes, self.spared.clone(), self.overlay.clone()))
+        Arc::new(HostLinks::new(
+            nodes,
+            self.spared.clone(),
+            self.overlay.clone(),
+        ))
     }
 
     fn started(&self, nodes: &[Node]) {
@@ -370,7 +381,7 @@ impl Nodes for Machines {
 
     fn seen(&self, path: &Path) -> PathBuf {
         match path == self.exe {
-            true => self.exe_there.clone(),
+            true => self.remote_exe.clone(),
             false => Path::new(SHARED).join(path.strip_prefix("/").unwrap_or(path)),
         }
     }
@@ -387,7 +398,7 @@ impl Nodes for Machines {
         self.close();
         let all_ended = async {
             for ended in &mut self.ended {
-                // A thread that is gone has ended, too.
+                // A dropped sender also means that the thread has exited.
                 let _ = ended.await;
             }
         };

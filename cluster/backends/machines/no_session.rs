@@ -16,14 +16,14 @@ pub(super) enum SshError {
     NotBuilt,
 }
 
-/// A command on a machine.
+/// The channel of a remote command. It cannot be constructed.
 pub(super) type Channel = Infallible;
 
-/// A session.
+/// An SSH session. It cannot be constructed.
 pub(super) struct Login(Infallible);
 
 impl Login {
-    pub(super) fn to(_: &Machine) -> Result<Login, SshError> {
+    pub(super) fn connect(_: &Machine) -> Result<Login, SshError> {
         Err(SshError::NotBuilt)
     }
 
@@ -35,7 +35,7 @@ impl Login {
         match self.0 {}
     }
 
-    pub(super) fn carry(
+    pub(super) fn relay(
         &self,
         _: &mut Channel,
         _: &UnixStream,

@@ -21,7 +21,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::agent::links::feed;
+use crate::agent::links::run_with_input;
 use crate::emulation::step::{Step, step};
 use crate::error::Error;
 use crate::node::Node;
@@ -37,7 +37,7 @@ const NODE_DEVICE: &str = "schism-node";
 const PROBE_PERIOD: Duration = Duration::from_millis(20);
 const PROBE_ATTEMPTS: usize = 150;
 
-/// Where a node is on the network.
+/// A node's location in the network.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Endpoint {
     /// The address of its host.
@@ -114,7 +114,7 @@ impl Overlay {
                 "link add {port} {namespace} address {own_mac} mtu {MTU} \
                  type vxlan id {vni} local {host} dstport {UDP_PORT} nolearning"
             );
-            batch("create a VXLAN device", "ip", &[command])
+            run_batch("create a VXLAN device", "ip", &[command])
         };
         let mut commands = vec![
             format!("link add {device} address {own_mac} mtu {MTU} type bridge"),
@@ -141,8 +141,8 @@ impl Overlay {
             destinations.push(format!("fdb add {mac} dev {port} dst {host} vni {vni}"));
         }
         let what = format!("set up the VXLAN tunnel on UDP port {UDP_PORT}, which must be free");
-        batch(&what, "ip", &commands)?;
-        batch("add the VXLAN peers", "bridge", &destinations)
+        run_batch(&what, "ip", &commands)?;
+        run_batch("add the VXLAN peers", "bridge", &destinations)
     }
 
     /// Probes every tunneled link, so that a firewall is not mistaken for a failure of the system.
@@ -185,7 +185,7 @@ impl Overlay {
 }
 
 /// Removes the tunnel devices of the caller's network namespace, and their routes with them.
-pub(super) fn leave() -> Step<()> {
+pub(super) fn remove_devices() -> Step<()> {
     // An isolated node's bridge goes with its namespace.
     for device in [
         &bridge_port(NODE_DEVICE),
@@ -194,7 +194,7 @@ pub(super) fn leave() -> Step<()> {
     ] {
         if if_nametoindex(device).is_ok() {
             let command = format!("link delete {device}");
-            batch("remove the VXLAN device", "ip", &[command])?;
+            run_batch("remove the VXLAN device", "ip", &[command])?;
         }
     }
     Ok(())
@@ -219,7 +219,7 @@ fn new_namespace() -> std::io::Result<File> {
     new
 }
 
-fn batch(what: &str, program: &str, commands: &[String]) -> Step<()> {
+fn run_batch(what: &str, program: &str, commands: &[String]) -> Step<()> {
     let input = commands.join("\n") + "\n";
-    step(what, feed(program, &["-batch", "-"], &input)).map(drop)
+    step(what, run_with_input(program, &["-batch", "-"], &input)).map(drop)
 }

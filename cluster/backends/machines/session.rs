@@ -1,4 +1,4 @@
-//! One ssh session with one machine. A session is never used by two threads at once, and has one
+//! An SSH session with one host. A session is never used by two threads at once, and has one
 //! channel at a time.
 
 mod auth;
@@ -20,14 +20,14 @@ pub(super) use self::error::SshError;
 use crate::clock::monotonic_ns;
 use crate::spec::Machine;
 
-/// How much waits in memory for a side that is slow.
-const WAITING_BYTES_MAX: usize = 1 << 20;
-/// What libssh2 says when it would wait.
+/// The maximum number of buffered bytes in each direction.
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
+/// `LIBSSH2_ERROR_EAGAIN`: the call would block.
 const AGAIN: ErrorCode = ErrorCode::Session(-37);
 /// Separates the output of the user's shell startup files from that of a command.
 const OUTPUT_MARKER: &str = "schism-output-follows";
 
-/// A session, and its socket once more to wait for it.
+/// An authenticated SSH session, with a duplicate of its socket for polling.
 pub(super) struct Login {
     session: Session,
     socket: OwnedFd,
@@ -35,31 +35,31 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Logs in on a machine, by way of others if need be.
-    pub(super) fn to(machine: &Machine) -> Result<Login, SshError> {
+    /// Connects and authenticates to a host, through jump hosts if configured.
+    pub(super) fn connect(machine: &Machine) -> Result<Login, SshError> {
         connect::log_in(&config::Target::of(machine)?, 0)
     }
 
-    /// Runs a command to its end with this input; whether it succeeded, and what it said.
+    /// Runs a command to completion with this input. Returns whether it succeeded, and its output.
     pub(super) fn run(&self, command: &str, input: &[u8]) -> Result<(bool, String), SshError> {
         let mut channel = self.session.channel_session()?;
-        // Both streams as one: whoever reads one of two to its end may wait for ever.
+        // Merge both streams: reading only one to its end could deadlock.
         channel.handle_extended_data(ExtendedData::Merge)?;
         channel.exec(command)?;
-        // One that ends early says why.
+        // Ignore write errors: a command that exits early reports its own error.
         let _ = channel.write_all(input);
         let _ = channel.send_eof();
-        let mut said = Vec::new();
-        channel.read_to_end(&mut said)?;
+        let mut output = Vec::new();
+        channel.read_to_end(&mut output)?;
         channel.wait_eof()?;
         channel.close()?;
         channel.wait_close()?;
-        // What a signal ended has the status 0.
+        // A command that was killed by a signal has the exit status 0.
         let is_done = channel.exit_status()? == 0 && channel.exit_signal()?.exit_signal.is_none();
-        Ok((is_done, String::from_utf8_lossy(&said).trim().to_owned()))
+        Ok((is_done, String::from_utf8_lossy(&output).trim().to_owned()))
     }
 
-    /// Starts a command whose input begins so.
+    /// Starts a command, and writes `input` to its standard input.
     pub(super) fn start(&self, command: &str, input: &[&[u8]]) -> Result<Channel, SshError> {
         let mut channel = self.session.channel_session()?;
         channel.exec(&format!("echo {OUTPUT_MARKER} && exec {command}"))?;
@@ -75,51 +75,52 @@ impl Login {
         Ok(channel)
     }
 
-    /// Carries bytes between a channel and a socket until the far side has ended. What comes on its
-    /// standard error is written there. A side that is always heard may be lost.
-    pub(super) fn carry(
+    /// Relays bytes between `channel` and the socket `local` until the remote side closes, and
+    /// copies remote standard error to `errors`. With `expects_heartbeats`, a long silence is an
+    /// error.
+    pub(super) fn relay(
         &self,
         channel: &mut Channel,
-        near: &UnixStream,
+        local: &UnixStream,
         errors: &mut dyn Write,
-        is_always_heard: bool,
+        expects_heartbeats: bool,
     ) -> Result<(), SshError> {
         self.session.set_blocking(false);
-        near.set_nonblocking(true)?;
+        local.set_nonblocking(true)?;
         let (mut out, mut back) = (Vec::new(), Vec::new());
         let (mut is_open, mut is_ended) = (true, false);
         let mut buffer = vec![0; 64 << 10];
-        let mut heard_ns = monotonic_ns();
+        let mut received_ns = monotonic_ns();
         loop {
             let mut moved = 0;
-            if back.len() < WAITING_BYTES_MAX {
-                let len = ready(channel.read(&mut buffer))?.unwrap_or(0);
+            if back.len() < BUFFERED_BYTES_MAX {
+                let len = nonblocking(channel.read(&mut buffer))?.unwrap_or(0);
                 back.extend_from_slice(&buffer[..len]);
                 moved += len;
             }
-            let len = ready(channel.stderr().read(&mut buffer))?.unwrap_or(0);
+            let len = nonblocking(channel.stderr().read(&mut buffer))?.unwrap_or(0);
             errors.write_all(&buffer[..len])?;
             moved += len;
             if moved > 0 {
-                heard_ns = monotonic_ns();
+                received_ns = monotonic_ns();
             }
             if !back.is_empty() {
-                // A near side that has gone wants nothing more.
-                let len = ready((&*near).write(&back)).unwrap_or(Some(back.len()));
+                // Discard the data if the local side has closed.
+                let len = nonblocking((&*local).write(&back)).unwrap_or(Some(back.len()));
                 back.drain(..len.unwrap_or(0));
                 moved += len.unwrap_or(0);
             }
             if channel.eof() && back.is_empty() {
                 return Ok(());
             }
-            if is_open && out.len() < WAITING_BYTES_MAX {
-                let len = ready((&*near).read(&mut buffer)).unwrap_or(Some(0));
+            if is_open && out.len() < BUFFERED_BYTES_MAX {
+                let len = nonblocking((&*local).read(&mut buffer)).unwrap_or(Some(0));
                 is_open = len != Some(0);
                 out.extend_from_slice(&buffer[..len.unwrap_or(0)]);
                 moved += len.unwrap_or(0);
             }
             if !out.is_empty() {
-                let len = ready(channel.write(&out))?.unwrap_or(0);
+                let len = nonblocking(channel.write(&out))?.unwrap_or(0);
                 out.drain(..len);
                 moved += len;
             } else if !is_open && !is_ended {
@@ -129,29 +130,35 @@ impl Login {
                 }
             }
             if moved == 0 {
-                if is_always_heard && monotonic_ns() - heard_ns > SILENT_MAX_NS {
+                if expects_heartbeats && monotonic_ns() - received_ns > SILENT_MAX_NS {
                     return Err(SshError::Silent);
                 }
                 let has_room = (
-                    out.len() < WAITING_BYTES_MAX,
-                    back.len() < WAITING_BYTES_MAX,
+                    out.len() < BUFFERED_BYTES_MAX,
+                    back.len() < BUFFERED_BYTES_MAX,
                 );
-                self.wait(near, is_open && has_room.0, has_room.1, !back.is_empty())?;
+                self.wait(local, is_open && has_room.0, has_room.1, !back.is_empty())?;
             }
         }
     }
 
-    /// Waits until something can go on.
-    fn wait(&self, near: &UnixStream, read: bool, hear: bool, write: bool) -> io::Result<()> {
+    /// Waits up to a second until either socket is ready.
+    fn wait(
+        &self,
+        local: &UnixStream,
+        read: bool,
+        read_remote: bool,
+        write: bool,
+    ) -> io::Result<()> {
         let flag = |wanted: bool, flag: PollFlags| if wanted { flag } else { PollFlags::empty() };
         let blocked = self.session.block_directions();
         let sends = matches!(blocked, BlockDirections::Outbound | BlockDirections::Both);
-        let far = flag(hear, PollFlags::POLLIN) | flag(sends, PollFlags::POLLOUT);
-        let here = flag(read, PollFlags::POLLIN) | flag(write, PollFlags::POLLOUT);
-        let mut fds = vec![PollFd::new(self.socket.as_fd(), far)];
-        // One that is closed would be reported again and again.
-        if !here.is_empty() {
-            fds.push(PollFd::new(near.as_fd(), here));
+        let remote_events = flag(read_remote, PollFlags::POLLIN) | flag(sends, PollFlags::POLLOUT);
+        let local_events = flag(read, PollFlags::POLLIN) | flag(write, PollFlags::POLLOUT);
+        let mut fds = vec![PollFd::new(self.socket.as_fd(), remote_events)];
+        // Without events to wait for, a closed socket would make `poll` return at once.
+        if !local_events.is_empty() {
+            fds.push(PollFd::new(local.as_fd(), local_events));
         }
         match poll(&mut fds, PollTimeout::from(1000_u16)) {
             Ok(_) | Err(nix::errno::Errno::EINTR) => Ok(()),
@@ -160,8 +167,8 @@ impl Login {
     }
 }
 
-/// `None` where it would have to be waited for.
-fn ready<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+/// Maps `WouldBlock` to `None`.
+fn nonblocking<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),

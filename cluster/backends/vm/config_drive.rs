@@ -11,38 +11,38 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use super::image::{DISK_MAKER, find};
-use crate::agent::boot;
+use super::image::{MKE2FS, find};
+use crate::agent::boot_id;
 use crate::backends::files::{archive, own_program};
 use crate::backends::local::protocol::SetupNode;
 use crate::error::Error;
 use crate::spec::ClusterSpec;
 
-/// Where the disk is in a guest.
-pub(super) const MOUNTED: &str = "/mnt";
-/// The names of what is on it.
+/// The mount point of the config drive in a guest.
+pub(super) const MOUNT_POINT: &str = "/mnt";
+/// The file names on the config drive.
 pub(super) const PROGRAM: &str = "schism";
 pub(super) const SHARED: &str = "shared.tar";
-pub(super) const TICKET: &str = "guest.json";
+pub(super) const CONFIG: &str = "guest.json";
 
-/// Room for the file system itself.
+/// Space for the file system's metadata.
 const SPARE_BYTES: u64 = 16 << 20;
 
-/// What a guest must know.
+/// The configuration of all guests.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GuestConfig {
-    /// Where this program is, for the controller and in each guest.
+    /// The path of the schism executable, on the controller and in each guest.
     pub program: PathBuf,
-    /// The names of all nodes, and where their files are.
+    /// The name and directory of each node.
     pub nodes: Vec<(String, String)>,
-    /// The boot of the controller's machine.
+    /// The boot id of the controller's host.
     pub controllers_boot: String,
 }
 
-/// The disk, for as long as this lives. Whoever has opened it may go on using it.
+/// The disk image, which is unlinked on drop. QEMU processes that have opened it can keep using it.
 #[derive(Debug)]
 pub(super) struct ConfigDrive {
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl ConfigDrive {
@@ -51,54 +51,59 @@ impl ConfigDrive {
         nodes: &[SetupNode],
     ) -> Result<ConfigDrive, Error> {
         let failed = || Error::io("build the config drive");
-        let folder = TempDir::with_prefix_in("guests-", &spec.dir).map_err(failed())?;
+        let dir = TempDir::with_prefix_in("guests-", &spec.dir).map_err(failed())?;
         let program = match &spec.exe {
             Some(exe) => exe.clone(),
             None => own_program().map_err(Error::io("find the schism executable"))?,
         };
-        let ticket = GuestConfig {
+        let config = GuestConfig {
             program,
             nodes: nodes
                 .iter()
                 .map(|node| (node.name.clone(), node.dir.clone()))
                 .collect(),
-            controllers_boot: boot(),
+            controllers_boot: boot_id(),
         };
-        // The running program is there also if its file was replaced since.
+        // This path works even if the executable has been replaced.
         let exe = spec.exe.clone().unwrap_or("/proc/self/exe".into());
-        let (shared, packed) = (spec.shared.clone(), folder.path().join("packed"));
+        let (shared, packed) = (spec.shared.clone(), dir.path().join("packed"));
         let to = packed.clone();
-        let bytes = spawn_blocking(move || put(&to, &exe, &shared, &ticket)).await;
+        let bytes = spawn_blocking(move || write_drive_files(&to, &exe, &shared, &config)).await;
         let bytes = bytes
             .map_err(io::Error::other)
             .flatten()
             .map_err(failed())?;
-        let luggage = ConfigDrive { folder };
-        make_disk(&luggage.disk(), &packed, bytes).await?;
-        Ok(luggage)
+        let config_drive = ConfigDrive { dir };
+        create_disk_image(&config_drive.disk(), &packed, bytes).await?;
+        Ok(config_drive)
     }
 
     pub(super) fn disk(&self) -> PathBuf {
-        self.folder.path().join("disk.img")
+        self.dir.path().join("disk.img")
     }
 }
 
-/// Puts everything into a folder, and says how much it is.
-fn put(to: &Path, exe: &Path, shared: &[PathBuf], ticket: &GuestConfig) -> io::Result<u64> {
+/// Writes the drive's files to a new directory, and returns their approximate size in bytes.
+fn write_drive_files(
+    to: &Path,
+    exe: &Path,
+    shared: &[PathBuf],
+    config: &GuestConfig,
+) -> io::Result<u64> {
     fs::create_dir(to)?;
     let archive = archive(shared)?;
     fs::write(to.join(SHARED), &archive)?;
-    fs::write(to.join(TICKET), serde_json::to_vec(ticket)?)?;
+    fs::write(to.join(CONFIG), serde_json::to_vec(config)?)?;
     Ok(fs::copy(exe, to.join(PROGRAM))? + archive.len() as u64)
 }
 
-async fn make_disk(disk: &Path, packed: &Path, bytes: u64) -> Result<(), Error> {
-    let failed = || Error::io(format!("run {DISK_MAKER}"));
+async fn create_disk_image(disk: &Path, packed: &Path, bytes: u64) -> Result<(), Error> {
+    let failed = || Error::io(format!("run {MKE2FS}"));
     let file = File::create(disk).map_err(failed())?;
     file.set_len(bytes + bytes / 8 + SPARE_BYTES)
         .map_err(failed())?;
-    #[expect(clippy::disallowed_methods, reason = "it runs on no node")]
-    let made = Command::new(find(DISK_MAKER).unwrap_or_default())
+    #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
+    let made = Command::new(find(MKE2FS).unwrap_or_default())
         .args(["-q", "-F", "-t", "ext4", "-O", "^has_journal", "-d"])
         .args([packed, disk])
         .stdin(Stdio::null())
@@ -109,13 +114,13 @@ async fn make_disk(disk: &Path, packed: &Path, bytes: u64) -> Result<(), Error> 
     match made.status.success() {
         true => Ok(()),
         false => {
-            let said = String::from_utf8_lossy(&made.stderr).into_owned();
-            Err(failed()(io::Error::other(said)))
+            let stderr = String::from_utf8_lossy(&made.stderr).into_owned();
+            Err(failed()(io::Error::other(stderr)))
         }
     }
 }
 
 /// Whether this process is the agent of a guest.
 pub(crate) fn is_guest_agent() -> bool {
-    std::process::id() == 1 && Path::new(MOUNTED).join(TICKET).exists()
+    std::process::id() == 1 && Path::new(MOUNT_POINT).join(CONFIG).exists()
 }

@@ -10,8 +10,8 @@ use super::image::{EMULATOR, GuestImage};
 /// Enough for a kernel, an agent and a small server.
 const MEMORY_MB: u32 = 384;
 
-/// What runs a guest, but for its network and its channel, which `ports.rs` adds.
-pub(super) fn command(image: &GuestImage, luggage: &Path, index: usize) -> Vec<String> {
+/// The QEMU command line of a guest. `ports.rs` adds its network and its channel.
+pub(super) fn command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
     let (accelerator, processor, clock) = match has_virtualization() {
         true => ("kvm", "host", String::new()),
         false => ("tcg", "Nehalem,+rdrand", emulated_clock()),
@@ -19,17 +19,17 @@ pub(super) fn command(image: &GuestImage, luggage: &Path, index: usize) -> Vec<S
     let kernel = format!(
         "console=ttyS0 quiet panic=-1 mitigations=off random.trust_cpu=on {clock}devtmpfs.mount=1 \
          root=/dev/nvme0n1 rw init=/bin/sh -- -c \"{}\"",
-        guest::first_command(index)
+        guest::init_command(index)
     );
     let drive = |id: &str, path: &Path, how: &str| {
-        // A comma begins the next option.
+        // QEMU separates options with commas.
         let path = path.display().to_string().replace(',', ",,");
         format!("file={path},id={id},format=raw,if=none,{how}")
     };
     let memory = MEMORY_MB.to_string();
     let disk = drive("disk", &image.disk(), "snapshot=on,cache=unsafe");
-    let pid_file = pid_file(luggage, index).display().to_string();
-    let luggage = drive("luggage", luggage, "readonly=on");
+    let pid_file = pid_file(config_drive, index).display().to_string();
+    let config_drive = drive("config", config_drive, "readonly=on");
     let image_kernel = image.kernel().display().to_string();
     let args = [
         &[EMULATOR, "-nodefaults", "-no-user-config", "-no-reboot"][..],
@@ -42,9 +42,9 @@ pub(super) fn command(image: &GuestImage, luggage: &Path, index: usize) -> Vec<S
         &["-drive", &disk, "-device", "nvme-ns,drive=disk,nsid=1"],
         &[
             "-drive",
-            &luggage,
+            &config_drive,
             "-device",
-            "nvme-ns,drive=luggage,nsid=2",
+            "nvme-ns,drive=config,nsid=2",
         ],
         &["-device", "virtio-serial-pci"],
     ];
@@ -89,8 +89,8 @@ static TSC_KHZ: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| {
     (until - from) * 1_000_000 / (until_ns - from_ns)
 });
 
-/// Whether the processor runs guests itself. `/dev/kvm` alone does not say so: there are machines,
-/// guests themselves, on which it is there and no guest ever gets far.
+/// Whether KVM is usable. `/dev/kvm` is not enough: on some virtual hosts it exists without
+/// hardware support, and guests hang.
 pub(super) fn has_virtualization() -> bool {
     let is_allowed = || {
         let mut options = OpenOptions::new();
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_comma_in_a_path_is_no_option() {
+    fn commas_in_paths_are_escaped() {
         let image = GuestImage {
             folder: "/a,b".into(),
         };

@@ -14,32 +14,33 @@ use nix::mount::{MsFlags, mount};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::unistd::{dup2_stdin, dup2_stdout, execve, sethostname};
 
-use super::config_drive::{GuestConfig, MOUNTED, PROGRAM, SHARED, TICKET};
+use super::config_drive::{CONFIG, GuestConfig, MOUNT_POINT, PROGRAM, SHARED};
 use crate::agent::{self, Machine};
 use crate::emulation::addresses::node_addr;
 use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::{hosts, join_network};
 
-/// The hidden subcommand by which a program makes a node of a virtual machine.
+/// The hidden subcommand that sets up a node in a virtual machine.
 pub(crate) const SUBCOMMAND: &str = "guest";
 
-/// What a guest needs of its kernel beside its disk: its network, and the channel to the
-/// controller.
+/// The kernel modules for the guest's network and its channel to the controller.
 const MODULES: [&str; 3] = ["virtio_pci", "virtio_net", "virtio_console"];
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// How often it is looked whether the channel is there, and how many times.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
-const LOOKS: usize = 3000;
-/// How many files a program may have open, as a service of systemd.
+/// The interval and number of polls for the channel's device.
+const POLL_PERIOD: Duration = Duration::from_millis(10);
+const POLLS: usize = 3000;
+/// The limit on open files: systemd's hard limit for services.
 const FILES_MAX: u64 = 524_288;
 
-/// What the shell of a guest executes in place of an `init`.
-pub(super) fn first_command(index: usize) -> String {
-    format!("mount -o ro /dev/nvme0n2 {MOUNTED} && exec {MOUNTED}/{PROGRAM} {SUBCOMMAND} {index}")
+/// The shell command that a guest runs instead of `init`.
+pub(super) fn init_command(index: usize) -> String {
+    format!(
+        "mount -o ro /dev/nvme0n2 {MOUNT_POINT} && exec {MOUNT_POINT}/{PROGRAM} {SUBCOMMAND} {index}"
+    )
 }
 
-/// Makes this machine the node with the given place.
+/// Sets this guest up as the node whose index is the argument, and executes the agent.
 #[must_use]
 pub(crate) fn main() -> ExitCode {
     let index = std::env::args().nth(2).and_then(|index| index.parse().ok());
@@ -47,40 +48,40 @@ pub(crate) fn main() -> ExitCode {
         eprintln!("schism guest is an internal command that only schism runs");
         return ExitCode::from(2);
     };
-    let Err(failure) = become_node(index);
+    let Err(failure) = exec_agent(index);
     eprintln!("{failure}");
     ExitCode::FAILURE
 }
 
-fn become_node(index: usize) -> Step<Infallible> {
-    let luggage = Path::new(MOUNTED);
-    let ticket = fs::read(luggage.join(TICKET));
-    let ticket: GuestConfig = step(
+fn exec_agent(index: usize) -> Step<Infallible> {
+    let config_drive = Path::new(MOUNT_POINT);
+    let config = fs::read(config_drive.join(CONFIG));
+    let config: GuestConfig = step(
         "read the node's configuration",
-        ticket.and_then(|json| Ok(serde_json::from_slice(&json)?)),
+        config.and_then(|json| Ok(serde_json::from_slice(&json)?)),
     )?;
-    let (name, dir) = &ticket.nodes[index];
+    let (name, dir) = &config.nodes[index];
     for (kind, at) in [("proc", "/proc"), ("sysfs", "/sys"), ("tmpfs", "/run")] {
-        put(kind, at)?;
+        mount_filesystem(kind, at)?;
     }
     for (kind, at) in [("devpts", "/dev/pts"), ("tmpfs", "/dev/shm")] {
         step("create a directory", fs::create_dir_all(at))?;
-        put(kind, at)?;
+        mount_filesystem(kind, at)?;
     }
     load_modules()?;
     step("set the host name", sethostname(name))?;
-    let names = ticket.nodes.iter().map(|(name, _)| name.as_str());
+    let names = config.nodes.iter().map(|(name, _)| name.as_str());
     step(
         "write the nodes' hosts file",
         fs::write("/etc/hosts", hosts(names)),
     )?;
-    join_network(index, ticket.nodes.len())?;
-    let program = luggage.join(PROGRAM);
+    join_network(index, config.nodes.len())?;
+    let program = config_drive.join(PROGRAM);
     step(
         "bind-mount the schism executable",
-        bind(&program, &ticket.program),
+        bind_mount(&program, &config.program),
     )?;
-    let shared = File::open(luggage.join(SHARED));
+    let shared = File::open(config_drive.join(SHARED));
     let unpacked = shared.and_then(|shared| tar::Archive::new(shared).unpack("/"));
     step("extract the shared files", unpacked)?;
     step("create the node's directory", fs::create_dir_all(dir))?;
@@ -97,7 +98,7 @@ fn become_node(index: usize) -> Step<Infallible> {
     step("pass the channel", dup2_stdout(channel))?;
 
     let machine = Machine::Own {
-        controllers_boot: ticket.controllers_boot,
+        controllers_boot: config.controllers_boot,
     };
     let addr = IpAddr::V4(node_addr(index));
     let args = agent::args(name, addr, agent::STDIO, dir, &machine);
@@ -108,7 +109,7 @@ fn become_node(index: usize) -> Step<Infallible> {
     step("execute the agent", execve(c"/proc/self/exe", &argv, &env))
 }
 
-fn put(kind: &str, at: &str) -> Step<()> {
+fn mount_filesystem(kind: &str, at: &str) -> Step<()> {
     let none: Option<&str> = None;
     let mounted = mount(Some(kind), at, Some(kind), MsFlags::empty(), none);
     step(&format!("mount {at}"), mounted)
@@ -120,14 +121,14 @@ fn load_modules() -> Step<()> {
     let loaded = modprobe.arg("-a").args(MODULES).env("PATH", PATH).status();
     match step("run modprobe", loaded)?.success() {
         true => Ok(()),
-        false => Err(StepError::Seen("cannot load kernel modules".to_owned())),
+        false => Err(StepError::Check("cannot load kernel modules".to_owned())),
     }
 }
 
-/// Lets a file be seen at another path.
-fn bind(file: &Path, at: &Path) -> io::Result<()> {
-    if let Some(folder) = at.parent() {
-        fs::create_dir_all(folder)?;
+/// Bind-mounts a file, and creates the mount point if necessary.
+fn bind_mount(file: &Path, at: &Path) -> io::Result<()> {
+    if let Some(dir) = at.parent() {
+        fs::create_dir_all(dir)?;
     }
     File::options().create(true).append(true).open(at)?;
     let none: Option<&str> = None;
@@ -145,7 +146,7 @@ fn open_channel() -> io::Result<File> {
         }
         Ok(None)
     };
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS {
         if let Some(port) = find()? {
             return File::options().read(true).write(true).open(port);
         }
@@ -153,7 +154,7 @@ fn open_channel() -> io::Result<File> {
             clippy::disallowed_methods,
             reason = "there is no runtime here, and nothing else to do"
         )]
-        std::thread::sleep(LOOK_AGAIN);
+        std::thread::sleep(POLL_PERIOD);
     }
     Err(io::Error::new(
         io::ErrorKind::NotFound,

@@ -6,42 +6,43 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-/// The program that runs guests with the processor of this machine.
+/// The QEMU executable for this host's architecture.
 #[cfg(target_arch = "x86_64")]
 pub(super) const EMULATOR: &str = "qemu-system-x86_64";
 #[cfg(not(target_arch = "x86_64"))]
 pub(super) const EMULATOR: &str = "qemu-system-aarch64";
-/// The program that makes disks.
-pub(super) const DISK_MAKER: &str = "mke2fs";
-/// What to install for both.
+/// The program that creates disk images.
+pub(super) const MKE2FS: &str = "mke2fs";
+/// The Debian packages that provide both programs.
 const PACKAGES: &str = "qemu-system-x86 e2fsprogs";
 
-/// A folder with the disk and the kernel of virtual machines. They need no part of schism.
+/// A directory with the disk image and the kernel for virtual machines. They need not contain
+/// schism.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuestImage {
-    /// Where the folder is.
+    /// The path of the directory.
     pub folder: PathBuf,
 }
 
 impl GuestImage {
-    /// The disk: a file system of type ext4 with a Debian, whose `init` is never run.
+    /// The disk image: an ext4 file system with Debian, whose `init` is never run.
     #[must_use]
     pub fn disk(&self) -> PathBuf {
         self.folder.join("disk.img")
     }
 
-    /// The kernel, which can use a disk of type NVMe without any module.
+    /// The kernel, which has NVMe support built in.
     #[must_use]
     pub fn kernel(&self) -> PathBuf {
         self.folder.join("vmlinuz")
     }
 
-    /// Looks whether guests can be made of it here.
+    /// Checks that the image and the programs that run it exist.
     ///
     /// # Errors
-    /// [`Error::GuestImage`] if it is not there, [`Error::Emulator`] if a program is missing.
+    /// [`Error::GuestImage`] if the image is missing, [`Error::Emulator`] if a program is.
     pub fn check(&self) -> Result<(), Error> {
-        for program in [EMULATOR, DISK_MAKER] {
+        for program in [EMULATOR, MKE2FS] {
             if find(program).is_none() {
                 return Err(Error::Emulator {
                     program: program.to_owned(),
@@ -56,10 +57,10 @@ impl GuestImage {
     }
 }
 
-/// Where a program is.
+/// Finds a program in `PATH` or the `sbin` directories.
 pub(super) fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // Administrators' programs are not in everybody's path.
+    // These directories may be missing from an ordinary user's `PATH`.
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);
     let mut paths = folders.map(|folder| folder.join(program));
     paths.find(|path| path.is_file())

@@ -27,31 +27,31 @@ use std::path::Path;
 use self::config_drive::ConfigDrive;
 use self::image::GuestImage;
 use self::suspension::Guest;
-use super::files::said;
+use super::files::log_tail;
 use super::local::protocol::NodeKind;
-use super::local::{Local, plan};
+use super::local::{Local, prepare_nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::ClusterSpec;
 
-/// Makes a cluster of virtual machines.
+/// Creates a cluster of virtual machines.
 pub(crate) async fn create(spec: &ClusterSpec, image: &GuestImage) -> Result<Cluster, Error> {
     image.check()?;
     let commands = Vec::new();
-    let (mut setup, inherited, mut made) = plan(spec, NodeKind::Guests { commands })?;
+    let (mut setup, inherited, mut made) = prepare_nodes(spec, NodeKind::Guests { commands })?;
     for node in &mut made {
         node.copies = Some(node.dir.clone());
     }
-    let luggage = ConfigDrive::pack(spec, &setup.nodes).await?;
-    let disk = luggage.disk();
+    let config_drive = ConfigDrive::pack(spec, &setup.nodes).await?;
+    let disk = config_drive.disk();
     let commands = (0..made.len()).map(|index| emulator::command(image, &disk, index));
     let commands = commands.collect();
     setup.made_of = NodeKind::Guests { commands };
     let sandbox = Local::start(spec.exe.as_deref(), &spec.dir, setup, inherited).await?;
     let cluster = Cluster::assemble(Box::new(sandbox), made).await;
-    let mut cluster = cluster.map_err(|error| explain(&spec.dir, error))?;
+    let mut cluster = cluster.map_err(|error| add_log_to_error(&spec.dir, error))?;
     for node in cluster.nodes() {
-        node.tell_time().await?;
+        node.initialize_wall_clock().await?;
     }
     let guests = cluster
         .nodes()
@@ -61,13 +61,13 @@ pub(crate) async fn create(spec: &ClusterSpec, image: &GuestImage) -> Result<Clu
     Ok(cluster)
 }
 
-/// Adds what a guest wrote to its console before it ended.
-fn explain(dir: &Path, error: Error) -> Error {
+/// Adds the end of a guest's console output to the error for its exit.
+fn add_log_to_error(dir: &Path, error: Error) -> Error {
     match error {
         Error::Closed(name) => Error::Guest {
             why: format!(
                 "exited during startup{}",
-                said(&dir.join(&name).with_extension("agent.log"))
+                log_tail(&dir.join(&name).with_extension("agent.log"))
             ),
             name,
         },

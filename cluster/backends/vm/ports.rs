@@ -14,18 +14,18 @@ use nix::net::if_::if_nametoindex;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::Pid;
 
-use crate::backends::local::namespaces::{adopt, separate_mounts};
+use crate::backends::local::namespaces::{adopt, isolate_mounts};
 use crate::backends::local::protocol::{Setup, SetupNode};
 use crate::emulation::addresses::node_mac;
+use crate::emulation::disable_ipv6;
 use crate::emulation::netlink::Batch;
-use crate::emulation::quiet_ipv6;
 use crate::emulation::step::{Step, step};
 use crate::emulation::switch::Switch;
 
-/// Starts all guests, with the switch between them. They are long not up when it returns.
-pub(crate) fn make_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Switch, Vec<Pid>)> {
-    separate_mounts()?;
-    quiet_ipv6("default")?;
+/// Starts all guests and the switch between them. Does not wait for them to boot.
+pub(crate) fn start_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Switch, Vec<Pid>)> {
+    isolate_mounts()?;
+    disable_ipv6("default")?;
     let child_signal = SigSet::from(Signal::SIGCHLD);
     step("block SIGCHLD", child_signal.thread_block())?;
     let devices: Vec<String> = (1..=setup.nodes.len())
@@ -47,15 +47,15 @@ pub(crate) fn make_guests(setup: &Setup, commands: &[Vec<String>]) -> Step<(Swit
     let switch = step("open the switch's ports", switch)?;
     let mut pids = Vec::new();
     for (index, (node, tap)) in setup.nodes.iter().zip(taps).enumerate() {
-        let started = start(node, index, &commands[index], &tap);
+        let started = spawn_qemu(node, index, &commands[index], &tap);
         pids.push(step(&format!("run {}", commands[index][0]), started)?);
-        // The emulator has its own copy now; ours would hide its death from the controller.
+        // QEMU has its own copy now; this one would hide its exit from the controller.
         drop(step("release a channel", adopt(node.channel))?);
     }
     Ok((switch, pids))
 }
 
-/// Makes a tap device that lives as long as somebody has it open.
+/// Creates a tap device, which exists until its last descriptor is closed.
 fn tap(name: &str) -> io::Result<OwnedFd> {
     let tun = File::options()
         .read(true)
@@ -74,12 +74,17 @@ fn tap(name: &str) -> io::Result<OwnedFd> {
     Ok(tun.into())
 }
 
-/// Runs a guest, with its port and its channel.
-fn start(node: &SetupNode, index: usize, command: &[String], tap: &OwnedFd) -> io::Result<Pid> {
+/// Spawns QEMU for a guest, with its tap device and its channel.
+fn spawn_qemu(
+    node: &SetupNode,
+    index: usize,
+    command: &[String],
+    tap: &OwnedFd,
+) -> io::Result<Pid> {
     let (channel, tap) = (node.channel, tap.as_raw_fd());
     let mac = node_mac(index).map(|byte| format!("{byte:02x}")).join(":");
     let log = File::create(Path::new(&node.dir).with_extension("agent.log"))?;
-    #[expect(clippy::disallowed_methods, reason = "it is what a node runs on")]
+    #[expect(clippy::disallowed_methods, reason = "QEMU hosts the node")]
     let mut emulator = Command::new(&command[0]);
     emulator
         .args(&command[1..])
@@ -90,25 +95,25 @@ fn start(node: &SetupNode, index: usize, command: &[String], tap: &OwnedFd) -> i
         ])
         .args(["-chardev", &format!("socket,id=agent,fd={channel}")])
         .args(["-device", "virtserialport,chardev=agent"])
-        // What a guest writes goes to files without names, beside those of the run.
+        // QEMU keeps the guest's disk writes in unlinked files in this directory.
         .env("TMPDIR", Path::new(&node.dir))
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log);
     let inherit = move || {
         for fd in [channel, tap] {
-            pass_on(fd)?;
+            clear_cloexec(fd)?;
         }
         Ok(SigSet::empty().thread_set_mask()?)
     };
     // SAFETY: the closure makes system calls only; it neither allocates nor takes a lock.
     unsafe { emulator.pre_exec(inherit) };
-    // The sandbox collects its children itself.
+    // The sandbox reaps its children itself.
     Ok(Pid::from_raw(emulator.spawn()?.id().cast_signed()))
 }
 
-fn pass_on(fd: RawFd) -> io::Result<()> {
-    // SAFETY: the descriptor is open: this is the child of the process that has it.
+fn clear_cloexec(fd: RawFd) -> io::Result<()> {
+    // SAFETY: the descriptor is open, because this child inherited it from its owner.
     let fd = unsafe { BorrowedFd::borrow_raw(fd) };
     fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
     Ok(())

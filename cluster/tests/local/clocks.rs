@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use cluster::{ClockEvidence, Error, Node, Pipe, RefusalKind, ServiceSpec};
 
-use crate::support::{Lab, program, shell, soon, until};
+use crate::support::{TestCluster, program, shell, wait_until, with_timeout};
 
 const SECOND_NS: i64 = 1_000_000_000;
 const FORWARD_NS: i64 = 1000 * SECOND_NS;
 const BACK_NS: i64 = -500 * SECOND_NS;
-/// How often the clock of a busy program is moved there and back.
+/// How often the clock of a busy program is skewed and restored.
 const CYCLES: usize = 30;
 
 /// A process that responds to each input line with one output line.
@@ -22,64 +22,70 @@ impl LineProcess {
     async fn new(node: &Node, spec: &ServiceSpec) -> LineProcess {
         let pipe = node.spawn(spec).await.expect("spawned");
         let rest = Vec::new();
-        let mut partner = LineProcess { pipe, rest };
-        assert_eq!(partner.hear().await, "ready");
-        partner
+        let mut process = LineProcess { pipe, rest };
+        assert_eq!(process.read_line().await, "ready");
+        process
     }
 
-    async fn hear(&mut self) -> String {
+    async fn read_line(&mut self) -> String {
         loop {
             if let Some(end) = self.rest.iter().position(|&byte| byte == b'\n') {
                 let line: Vec<u8> = self.rest.drain(..=end).collect();
                 return String::from_utf8_lossy(&line).trim().to_owned();
             }
-            let more = soon("an answer", self.pipe.stdout.read()).await;
-            self.rest.extend_from_slice(&more.expect("it lives"));
+            let more = with_timeout("a response", self.pipe.stdout.read()).await;
+            self.rest
+                .extend_from_slice(&more.expect("a running process"));
         }
     }
 
-    async fn ask(&mut self, line: &str) -> String {
+    async fn request(&mut self, line: &str) -> String {
         let line = format!("{line}\n");
-        self.pipe.stdin.write(line).await.expect("it lives");
-        self.hear().await
+        self.pipe
+            .stdin
+            .write(line)
+            .await
+            .expect("a running process");
+        self.read_line().await
     }
 }
 
-/// What the program in `hammer.rs` read since it was last asked.
+/// The readings of the program in `hammer.rs` since the last query, by offset.
 #[derive(Debug, Default)]
 struct Counts {
-    unmoved: u64,
+    unskewed: u64,
     forward: u64,
     back: u64,
     signals: u64,
 }
 
-async fn counts(hammer: &mut LineProcess) -> Counts {
-    let told = hammer.ask("").await;
-    let numbers: Vec<u64> = told
+async fn read_counts(hammer: &mut LineProcess) -> Counts {
+    let response = hammer.request("").await;
+    let numbers: Vec<u64> = response
         .split(' ')
         .map_while(|word| word.parse().ok())
         .collect();
-    let [unmoved, forward, back, wrong, signals, ..] = numbers[..] else {
-        panic!("{told}");
+    let [unskewed, forward, back, wrong, signals, ..] = numbers[..] else {
+        panic!("{response}");
     };
-    assert_eq!(wrong, 0, "{told}");
+    assert_eq!(wrong, 0, "{response}");
     Counts {
-        unmoved,
+        unskewed,
         forward,
         back,
         signals,
     }
 }
 
-/// Closes the epoch in which the clock was changed, and waits for a busy one after it.
-async fn settled(hammer: &mut LineProcess) -> Counts {
-    counts(hammer).await;
+/// Discards the epoch in which the clock was changed, and sums later epochs until there are enough
+/// readings and signals.
+async fn counts_after_change(hammer: &mut LineProcess) -> Counts {
+    read_counts(hammer).await;
     let mut sum = Counts::default();
-    soon("readings", async {
-        while sum.unmoved + sum.forward + sum.back < 20_000 || sum.signals < 20 {
-            let more = counts(hammer).await;
-            sum.unmoved += more.unmoved;
+    with_timeout("readings", async {
+        while sum.unskewed + sum.forward + sum.back < 20_000 || sum.signals < 20 {
+            let more = read_counts(hammer).await;
+            sum.unskewed += more.unskewed;
             sum.forward += more.forward;
             sum.back += more.back;
             sum.signals += more.signals;
@@ -90,58 +96,58 @@ async fn settled(hammer: &mut LineProcess) -> Counts {
     sum
 }
 
-fn assert_moved(evidence: &ClockEvidence, by_ns: i64) {
+fn assert_offset(evidence: &ClockEvidence, by_ns: i64) {
     assert!(!evidence.processes.is_empty() && evidence.asked_ns <= evidence.at_ns);
     for clock in &evidence.processes {
-        let off = clock.ahead_ns.expect("it was asked") - by_ns;
+        let off = clock.ahead_ns.expect("a measured offset") - by_ns;
         assert!(off.unsigned_abs() <= clock.within_ns + 1000, "{clock:?}");
         assert_eq!(clock.own, by_ns == 0, "{clock:?}");
     }
 }
 
-pub(crate) async fn a_busy_program_reads_what_it_should() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn busy_program_reads_the_skewed_time() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
-    let before = settled(&mut hammer).await;
+    let before = counts_after_change(&mut hammer).await;
     assert_eq!((before.forward, before.back), (0, 0), "{before:?}");
-    let clocks = n1.clocks("hammer").await.expect("a look");
+    let clocks = n1.clocks("hammer").await.expect("clock evidence");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
 
-    let moved = n1.skew("hammer", FORWARD_NS).await.expect("moved");
-    assert_moved(&moved, FORWARD_NS);
-    assert_eq!(moved.processes[0].threads, 5);
-    let forward = settled(&mut hammer).await;
-    assert_eq!((forward.unmoved, forward.back), (0, 0), "{forward:?}");
+    let skewed = n1.skew("hammer", FORWARD_NS).await.expect("skewed");
+    assert_offset(&skewed, FORWARD_NS);
+    assert_eq!(skewed.processes[0].threads, 5);
+    let forward = counts_after_change(&mut hammer).await;
+    assert_eq!((forward.unskewed, forward.back), (0, 0), "{forward:?}");
 
-    let again = n1.skew("hammer", BACK_NS).await.expect("moved again");
-    assert_moved(&again, BACK_NS);
-    let back = settled(&mut hammer).await;
-    assert_eq!((back.unmoved, back.forward), (0, 0), "{back:?}");
-    assert_moved(&n1.clocks("hammer").await.expect("a look"), BACK_NS);
+    let again = n1.skew("hammer", BACK_NS).await.expect("skewed again");
+    assert_offset(&again, BACK_NS);
+    let back = counts_after_change(&mut hammer).await;
+    assert_eq!((back.unskewed, back.forward), (0, 0), "{back:?}");
+    assert_offset(&n1.clocks("hammer").await.expect("clock evidence"), BACK_NS);
 
-    assert_moved(&n1.unskew("hammer").await.expect("moved back"), 0);
-    let healed = settled(&mut hammer).await;
+    assert_offset(&n1.unskew("hammer").await.expect("restored"), 0);
+    let healed = counts_after_change(&mut hammer).await;
     assert_eq!((healed.forward, healed.back), (0, 0), "{healed:?}");
-    // There is nothing to undo twice.
+    // Restoring is idempotent.
     let clocks = n1.unskew("hammer").await.expect("nothing to do");
     assert!(clocks.processes.iter().all(|clock| clock.own), "{clocks:?}");
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn a_busy_program_survives_any_number_of_changes() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn busy_program_survives_repeated_skews() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     let (mut readings, mut held_ns) = (0, Vec::new());
     for _ in 0..CYCLES {
-        let forward = n1.skew("hammer", FORWARD_NS).await.expect("moved");
-        let back = n1.skew("hammer", BACK_NS).await.expect("moved again");
-        let healed = n1.unskew("hammer").await.expect("moved back");
-        assert_moved(&healed, 0);
+        let forward = n1.skew("hammer", FORWARD_NS).await.expect("skewed");
+        let back = n1.skew("hammer", BACK_NS).await.expect("skewed again");
+        let healed = n1.unskew("hammer").await.expect("restored");
+        assert_offset(&healed, 0);
         held_ns.extend([&forward, &back, &healed].map(|seen| seen.processes[0].held_ns));
-        let seen = counts(&mut hammer).await;
-        readings += seen.unmoved + seen.forward + seen.back;
+        let seen = read_counts(&mut hammer).await;
+        readings += seen.unskewed + seen.forward + seen.back;
     }
     held_ns.sort_unstable();
     println!(
@@ -149,13 +155,12 @@ pub(crate) async fn a_busy_program_survives_any_number_of_changes() {
         held_ns[held_ns.len() / 2] / 1000,
         held_ns[held_ns.len() - 1] / 1000
     );
-    let end = settled(&mut hammer).await;
+    let end = counts_after_change(&mut hammer).await;
     assert_eq!((end.forward, end.back), (0, 0), "{end:?}");
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-/// Answers with its own time, with that of a child that was forked, or that of a program that was
-/// executed.
+/// Prints its own wall clock time, that of a forked child, or that of an executed program.
 const PYTHON: &str = r#"
 import os, subprocess, sys, time
 other = None
@@ -184,147 +189,164 @@ for line in sys.stdin:
         print(other.stdout.readline().strip(), flush=True)
 "#;
 
-fn now() -> i64 {
-    let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_REALTIME).expect("a clock");
-    now.tv_sec()
+fn wall_clock_s() -> i64 {
+    let wall_clock_s =
+        nix::time::clock_gettime(nix::time::ClockId::CLOCK_REALTIME).expect("a clock");
+    wall_clock_s.tv_sec()
 }
 
-/// By how many seconds the answer is ahead, give or take what a busy machine needs.
-async fn ahead(python: &mut LineProcess, whose: &str) -> i64 {
-    let told: i64 = python.ask(whose).await.parse().expect("seconds");
-    let ahead = told - now();
-    (ahead + 10).div_euclid(20) * 20
+/// The clock offset of one of the script's processes, rounded to 20 s to tolerate a busy host.
+async fn ahead_s(python: &mut LineProcess, process: &str) -> i64 {
+    let response: i64 = python.request(process).await.parse().expect("seconds");
+    let ahead_s = response - wall_clock_s();
+    (ahead_s + 10).div_euclid(20) * 20
 }
 
-pub(crate) async fn children_follow_their_parents() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn forked_and_executed_children_are_skewed() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let spec = ServiceSpec {
         argv: ["python3", "-u", "-c", PYTHON].map(str::to_owned).to_vec(),
         ..shell("python", "")
     };
     let mut python = LineProcess::new(n1, &spec).await;
-    assert_eq!(python.ask("execute").await, "executed");
-    assert_eq!(ahead(&mut python, "other").await, 0);
-    let moved = n1.skew("python", FORWARD_NS).await.expect("moved");
-    assert_moved(&moved, FORWARD_NS);
-    assert_eq!(moved.processes.len(), 2);
-    for whose in ["own", "forked", "other"] {
-        assert_eq!(ahead(&mut python, whose).await, 1000, "{whose}");
+    assert_eq!(python.request("execute").await, "executed");
+    assert_eq!(ahead_s(&mut python, "other").await, 0);
+    let skewed = n1.skew("python", FORWARD_NS).await.expect("skewed");
+    assert_offset(&skewed, FORWARD_NS);
+    assert_eq!(skewed.processes.len(), 2);
+    for process in ["own", "forked", "other"] {
+        assert_eq!(ahead_s(&mut python, process).await, 1000, "{process}");
     }
-    // What is executed now begins with a clock of its own, but not for long.
-    assert_eq!(python.ask("execute").await, "executed");
-    soon("its clock", async {
-        while ahead(&mut python, "other").await != 1000 {}
+    // A newly executed program starts unpatched, and is patched soon afterwards.
+    assert_eq!(python.request("execute").await, "executed");
+    with_timeout("the skew", async {
+        while ahead_s(&mut python, "other").await != 1000 {}
     })
     .await;
-    let clocks = n1.clocks("python").await.expect("a look");
-    assert_moved(&clocks, FORWARD_NS);
+    let clocks = n1.clocks("python").await.expect("clock evidence");
+    assert_offset(&clocks, FORWARD_NS);
     assert!(clocks.late >= 1, "{clocks:?}");
-    assert_moved(&n1.skew("python", BACK_NS).await.expect("moved"), BACK_NS);
-    for whose in ["own", "forked", "other"] {
-        assert_eq!(ahead(&mut python, whose).await, -500, "{whose}");
+    assert_offset(&n1.skew("python", BACK_NS).await.expect("skewed"), BACK_NS);
+    for process in ["own", "forked", "other"] {
+        assert_eq!(ahead_s(&mut python, process).await, -500, "{process}");
     }
-    n1.unskew("python").await.expect("moved back");
-    for whose in ["own", "forked", "other"] {
-        assert_eq!(ahead(&mut python, whose).await, 0, "{whose}");
+    n1.unskew("python").await.expect("restored");
+    for process in ["own", "forked", "other"] {
+        assert_eq!(ahead_s(&mut python, process).await, 0, "{process}");
     }
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn a_service_that_is_started_again_is_found() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn restarted_service_is_skewed_again() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let hammer = LineProcess::new(n1, &program(&["hammer"])).await;
-    n1.skew("hammer", FORWARD_NS).await.expect("moved");
+    n1.skew("hammer", FORWARD_NS).await.expect("skewed");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
     drop(hammer);
-    assert_eq!(n1.clocks("hammer").await.expect("a look").processes, []);
+    assert_eq!(
+        n1.clocks("hammer").await.expect("clock evidence").processes,
+        []
+    );
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
-    let clocks = n1.clocks("hammer").await.expect("a look");
-    assert_moved(&clocks, FORWARD_NS);
+    let clocks = n1.clocks("hammer").await.expect("clock evidence");
+    assert_offset(&clocks, FORWARD_NS);
     assert_eq!(clocks.late, 1);
-    let seen = settled(&mut hammer).await;
+    let seen = counts_after_change(&mut hammer).await;
     assert_eq!(seen.back, 0, "{seen:?}");
-    assert!(seen.unmoved == 0 || seen.forward == 0, "{seen:?}");
-    n1.unskew("hammer").await.expect("moved back");
+    assert!(seen.unskewed == 0 || seen.forward == 0, "{seen:?}");
+    n1.unskew("hammer").await.expect("restored");
     n1.kill("hammer", libc::SIGKILL).await.expect("killed");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let seen = settled(&mut hammer).await;
-    assert_eq!((seen.forward, seen.back), (0, 0), "it was moved after all");
-    lab.end().await;
+    let seen = counts_after_change(&mut hammer).await;
+    assert_eq!(
+        (seen.forward, seen.back),
+        (0, 0),
+        "the skew outlived its heal"
+    );
+    fixture.destroy().await;
 }
 
-pub(crate) async fn a_stopped_service_is_moved_and_stays_stopped() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn paused_service_is_skewed_and_stays_paused() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let mut hammer = LineProcess::new(n1, &program(&["hammer"])).await;
     n1.freeze("hammer").await.expect("frozen");
-    assert_moved(
-        &n1.skew("hammer", FORWARD_NS).await.expect("moved"),
+    assert_offset(
+        &n1.skew("hammer", FORWARD_NS).await.expect("skewed"),
         FORWARD_NS,
     );
-    until("the stop", || async {
+    wait_until("the pause", || async {
         n1.processes("hammer").await.expect("a list")[0].state == 'T'
     })
     .await;
     n1.thaw("hammer").await.expect("thawed");
-    let seen = settled(&mut hammer).await;
-    assert_eq!((seen.unmoved, seen.back), (0, 0), "{seen:?}");
-    lab.end().await;
+    let seen = counts_after_change(&mut hammer).await;
+    assert_eq!((seen.unskewed, seen.back), (0, 0), "{seen:?}");
+    fixture.destroy().await;
 }
 
-pub(crate) async fn nobody_is_left_in_the_middle_of_what_is_overwritten() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
-    let told = async |partner: &mut LineProcess| -> i64 {
-        let ns: i64 = partner.hear().await.parse().expect("nanoseconds");
-        (ns / SECOND_NS - now() + 10).div_euclid(20) * 20
+pub(crate) async fn threads_inside_a_patched_prologue_survive() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
+    let response = async |process: &mut LineProcess| -> i64 {
+        let ns: i64 = process.read_line().await.parse().expect("nanoseconds");
+        (ns / SECOND_NS - wall_clock_s() + 10).div_euclid(20) * 20
     };
-    // A thread that is there is led out, and its call ends as it began: with the true time.
+    // A thread inside the prologue is moved to the trampoline, and its call still returns the true
+    // time.
     let mut stopped = LineProcess::new(n1, &program(&["inside", "stopped"])).await;
-    let moved = n1.skew("inside", FORWARD_NS).await.expect("moved");
-    assert_moved(&moved, FORWARD_NS);
+    let skewed = n1.skew("inside", FORWARD_NS).await.expect("skewed");
+    assert_offset(&skewed, FORWARD_NS);
     n1.thaw("inside").await.expect("thawed");
-    assert_eq!(told(&mut stopped).await, 0);
+    assert_eq!(response(&mut stopped).await, 0);
     n1.kill("inside", libc::SIGKILL).await.expect("killed");
     n1.unskew("inside").await.expect("nothing to do");
 
-    // One that will come back there is waited for.
+    // Patching waits for a signal handler that would return into the prologue.
     let mut handler = LineProcess::new(n1, &program(&["inside", "handler"])).await;
-    let mut moving = Box::pin(n1.skew("inside", FORWARD_NS));
-    let early = tokio::time::timeout(Duration::from_millis(200), &mut moving).await;
+    let mut skewing = Box::pin(n1.skew("inside", FORWARD_NS));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut skewing).await;
     assert!(early.is_err(), "{early:?}");
-    handler.pipe.stdin.write("\n").await.expect("it lives");
-    assert_moved(&soon("its clock", moving).await.expect("moved"), FORWARD_NS);
-    assert_eq!(told(&mut handler).await, 0);
+    handler
+        .pipe
+        .stdin
+        .write("\n")
+        .await
+        .expect("a running process");
+    assert_offset(
+        &with_timeout("the skew", skewing).await.expect("skewed"),
+        FORWARD_NS,
+    );
+    assert_eq!(response(&mut handler).await, 0);
     assert_eq!(n1.processes("inside").await.expect("a list").len(), 2);
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn clocks_that_cannot_be_moved_are_refused() {
+pub(crate) async fn skew_is_refused_for_missing_or_unpatchable_processes() {
     let kind = |result: Result<ClockEvidence, Error>| {
         let error = result.expect_err("a refusal");
         error.refusal().expect("a refusal of the agent").kind
     };
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     assert_eq!(kind(n1.skew("x", 1).await), RefusalKind::NoSuchService);
     assert_eq!(kind(n1.clocks("x").await), RefusalKind::NoSuchService);
     n1.start(&shell("x", "exit 0")).await.expect("started");
-    until("the end", || async {
+    wait_until("the exit", || async {
         n1.processes("x").await.expect("a list").is_empty()
     })
     .await;
     assert_eq!(kind(n1.skew("x", 1).await), RefusalKind::NotRunning);
     assert_eq!(n1.unskew("x").await.expect("nothing to do").processes, []);
 
-    // One of three processes cannot be moved: then none is.
+    // One of three processes cannot be patched, so none stays skewed.
     let tamper = program(&["tamper"]).argv.join(" ");
     let command = format!("sleep 1000 | {tamper}; :");
     n1.start(&shell("three", &command)).await.expect("started");
-    until("its word", || async {
+    wait_until("the ready line", || async {
         n1.tail("three.log", 1)
             .await
             .is_ok_and(|log| log == "ready")
@@ -335,9 +357,9 @@ pub(crate) async fn clocks_that_cannot_be_moved_are_refused() {
     assert_eq!(refusal.kind, RefusalKind::Unsupported);
     assert!(refusal.message.contains("vDSO"), "{refusal}");
     for clocks in [n1.clocks("three").await, n1.unskew("three").await] {
-        let clocks = clocks.expect("a look").processes;
+        let clocks = clocks.expect("clock evidence").processes;
         assert_eq!(clocks.len(), 3);
         assert!(clocks.iter().all(|clock| clock.own), "{clocks:?}");
     }
-    lab.end().await;
+    fixture.destroy().await;
 }

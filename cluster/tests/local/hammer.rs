@@ -9,9 +9,9 @@ use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction
 
 const THREADS: usize = 4;
 const SECOND_NS: i64 = 1_000_000_000;
-/// How far apart two clocks may be that say the same: the machine is busy.
+/// The tolerance when comparing clocks on a busy host.
 const NEAR_NS: i64 = 20 * SECOND_NS;
-/// How many kinds of readings there are.
+/// The number of variants of `Kind`.
 const KINDS: usize = 4;
 
 /// The epoch in which readings are counted now.
@@ -20,12 +20,12 @@ static EPOCH: AtomicUsize = AtomicUsize::new(0);
 static REACHED: [AtomicUsize; THREADS] = [const { AtomicUsize::new(0) }; THREADS];
 /// Readings by epoch (its last bit) and kind.
 static COUNTS: [[AtomicU64; KINDS]; 2] = [const { [const { AtomicU64::new(0) }; KINDS] }; 2];
-/// What the wall clock was ahead of the monotonic one at the beginning.
+/// The initial offset of the wall clock from the monotonic clock.
 static APART_NS: AtomicI64 = AtomicI64::new(0);
 static SIGNALS: AtomicU64 = AtomicU64::new(0);
 static FIRST_WRONG: Mutex<Option<String>> = Mutex::new(None);
 
-/// What a clock said, as far as it was moved.
+/// The class of a reading, by its offset from true time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     True,
@@ -34,16 +34,16 @@ enum Kind {
     Wrong,
 }
 
-/// Runs until its input ends. For every line it answers with what was read since the last one:
-/// `true forward back wrong signals`, and what the first wrong reading was.
+/// Runs until its input ends. For every input line it prints the counts since the previous one,
+/// `true forward back wrong signals`, and the first wrong reading.
 pub(crate) fn run() {
     APART_NS.store(
         clock(libc::CLOCK_REALTIME) - clock(libc::CLOCK_MONOTONIC),
         Ordering::SeqCst,
     );
-    storm();
+    start_signal_timer();
     for thread in 0..THREADS {
-        std::thread::spawn(move || hammer(thread));
+        std::thread::spawn(move || read_clocks_forever(thread));
     }
     println!("ready");
     for line in std::io::stdin().lock().lines() {
@@ -68,8 +68,8 @@ pub(crate) fn run() {
     }
 }
 
-/// A thousand signals a second, whose handler reads the clock, too.
-fn storm() {
+/// Starts a timer that raises 1000 signals per second, whose handler also reads the clock.
+fn start_signal_timer() {
     extern "C" fn handler(_signal: libc::c_int) {
         clock(libc::CLOCK_REALTIME);
         SIGNALS.fetch_add(1, Ordering::Relaxed);
@@ -87,8 +87,7 @@ fn storm() {
         it_interval: every,
         it_value: every,
     };
-    // SAFETY: the handler reads a clock and counts, both of which it may; the timer is on this
-    // stack.
+    // SAFETY: the handler only makes async-signal-safe calls, and the timer is on this stack.
     unsafe {
         sigaction(Signal::SIGALRM, &action).expect("a handler");
         assert_eq!(
@@ -98,7 +97,7 @@ fn storm() {
     }
 }
 
-fn hammer(thread: usize) {
+fn read_clocks_forever(thread: usize) {
     let mut monotonic_before = 0;
     for round in 0.. {
         let epoch = EPOCH.load(Ordering::SeqCst);
@@ -107,25 +106,25 @@ fn hammer(thread: usize) {
         let (what, wall) = match round % 4 {
             0 => ("clock_gettime", clock(libc::CLOCK_REALTIME)),
             1 => ("coarse", clock(libc::CLOCK_REALTIME_COARSE)),
-            2 => ("gettimeofday", of_day()),
-            _ => ("time", seconds()),
+            2 => ("gettimeofday", gettimeofday_ns()),
+            _ => ("time", time_ns()),
         };
-        let moved = wall - monotonic - APART_NS.load(Ordering::Relaxed);
-        let mut kind = kind(moved);
+        let offset = wall - monotonic - APART_NS.load(Ordering::Relaxed);
+        let mut kind = kind(offset);
         if monotonic < monotonic_before {
             kind = Kind::Wrong;
         }
         monotonic_before = monotonic;
         if kind == Kind::Wrong {
             let mut first = FIRST_WRONG.lock().expect("no panic");
-            first.get_or_insert(format!("{what} {wall} at {monotonic}, {moved} ahead"));
+            first.get_or_insert(format!("{what} {wall} at {monotonic}, {offset} ahead"));
         }
         COUNTS[epoch % 2][kind as usize].fetch_add(1, Ordering::SeqCst);
     }
 }
 
-fn kind(moved_ns: i64) -> Kind {
-    let near = |seconds: i64| (moved_ns - seconds * SECOND_NS).abs() < NEAR_NS;
+fn kind(offset_ns: i64) -> Kind {
+    let near = |time_ns: i64| (offset_ns - time_ns * SECOND_NS).abs() < NEAR_NS;
     match () {
         () if near(0) => Kind::True,
         () if near(1000) => Kind::Forward,
@@ -139,29 +138,29 @@ pub(crate) fn clock(clock: libc::clockid_t) -> i64 {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: the clock exists and the answer goes to this stack.
+    // SAFETY: the clock exists, and the result is written to this stack.
     unsafe { libc::clock_gettime(clock, &raw mut now) };
     assert!((0..SECOND_NS).contains(&now.tv_nsec));
     now.tv_sec * SECOND_NS + now.tv_nsec
 }
 
-fn of_day() -> i64 {
+fn gettimeofday_ns() -> i64 {
     let mut now = libc::timeval {
         tv_sec: 0,
         tv_usec: 0,
     };
-    // SAFETY: the answer goes to this stack; no time zone is asked for.
+    // SAFETY: the result is written to this stack, and the time zone pointer may be null.
     unsafe { libc::gettimeofday(&raw mut now, std::ptr::null_mut()) };
     now.tv_sec * SECOND_NS + now.tv_usec * 1000
 }
 
-fn seconds() -> i64 {
-    // SAFETY: the answer is only returned.
+fn time_ns() -> i64 {
+    // SAFETY: `time` accepts a null pointer.
     unsafe { libc::time(std::ptr::null_mut()) * SECOND_NS }
 }
 
-/// Overwrites a byte of its own vDSO in which no code is, and waits to be ended.
-pub(crate) fn tamper() {
+/// Modifies an unused byte of its own vDSO, and waits until its input ends.
+pub(crate) fn tamper_with_vdso() {
     let maps = std::fs::read_to_string("/proc/self/maps").expect("maps");
     let line = maps.lines().find(|line| line.ends_with("[vdso]"));
     let range = line.and_then(|line| line.split(' ').next());
@@ -171,7 +170,7 @@ pub(crate) fn tamper() {
     let address = |text| usize::from_str_radix(text, 16).expect("an address");
     let (start, end) = (address(start), address(end));
     let first = std::ptr::with_exposed_provenance_mut::<libc::c_void>(start);
-    // SAFETY: the last byte of the vDSO is behind everything that is in it.
+    // SAFETY: the last byte of the vDSO is padding.
     unsafe {
         let all = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
         assert_eq!(libc::mprotect(first, end - start, all), 0);

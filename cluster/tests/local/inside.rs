@@ -10,12 +10,11 @@ use nix::sys::wait::waitpid;
 use nix::unistd::{ForkResult, Pid, fork, pause, pipe, write};
 use std::os::fd::AsRawFd;
 
-/// What a handler waits for.
+/// The pipe that the signal handler blocks on.
 static GATE: AtomicI32 = AtomicI32::new(-1);
 
-/// Forks a child that reads the wall clock once and prints it, and leaves it behind the first
-/// instruction of the vDSO's function: stopped, or in a signal handler that ends when this program
-/// reads a line.
+/// Forks a child that reads and prints the wall clock once, and leaves it inside the prologue of
+/// the vDSO function: stopped, or in a signal handler that returns when this program reads a line.
 pub(crate) fn run(how: &str) {
     extern "C" fn handler(_signal: libc::c_int) {
         let mut byte = 0_u8;
@@ -39,7 +38,7 @@ pub(crate) fn run(how: &str) {
             pause();
         }
     };
-    step_inside(child);
+    step_into_prologue(child);
     let signal = match how {
         "stopped" => Signal::SIGSTOP,
         _ => Signal::SIGUSR1,
@@ -52,9 +51,10 @@ pub(crate) fn run(how: &str) {
     }
 }
 
-/// Lets the child go on until it has done one instruction of the function.
-fn step_inside(child: Pid) {
-    // SAFETY: both are names; the vDSO is mapped already, and in the child at the same place.
+/// Single-steps the child until it is inside the prologue of `clock_gettime`.
+fn step_into_prologue(child: Pid) {
+    // SAFETY: both names are C strings. The vDSO is already mapped, at the same address as in the
+    // child.
     let entry = unsafe {
         let flags = libc::RTLD_LAZY | libc::RTLD_NOLOAD;
         let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), flags);

@@ -14,15 +14,15 @@ use nix::unistd::Pid;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::support::{Lab, program, shell, soon, spec, until};
+use crate::support::{TestCluster, program, shell, spec, wait_until, with_timeout};
 
 /// How often the controller is killed.
 const KILLS: u64 = 100;
 
-/// Everything in which a living process can be recognised as belonging to one cluster: the
-/// cluster's directory is in the arguments of the sandbox and its agents, in the working directory
-/// of services, and in everybody's environment and mounts.
-fn mentions(pid: &str, marker: &str) -> bool {
+/// Whether a process belongs to the cluster with this marker. The cluster's directory appears in
+/// the arguments of the sandbox and its agents, in the working directory of services, and in their
+/// environment and mounts.
+fn belongs_to_cluster(pid: &str, marker: &str) -> bool {
     let has = |bytes: Vec<u8>| {
         bytes
             .windows(marker.len())
@@ -47,11 +47,11 @@ fn all_processes() -> Vec<String> {
 }
 
 /// The living processes that belong to a cluster, this one excluded.
-fn marked(marker: &str) -> Vec<String> {
+fn cluster_processes(marker: &str) -> Vec<String> {
     let own = std::process::id().to_string();
     all_processes()
         .into_iter()
-        .filter(|pid| *pid != own && mentions(pid, marker))
+        .filter(|pid| *pid != own && belongs_to_cluster(pid, marker))
         .collect()
 }
 
@@ -84,50 +84,50 @@ const NOTHING: LeakedResources = LeakedResources {
     mounts: Vec::new(),
 };
 
-/// Buries the orphans of killed controllers in place of the machine's init, which may take its
-/// time.
-fn bury_orphans() {
+/// Reaps the orphans of killed controllers, because the host's init may be slow to.
+fn reap_orphans() {
     prctl::set_child_subreaper(true).expect("a subreaper");
     while let Ok(WaitStatus::Exited(..) | WaitStatus::Signaled(..)) =
         waitpid(None, Some(WaitPidFlag::WNOHANG))
     {}
 }
 
-/// A process by its number and the time of its start, which nobody has again.
-fn identity(pid: &str) -> Option<(String, String)> {
+/// The pid and start time of a process, which identify it uniquely.
+fn process_identity(pid: &str) -> Option<(String, String)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The start time is the 22nd field; the second one, in brackets, may hold spaces.
     let start = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?;
     Some((pid.to_owned(), start.to_owned()))
 }
 
-fn living() -> BTreeSet<(String, String)> {
+fn live_processes() -> BTreeSet<(String, String)> {
     all_processes()
         .iter()
-        .filter_map(|pid| identity(pid))
+        .filter_map(|pid| process_identity(pid))
         .collect()
 }
 
-/// Looks for what is left. `seen` are the namespaces that the cluster was seen to have, `there` the
-/// processes that there were then: the kernel gives the number of a namespace that is gone to the
-/// next one, which may be that of another cluster. `before` are the interfaces that were there
-/// before it.
-fn remains(
+/// Finds the resources that a cluster has leaked. `cluster_namespaces` were observed while
+/// `processes_then` were alive; later processes are ignored, because the kernel reuses namespace
+/// ids. `before` are the interfaces that existed before the cluster.
+fn find_leaks(
     marker: &str,
-    seen: &BTreeSet<String>,
-    there: &BTreeSet<(String, String)>,
+    cluster_namespaces: &BTreeSet<String>,
+    processes_then: &BTreeSet<(String, String)>,
     before: &BTreeSet<String>,
 ) -> LeakedResources {
-    bury_orphans();
+    reap_orphans();
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     let held = all_processes()
         .iter()
-        .filter(|pid| identity(pid).is_some_and(|process| there.contains(&process)))
+        .filter(|pid| {
+            process_identity(pid).is_some_and(|process| processes_then.contains(&process))
+        })
         .flat_map(|pid| namespaces(pid))
         .collect::<BTreeSet<_>>();
     LeakedResources {
-        processes: marked(marker),
-        namespaces: seen.intersection(&held).cloned().collect(),
+        processes: cluster_processes(marker),
+        namespaces: cluster_namespaces.intersection(&held).cloned().collect(),
         interfaces: interfaces().difference(before).cloned().collect(),
         mounts: mounts
             .lines()
@@ -160,84 +160,92 @@ fn foreign_namespaces(pids: &[String]) -> BTreeSet<String> {
         .collect()
 }
 
-pub(crate) async fn nodes_are_separate() {
-    let lab = Lab::new(2).await;
-    let n2 = lab.node("n2");
-    let look = "hostname; echo $$; ls -d /proc/[0-9]* | wc -l; cat /proc/net/dev | grep -c :; \
+pub(crate) async fn nodes_have_separate_namespaces() {
+    let fixture = TestCluster::new(2).await;
+    let n2 = fixture.node("n2");
+    let script = "hostname; echo $$; ls -d /proc/[0-9]* | wc -l; cat /proc/net/dev | grep -c :; \
                 grep -c n1 /etc/hosts; cat /proc/sys/net/ipv6/conf/eth0/disable_ipv6";
-    n2.start(&shell("look", look)).await.expect("started");
-    until("the last line", || async {
+    n2.start(&shell("look", script)).await.expect("started");
+    wait_until("the last line", || async {
         n2.tail("look.log", 9)
             .await
-            .is_ok_and(|said| said.lines().count() == 6)
+            .is_ok_and(|output| output.lines().count() == 6)
     })
     .await;
-    let said = n2.tail("look.log", 9).await.expect("a log");
-    let said: Vec<&str> = said.lines().collect();
-    assert_eq!(said[0], "n2");
+    let output = n2.tail("look.log", 9).await.expect("a log");
+    let output: Vec<&str> = output.lines().collect();
+    assert_eq!(output[0], "n2");
     assert!(
-        said[1].parse::<u32>().expect("a pid") < 20,
-        "its own process ids: {said:?}"
+        output[1].parse::<u32>().expect("a pid") < 20,
+        "its own process ids: {output:?}"
     );
     assert!(
-        said[2].parse::<u32>().expect("a number") < 8,
-        "its own processes only: {said:?}"
+        output[2].parse::<u32>().expect("a number") < 8,
+        "its own processes only: {output:?}"
     );
     assert_eq!(
-        said[3..],
+        output[3..],
         ["2", "1", "1"],
-        "loopback and eth0, hosts, no IPv6 of its own accord"
+        "loopback and eth0, hosts, no IPv6 traffic"
     );
 
-    let marked = marked(&marker(lab.dir.path()));
+    let cluster_processes = cluster_processes(&marker(fixture.dir.path()));
     let net = |pid: &String| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
-    let nets: BTreeSet<Option<PathBuf>> = marked.iter().map(net).collect();
+    let nets: BTreeSet<Option<PathBuf>> = cluster_processes.iter().map(net).collect();
     assert!(nets.len() >= 3, "the sandbox and two nodes: {nets:?}");
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 pub(crate) async fn nothing_is_left_after_destroy_or_drop() {
     for dropped in [false, true] {
         let before = interfaces();
-        let lab = Lab::new(3).await;
-        let marker = marker(lab.dir.path());
-        lab.node("n1")
+        let fixture = TestCluster::new(3).await;
+        let marker = marker(fixture.dir.path());
+        fixture
+            .node("n1")
             .start(&shell("forever", "sleep 1000"))
             .await
             .expect("started");
-        lab.node("n2")
+        fixture
+            .node("n2")
             .start(&shell("ice", "sleep 1000"))
             .await
             .expect("started");
-        lab.node("n2").freeze("ice").await.expect("frozen");
-        let pids = marked(&marker);
-        let seen = foreign_namespaces(&pids);
+        fixture.node("n2").freeze("ice").await.expect("frozen");
+        let pids = cluster_processes(&marker);
+        let cluster_namespaces = foreign_namespaces(&pids);
         // Two sandbox processes, three agents, two shims with a shell or more below each.
         assert!(pids.len() >= 9, "{pids:?}");
-        assert!(seen.len() >= 4 + 3 * 5 - 1, "{seen:?}");
-        let there = living();
+        assert!(
+            cluster_namespaces.len() >= 4 + 3 * 5 - 1,
+            "{cluster_namespaces:?}"
+        );
+        let processes_then = live_processes();
         if dropped {
-            drop(lab);
-            until("the end", || async {
-                remains(&marker, &seen, &there, &before) == NOTHING
+            drop(fixture);
+            wait_until("the exit", || async {
+                find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
             })
             .await;
         } else {
-            let Lab { cluster, dir } = lab;
-            cluster.destroy().await.expect("a clean end");
-            assert_eq!(remains(&marker, &seen, &there, &before), NOTHING);
+            let TestCluster { cluster, dir } = fixture;
+            cluster.destroy().await.expect("a clean shutdown");
+            assert_eq!(
+                find_leaks(&marker, &cluster_namespaces, &processes_then, &before),
+                NOTHING
+            );
             assert!(dir.path().join("n1/forever.log").exists(), "files stay");
         }
     }
 }
 
-/// Signals those processes of a cluster whose arguments begin like this.
-pub(crate) fn signal_all(lab: &Lab, args: &[u8], signal: Signal) {
-    let is_meant = |pid: &String| {
+/// Signals the processes of a cluster whose command line starts with `args`.
+pub(crate) fn signal_all(fixture: &TestCluster, args: &[u8], signal: Signal) {
+    let matches_args = |pid: &String| {
         fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|all| all.starts_with(args))
     };
-    let mut pids = marked(&marker(lab.dir.path()));
-    pids.retain(is_meant);
+    let mut pids = cluster_processes(&marker(fixture.dir.path()));
+    pids.retain(matches_args);
     assert!(!pids.is_empty(), "no such process");
     for pid in pids {
         kill(Pid::from_raw(pid.parse().expect("a pid")), signal).expect("signalled");
@@ -245,29 +253,32 @@ pub(crate) fn signal_all(lab: &Lab, args: &[u8], signal: Signal) {
 }
 
 pub(crate) async fn an_agent_that_dies_is_reported() {
-    let lab = Lab::new(2).await;
-    let mut events = lab.cluster.events();
+    let fixture = TestCluster::new(2).await;
+    let mut events = fixture.cluster.events();
     // Nothing inside the node can kill its pid 1, so it is done from outside.
-    signal_all(&lab, b"schism\0agent\0n2\0", Signal::SIGKILL);
-    let event = soon("an event", events.next()).await.expect("an event");
+    signal_all(&fixture, b"schism\0agent\0n2\0", Signal::SIGKILL);
+    let event = with_timeout("an event", events.next())
+        .await
+        .expect("an event");
     assert_eq!(event.node, "n2");
     assert!(
         matches!(event.kind, NodeEventKind::AgentLost { .. }),
         "{event:?}"
     );
-    let refused = lab.node("n2").probe_count(0).await;
+    let refused = fixture.node("n2").probe_count(0).await;
     assert!(
         matches!(refused, Err(Error::Closed(ref node)) if node == "n2"),
         "{refused:?}"
     );
-    lab.node("n1")
+    fixture
+        .node("n1")
         .probe_count(0)
         .await
-        .expect("the other node lives");
-    lab.end().await;
+        .expect("a running second node");
+    fixture.destroy().await;
 }
 
-pub(crate) async fn a_program_that_is_no_sandbox_is_refused() {
+pub(crate) async fn invalid_sandbox_executable_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut spec = spec(2, dir.path());
     spec.exe = Some("/no/such/program".into());
@@ -278,8 +289,8 @@ pub(crate) async fn a_program_that_is_no_sandbox_is_refused() {
     assert!(matches!(wrong, Error::Sandbox { .. }), "{wrong}");
 }
 
-pub(crate) async fn capabilities_are_really_tried() {
-    let found = cluster::capabilities(None).await.expect("attempts");
+pub(crate) async fn capability_probes_succeed_or_have_a_remedy() {
+    let found = cluster::capabilities(None).await.expect("capabilities");
     let names: Vec<&str> = found.iter().map(|found| found.name.as_str()).collect();
     assert_eq!(names.first(), Some(&"user-namespaces"));
     assert_eq!(names.last(), Some(&"local-cluster"));
@@ -301,11 +312,11 @@ pub(crate) async fn capabilities_are_really_tried() {
     }
 }
 
-/// What [`controller`] prints when its cluster is up, and not before.
+/// The line that the test controller prints when its cluster is up.
 const UP: &str = "up";
 
-/// Becomes a controller that makes a cluster and keeps it busy until it is killed, when the
-/// arguments say so.
+/// If the arguments request it, runs a controller that creates a cluster and keeps it busy until it
+/// is killed.
 pub(crate) fn controller() -> bool {
     let args: Vec<String> = std::env::args().collect();
     let [_, name, dir] = &args[..] else {
@@ -328,7 +339,7 @@ pub(crate) fn controller() -> bool {
             n1.start(&shell("service", "sleep 1000 & sleep 1000"))
                 .await
                 .expect("started");
-            n1.skew("service", 60_000_000_000).await.expect("moved");
+            n1.skew("service", 60_000_000_000).await.expect("skewed");
             n1.freeze("service").await.expect("frozen");
             let mut matrix = cluster.network().clear_matrix();
             matrix.set("n1", "n2", LinkPolicy::CUT).expect("a link");
@@ -355,50 +366,50 @@ fn start_controller(dir: &Path) -> std::process::Child {
         .expect("a controller")
 }
 
-/// How long it takes from the start of a controller until its cluster is up, here and now.
+/// Measures the time from the start of a controller until its cluster is up.
 async fn time_until_up() -> Duration {
     let dir = tempfile::tempdir().expect("a directory");
     let began_ns = cluster::clock::monotonic_ns();
     let mut controller = start_controller(dir.path());
-    until("the cluster", || async { is_up(dir.path()) }).await;
+    wait_until("the cluster", || async { is_up(dir.path()) }).await;
     let took = Duration::from_nanos(cluster::clock::monotonic_ns() - began_ns);
     controller.kill().expect("killed");
-    controller.wait().expect("its end");
+    controller.wait().expect("the exit");
     took
 }
 
 fn is_up(dir: &Path) -> bool {
-    fs::read_to_string(dir.join("controller.out")).is_ok_and(|said| said.contains(UP))
+    fs::read_to_string(dir.join("controller.out")).is_ok_and(|output| output.contains(UP))
 }
 
 pub(crate) async fn interrupts_do_not_reach_the_sandbox() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut controller = start_controller(dir.path());
-    until("the cluster", || async { is_up(dir.path()) }).await;
+    wait_until("the cluster", || async { is_up(dir.path()) }).await;
     let group = Pid::from_raw(controller.id() as i32);
-    let inside: Vec<String> = marked(&marker(dir.path()))
+    let inside: Vec<String> = cluster_processes(&marker(dir.path()))
         .into_iter()
         .filter(|pid| *pid != controller.id().to_string())
         .collect();
     assert!(inside.len() >= 5, "{inside:?}");
     for pid in &inside {
         let pid = Pid::from_raw(pid.parse().expect("a pid"));
-        // One that ended meanwhile is in no group.
+        // A process that has exited meanwhile is in no group.
         assert_ne!(nix::unistd::getpgid(Some(pid)).ok(), Some(group));
     }
     killpg(group, Signal::SIGKILL).expect("killed");
-    controller.wait().expect("its end");
-    until("the end", || async {
-        marked(&marker(dir.path())).is_empty()
+    controller.wait().expect("the exit");
+    wait_until("the exit", || async {
+        cluster_processes(&marker(dir.path())).is_empty()
     })
     .await;
 }
 
 pub(crate) async fn nothing_is_left_after_sigkill() {
     let mut random = ChaCha8Rng::seed_from_u64(20);
-    bury_orphans();
+    reap_orphans();
     let before = interfaces();
-    // The first one also reads the program from the disk.
+    // Warm up: the first start also reads the executable from disk.
     time_until_up().await;
     let until_up = time_until_up().await;
     let (mut up, mut early, mut slowest) = (0, 0, Duration::ZERO);
@@ -406,30 +417,31 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
         let dir = tempfile::tempdir().expect("a directory");
         let marker = marker(dir.path());
         let mut controller = start_controller(dir.path());
-        // Squared, so that early moments, when little is tied together yet, are tried more often.
+        // Squared, so that more kills hit the early stages of startup.
         let fraction: f64 = random.random();
-        // The last ones come when a whole cluster is up and busy.
+        // The latest kills hit a running, busy cluster.
         tokio::time::sleep(until_up.mul_f64(2.0 * fraction * fraction)).await;
-        // To look takes about as long as to make a cluster: it is done for every other kill only.
-        let looks = number % 2 == 0;
-        let seen = if looks {
-            foreign_namespaces(&marked(&marker))
+        // The scan takes about as long as creating a cluster, so it runs only before every other
+        // kill.
+        let scans = number % 2 == 0;
+        let cluster_namespaces = if scans {
+            foreign_namespaces(&cluster_processes(&marker))
         } else {
             Default::default()
         };
-        let there = living();
+        let processes_then = live_processes();
         controller.kill().expect("killed");
-        controller.wait().expect("its end");
+        controller.wait().expect("the exit");
         let killed_ns = cluster::clock::monotonic_ns();
-        // A process that is on its last way out has no arguments left, but still its namespaces.
-        until("the end", || async {
-            remains(&marker, &seen, &there, &before) == NOTHING
+        // An exiting process loses its command line before its namespaces.
+        wait_until("the exit", || async {
+            find_leaks(&marker, &cluster_namespaces, &processes_then, &before) == NOTHING
         })
         .await;
         let took = Duration::from_nanos(cluster::clock::monotonic_ns() - killed_ns);
         slowest = slowest.max(took);
         up += u32::from(is_up(dir.path()));
-        early += u32::from(looks && seen.is_empty());
+        early += u32::from(scans && cluster_namespaces.is_empty());
     }
     println!(
         "{KILLS} kills within {:?}, {up} after the cluster was up",
@@ -439,10 +451,10 @@ pub(crate) async fn nothing_is_left_after_sigkill() {
     println!("everything was gone after {slowest:?} at most");
     assert!(
         up >= 5 && u64::from(up) <= KILLS - 5,
-        "the moments are not spread: {up} were up"
+        "the kill times are not spread: {up} were up"
     );
     assert!(
         u64::from(early) < KILLS / 2 - 5,
-        "the moments are not spread: {early} were early"
+        "the kill times are not spread: {early} were early"
     );
 }

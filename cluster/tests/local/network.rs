@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use cluster::{LinkPolicy, Pipe};
 
-use crate::support::{Lab, program, until};
+use crate::support::{TestCluster, program, wait_until};
 
-/// Sends probes over a link and says how many arrived. It returns when the switch has checked all
-/// of them and the agent has counted those that passed.
-async fn probe(lab: &Lab, from: &str, to: &str, count: u64) -> u64 {
-    let (from, to) = (lab.node(from), lab.node(to));
+/// Sends probes over a link and returns how many arrived. It waits until the switch has processed
+/// all of them and the agent has counted those that passed.
+async fn probe(fixture: &TestCluster, from: &str, to: &str, count: u64) -> u64 {
+    let (from, to) = (fixture.node(from), fixture.node(to));
     let counters = || async {
-        let counters = lab.cluster.network().counters().await.expect("counters");
+        let counters = fixture
+            .cluster
+            .network()
+            .counters()
+            .await
+            .expect("counters");
         *counters.at(from.index(), to.index())
     };
     let before = counters().await;
@@ -19,21 +24,21 @@ async fn probe(lab: &Lab, from: &str, to: &str, count: u64) -> u64 {
     from.send_probe(to.addr(), nonce, count as u32)
         .await
         .expect("sent");
-    until("the switch's verdict", || async {
+    wait_until("the switch counters", || async {
         let now = counters().await;
         now.delivered + now.dropped == before.delivered + before.dropped + count
     })
     .await;
     let passed = counters().await.delivered - before.delivered;
-    until("what passed", || async {
+    wait_until("the delivered probes", || async {
         to.probe_count(nonce).await.expect("a count") >= passed
     })
     .await;
     to.probe_count(nonce).await.expect("a count")
 }
 
-impl Lab {
-    /// Applies a matrix that is clear but for these links.
+impl TestCluster {
+    /// Applies a matrix that impairs only these links.
     pub(crate) async fn apply(&self, links: &[(&str, &str, LinkPolicy)]) -> cluster::Applied {
         let mut matrix = self.cluster.network().clear_matrix();
         for (from, to, policy) in links {
@@ -47,8 +52,8 @@ impl Lab {
     }
 
     /// Waits until the switch has read the frames that were sent, and delays them.
-    async fn held(&self, count: u64) {
-        until("the frames", || async {
+    async fn wait_until_delayed(&self, count: u64) {
+        wait_until("the frames", || async {
             let counters = self.cluster.network().counters().await.expect("counters");
             counters.at(0, 1).held == count
         })
@@ -68,26 +73,26 @@ impl Lab {
     }
 }
 
-pub(crate) async fn cuts_are_cuts_in_their_direction_only() {
-    let lab = Lab::new(3).await;
+pub(crate) async fn partitions_affect_only_their_direction() {
+    let fixture = TestCluster::new(3).await;
     assert_eq!(
-        lab.probe_all(10).await,
+        fixture.probe_all(10).await,
         [[0, 10, 10], [10, 0, 10], [10, 10, 0]]
     );
-    let first = lab.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    let first = fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
     assert_eq!(
-        lab.probe_all(10).await,
+        fixture.probe_all(10).await,
         [[0, 0, 10], [10, 0, 10], [10, 10, 0]]
     );
     let cut = LinkPolicy::CUT;
-    let second = lab.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
+    let second = fixture.apply(&[("n1", "n3", cut), ("n3", "n1", cut)]).await;
     assert_eq!(
-        lab.probe_all(10).await,
+        fixture.probe_all(10).await,
         [[0, 10, 0], [10, 0, 10], [0, 10, 0]]
     );
-    let healed = lab.apply(&[]).await;
+    let healed = fixture.apply(&[]).await;
     assert_eq!(
-        lab.probe_all(10).await,
+        fixture.probe_all(10).await,
         [[0, 10, 10], [10, 0, 10], [10, 10, 0]]
     );
     assert_eq!(
@@ -96,7 +101,12 @@ pub(crate) async fn cuts_are_cuts_in_their_direction_only() {
     );
     assert!(first.at_ns < second.at_ns && second.at_ns < healed.at_ns);
 
-    let counters = lab.cluster.network().counters().await.expect("counters");
+    let counters = fixture
+        .cluster
+        .network()
+        .counters()
+        .await
+        .expect("counters");
     let at = |from, to| {
         (
             counters.at(from, to).delivered,
@@ -106,10 +116,10 @@ pub(crate) async fn cuts_are_cuts_in_their_direction_only() {
     assert_eq!((at(0, 1), at(1, 0)), ((30, 10), (40, 0)));
     assert_eq!((at(0, 2), at(2, 0)), ((30, 10), (30, 10)));
     assert_eq!(counters.overruns, [0, 0, 0]);
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-async fn line(pipe: &mut Pipe) -> String {
+async fn read_line(pipe: &mut Pipe) -> String {
     let mut line = Vec::new();
     while !line.ends_with(b"\n") {
         let chunk = pipe.stdout.read().await.expect("a line before the end");
@@ -118,21 +128,25 @@ async fn line(pipe: &mut Pipe) -> String {
     String::from_utf8(line).expect("text").trim_end().to_owned()
 }
 
-/// Starts a program that says when it is ready.
-async fn ready(lab: &Lab, node: &str, argv: &[&str]) -> Pipe {
-    let mut pipe = lab.node(node).spawn(&program(argv)).await.expect("spawned");
-    assert_eq!(line(&mut pipe).await, "ready");
+/// Spawns a test program and waits until it prints `ready`.
+async fn spawn_ready(fixture: &TestCluster, node: &str, argv: &[&str]) -> Pipe {
+    let mut pipe = fixture
+        .node(node)
+        .spawn(&program(argv))
+        .await
+        .expect("spawned");
+    assert_eq!(read_line(&mut pipe).await, "ready");
     pipe
 }
 
-/// Ends a program's input and reads the number that it says.
-async fn total(mut pipe: Pipe) -> u64 {
+/// Closes a program's input and parses the count that it prints.
+async fn finish_and_read_count(mut pipe: Pipe) -> u64 {
     drop(pipe.stdin);
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     while let Some(chunk) = pipe.stdout.read().await {
-        said.extend_from_slice(&chunk);
+        output.extend_from_slice(&chunk);
     }
-    String::from_utf8(said)
+    String::from_utf8(output)
         .expect("text")
         .trim()
         .parse()
@@ -140,41 +154,45 @@ async fn total(mut pipe: Pipe) -> u64 {
 }
 
 pub(crate) async fn multicast_and_broadcast_are_subject_to_each_link() {
-    let lab = Lab::new(3).await;
-    lab.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
-    let reached = ready(&lab, "n2", &["count"]).await;
-    let cut_off = ready(&lab, "n3", &["count"]).await;
+    let fixture = TestCluster::new(3).await;
+    fixture.apply(&[("n1", "n3", LinkPolicy::CUT)]).await;
+    let reached = spawn_ready(&fixture, "n2", &["count"]).await;
+    let cut_off = spawn_ready(&fixture, "n3", &["count"]).await;
     // Every host is a member of this group.
-    let sender = ready(&lab, "n1", &["blast", "224.0.0.1"]).await;
-    let network = lab.cluster.network();
-    until("multicast on both links", || async {
+    let sender = spawn_ready(&fixture, "n1", &["blast", "224.0.0.1"]).await;
+    let network = fixture.cluster.network();
+    wait_until("multicast on both links", || async {
         let traffic = network.traffic().await.expect("counts").expect("a switch");
         traffic.at(0, 1).sent() > 1000 && traffic.at(0, 2).affected(&LinkPolicy::CUT) > 1000
     })
     .await;
-    total(sender).await;
-    assert!(total(reached).await > 0);
-    assert_eq!(total(cut_off).await, 0);
+    finish_and_read_count(sender).await;
+    assert!(finish_and_read_count(reached).await > 0);
+    assert_eq!(finish_and_read_count(cut_off).await, 0);
 
-    // Nobody has this address, so n2 broadcasts an ARP request.
+    // No node has this address, so n2 broadcasts an ARP request.
     let unused = "10.9.0.200".parse().expect("an address");
-    lab.node("n2").send_probe(unused, 1, 1).await.expect("sent");
-    until("the ARP request", || async {
+    fixture
+        .node("n2")
+        .send_probe(unused, 1, 1)
+        .await
+        .expect("sent");
+    wait_until("the ARP request", || async {
         let counters = network.counters().await.expect("counters");
         counters.at(1, 0).delivered > 0 && counters.at(1, 2).delivered > 0
     })
     .await;
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 pub(crate) async fn matrices_are_swapped_atomically() {
-    let lab = Lab::new(3).await;
+    let fixture = TestCluster::new(3).await;
     let (n2, n3) = (
-        lab.node("n2").addr().to_string(),
-        lab.node("n3").addr().to_string(),
+        fixture.node("n2").addr().to_string(),
+        fixture.node("n3").addr().to_string(),
     );
     let cut = LinkPolicy::CUT;
-    // n1 > n3 is cut in both, everything else changes with every swap.
+    // Both matrices partition n1 > n3; the other listed links change with every swap.
     let isolated = [
         ("n1", "n3", cut),
         ("n1", "n2", cut),
@@ -182,41 +200,48 @@ pub(crate) async fn matrices_are_swapped_atomically() {
         ("n3", "n1", cut),
     ];
     let partial = [("n1", "n3", cut), ("n2", "n1", cut)];
-    lab.apply(&isolated).await;
-    let leaked = ready(&lab, "n3", &["count"]).await;
-    let passed = ready(&lab, "n2", &["count"]).await;
-    let into_cut = ready(&lab, "n1", &["blast", &n3]).await;
+    fixture.apply(&isolated).await;
+    let leaked = spawn_ready(&fixture, "n3", &["count"]).await;
+    let passed = spawn_ready(&fixture, "n2", &["count"]).await;
+    let into_cut = spawn_ready(&fixture, "n1", &["blast", &n3]).await;
     let mut other = program(&["blast", &n2]);
     other.name = "other".to_owned();
-    let mut into_flapping = lab.node("n1").spawn(&other).await.expect("spawned");
-    assert_eq!(line(&mut into_flapping).await, "ready");
+    let mut into_flapping = fixture.node("n1").spawn(&other).await.expect("spawned");
+    assert_eq!(read_line(&mut into_flapping).await, "ready");
     let began_ns = cluster::clock::monotonic_ns();
     let mut swaps = 0;
     while swaps < 1000 || cluster::clock::monotonic_ns() - began_ns < 1_000_000_000 {
-        lab.apply(&isolated).await;
-        lab.apply(&partial).await;
+        fixture.apply(&isolated).await;
+        fixture.apply(&partial).await;
         swaps += 2;
     }
-    let (sent, flapped) = (total(into_cut).await, total(into_flapping).await);
+    let (sent, flapped) = (
+        finish_and_read_count(into_cut).await,
+        finish_and_read_count(into_flapping).await,
+    );
     assert!(
         sent > 1000 && flapped > 1000,
-        "{sent} and {flapped} datagrams are no test"
+        "{sent} and {flapped} datagrams are too few"
     );
-    let (leaked, passed) = (total(leaked).await, total(passed).await);
+    let (leaked, passed) = (
+        finish_and_read_count(leaked).await,
+        finish_and_read_count(passed).await,
+    );
     assert_eq!(leaked, 0, "of {sent}");
     assert!(passed > 0 && passed < flapped, "{passed} of {flapped}");
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-/// Round trips as `(number, microseconds)`, in the order in which they came back.
-async fn pings(lab: &Lab, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
-    let to = lab.node("n2").addr().to_string();
+/// Round trips as `(number, microseconds)`, in order of arrival.
+async fn measure_round_trips(fixture: &TestCluster, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
+    let to = fixture.node("n2").addr().to_string();
     let spec = program(&["ping", &to, &count.to_string(), &gap_ms.to_string()]);
-    let mut pipe = lab.node("n1").spawn(&spec).await.expect("spawned");
-    let answers = line(&mut pipe).await;
+    let mut pipe = fixture.node("n1").spawn(&spec).await.expect("spawned");
+    let round_trips = read_line(&mut pipe).await;
     assert!(pipe.stdout.read().await.is_none());
-    until("its end", || async {
-        lab.node("n1")
+    wait_until("the exit", || async {
+        fixture
+            .node("n1")
             .processes(&spec.name)
             .await
             .expect("a list")
@@ -230,49 +255,51 @@ async fn pings(lab: &Lab, count: u64, gap_ms: u64) -> Vec<(u64, u64)> {
             rtt_us.parse().expect("a number"),
         )
     };
-    answers.split_ascii_whitespace().map(pair).collect()
+    round_trips.split_ascii_whitespace().map(pair).collect()
 }
 
-pub(crate) async fn delay_and_jitter() {
-    let lab = Lab::new(2).await;
-    let _echo = ready(&lab, "n2", &["echo"]).await;
+pub(crate) async fn delay_and_jitter_stay_in_bounds_and_in_order() {
+    let fixture = TestCluster::new(2).await;
+    let _echo = spawn_ready(&fixture, "n2", &["echo"]).await;
     let delay = LinkPolicy {
         delay: Duration::from_millis(30),
         ..LinkPolicy::CLEAR
     };
-    lab.apply(&[("n1", "n2", delay), ("n2", "n1", delay)]).await;
-    let answers = pings(&lab, 30, 20).await;
-    assert_eq!(answers.len(), 30);
-    let least = answers
+    fixture
+        .apply(&[("n1", "n2", delay), ("n2", "n1", delay)])
+        .await;
+    let round_trips = measure_round_trips(&fixture, 30, 20).await;
+    assert_eq!(round_trips.len(), 30);
+    let least = round_trips
         .iter()
         .map(|&(_, rtt_us)| rtt_us)
         .min()
-        .expect("answers");
-    assert!((60_000..75_000).contains(&least), "{answers:?}");
+        .expect("round trips");
+    assert!((60_000..75_000).contains(&least), "{round_trips:?}");
 
-    // One way only, and with jitter: never less than the least, and still in order.
+    // One-way delay with jitter: at least delay minus jitter, and still in order.
     let jitter = LinkPolicy {
         jitter: Duration::from_millis(20),
         ..delay
     };
-    lab.apply(&[("n1", "n2", jitter)]).await;
-    let answers = pings(&lab, 200, 0).await;
-    assert_eq!(answers.len(), 200);
+    fixture.apply(&[("n1", "n2", jitter)]).await;
+    let round_trips = measure_round_trips(&fixture, 200, 0).await;
+    assert_eq!(round_trips.len(), 200);
     assert!(
-        answers.is_sorted_by_key(|&(number, _)| number),
-        "out of order: {answers:?}"
+        round_trips.is_sorted_by_key(|&(number, _)| number),
+        "out of order: {round_trips:?}"
     );
     let (least, most) = (
-        answers
+        round_trips
             .iter()
             .map(|&(_, rtt_us)| rtt_us)
             .min()
-            .expect("answers"),
-        answers
+            .expect("round trips"),
+        round_trips
             .iter()
             .map(|&(_, rtt_us)| rtt_us)
             .max()
-            .expect("answers"),
+            .expect("round trips"),
     );
     assert!(
         least >= 10_000,
@@ -282,45 +309,50 @@ pub(crate) async fn delay_and_jitter() {
         most >= 45_000,
         "200 draws of up to 50 ms have a maximum above 45, not {most} us"
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn loss_is_as_asked_and_repeatable() {
+pub(crate) async fn loss_matches_its_probability_and_is_repeatable() {
     let mut lost = Vec::new();
     for _ in 0..2 {
-        let lab = Lab::new(2).await;
+        let fixture = TestCluster::new(2).await;
         let loss = LinkPolicy {
             loss: 0.2,
             ..LinkPolicy::CLEAR
         };
-        lab.apply(&[("n1", "n2", loss)]).await;
+        fixture.apply(&[("n1", "n2", loss)]).await;
         let mut arrived = 0;
         for _ in 0..50 {
-            arrived += probe(&lab, "n1", "n2", 100).await;
+            arrived += probe(&fixture, "n1", "n2", 100).await;
         }
         lost.push(5000 - arrived);
-        lab.end().await;
+        fixture.destroy().await;
     }
     // Five standard deviations of a binomial distribution with n = 5000, p = 0.2.
     assert!(lost[0].abs_diff(1000) < 142, "{lost:?}");
     assert_eq!(lost[0], lost[1], "the same seed must lose the same frames");
 }
 
-pub(crate) async fn frames_under_way_are_dropped_by_a_cut() {
-    let lab = Lab::new(2).await;
+pub(crate) async fn partition_drops_frames_in_flight() {
+    let fixture = TestCluster::new(2).await;
     let delay = Duration::from_secs(1);
     let slow = LinkPolicy {
         delay,
         ..LinkPolicy::CLEAR
     };
-    lab.apply(&[("n1", "n2", slow)]).await;
-    let (n1, n2) = (lab.node("n1"), lab.node("n2"));
+    fixture.apply(&[("n1", "n2", slow)]).await;
+    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
     let sent_ns = cluster::clock::monotonic_ns();
     n1.send_probe(n2.addr(), 1, 10).await.expect("sent");
-    lab.held(10).await;
-    lab.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
-    until("the drop", || async {
-        let counters = lab.cluster.network().counters().await.expect("counters");
+    fixture.wait_until_delayed(10).await;
+    fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    wait_until("the drop", || async {
+        let counters = fixture
+            .cluster
+            .network()
+            .counters()
+            .await
+            .expect("counters");
         counters.at(0, 1).dropped == 10
     })
     .await;
@@ -331,22 +363,22 @@ pub(crate) async fn frames_under_way_are_dropped_by_a_cut() {
     );
     assert_eq!(n2.probe_count(1).await.expect("a count"), 0);
 
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn frames_under_way_hurry_when_their_link_is_healed() {
-    let lab = Lab::new(2).await;
+pub(crate) async fn healing_a_delay_releases_frames_in_flight() {
+    let fixture = TestCluster::new(2).await;
     let slow = LinkPolicy {
         delay: Duration::from_secs(600),
         ..LinkPolicy::CLEAR
     };
-    lab.apply(&[("n1", "n2", slow)]).await;
-    let (n1, n2) = (lab.node("n1"), lab.node("n2"));
+    fixture.apply(&[("n1", "n2", slow)]).await;
+    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
     n1.send_probe(n2.addr(), 2, 1).await.expect("sent");
-    lab.held(1).await;
-    lab.apply(&[]).await;
+    fixture.wait_until_delayed(1).await;
+    fixture.apply(&[]).await;
     n1.send_probe(n2.addr(), 3, 1).await.expect("sent");
-    until("the second", || async {
+    wait_until("the second probe", || async {
         n2.probe_count(3).await.expect("a count") == 1
     })
     .await;
@@ -355,20 +387,21 @@ pub(crate) async fn frames_under_way_hurry_when_their_link_is_healed() {
         1,
         "order was lost"
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-async fn transfer(lab: &Lab, bytes: usize) {
-    let mut receiver = ready(lab, "n2", &["receive"]).await;
-    let to = lab.node("n2").addr().to_string();
+async fn assert_tcp_transfer(fixture: &TestCluster, bytes: usize) {
+    let mut receiver = spawn_ready(fixture, "n2", &["receive"]).await;
+    let to = fixture.node("n2").addr().to_string();
     let spec = program(&["send", &to, &bytes.to_string()]);
-    let mut sender = lab.node("n1").spawn(&spec).await.expect("spawned");
-    let (sent, received) = (line(&mut sender).await, line(&mut receiver).await);
+    let mut sender = fixture.node("n1").spawn(&spec).await.expect("spawned");
+    let (sent, received) = (read_line(&mut sender).await, read_line(&mut receiver).await);
     assert!(sent.starts_with(&format!("{bytes} ")));
     assert_eq!(sent, received);
     for (node, name) in [("n1", "send"), ("n2", "receive")] {
-        until("the end", || async {
-            lab.node(node)
+        wait_until("the exit", || async {
+            fixture
+                .node(node)
                 .processes(name)
                 .await
                 .expect("a list")
@@ -379,9 +412,14 @@ async fn transfer(lab: &Lab, bytes: usize) {
 }
 
 pub(crate) async fn tcp_arrives_intact() {
-    let lab = Lab::new(2).await;
-    transfer(&lab, 100 << 20).await;
-    let counters = lab.cluster.network().counters().await.expect("counters");
+    let fixture = TestCluster::new(2).await;
+    assert_tcp_transfer(&fixture, 100 << 20).await;
+    let counters = fixture
+        .cluster
+        .network()
+        .counters()
+        .await
+        .expect("counters");
     let there = counters.at(0, 1);
     assert!(there.bytes > 100 << 20);
     let average = there.bytes / there.delivered;
@@ -396,27 +434,34 @@ pub(crate) async fn tcp_arrives_intact() {
         jitter: Duration::from_millis(1),
         ..LinkPolicy::CLEAR
     };
-    lab.apply(&[("n1", "n2", rough), ("n2", "n1", rough)]).await;
-    // Frames are large, and few of them make a megabyte: it may take some until one is lost.
+    fixture
+        .apply(&[("n1", "n2", rough), ("n2", "n1", rough)])
+        .await;
+    // A megabyte is only a few offloaded frames, so it may take several transfers to lose one.
     loop {
-        transfer(&lab, 1 << 20).await;
-        let counters = lab.cluster.network().counters().await.expect("counters");
+        assert_tcp_transfer(&fixture, 1 << 20).await;
+        let counters = fixture
+            .cluster
+            .network()
+            .counters()
+            .await
+            .expect("counters");
         if counters.at(0, 1).dropped > 0 {
             break;
         }
     }
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 pub(crate) async fn matrices_of_other_clusters_are_refused() {
-    let lab = Lab::new(2).await;
+    let fixture = TestCluster::new(2).await;
     let other = cluster::LinkMatrix::clear(&["n1".to_owned(), "n9".to_owned()]);
-    let refused = lab.cluster.network().apply(&other).await;
+    let refused = fixture.cluster.network().apply(&other).await;
     assert!(
         matches!(refused, Err(cluster::Error::ForeignMatrix)),
         "{refused:?}"
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 pub(crate) async fn measurements_are_plausible() {

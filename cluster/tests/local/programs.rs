@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-/// The port that all of them use.
+/// The port of all test programs.
 pub(crate) const PORT: u16 = 4000;
 
-/// Becomes a program when the arguments name one.
+/// Runs the test program that the arguments name; `false` if they name none.
 pub(crate) fn dispatch() -> bool {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     match args[..] {
         ["bench", dir] => crate::support::run(bench(dir)),
         ["web-server"] => web_server(),
-        ["blast", to] => blast(to),
+        ["blast", to] => flood_datagrams(to),
         ["count"] => count(),
         ["echo"] => echo(),
         ["ping", to, count, gap_ms] => {
@@ -33,7 +33,7 @@ pub(crate) fn dispatch() -> bool {
         ["receive"] => receive(),
         ["hammer"] => crate::hammer::run(),
         ["inside", how] => crate::inside::run(how),
-        ["tamper"] => crate::hammer::tamper(),
+        ["tamper"] => crate::hammer::tamper_with_vdso(),
         ["lines", count] => lines(count.parse().expect("a count")),
         _ => return false,
     }
@@ -47,7 +47,7 @@ async fn bench(dir: &str) {
     print!("{}", report.expect("a report"));
 }
 
-fn until_end_of_input() -> Arc<AtomicBool> {
+fn end_of_input_flag() -> Arc<AtomicBool> {
     let ended = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&ended);
     std::thread::spawn(move || {
@@ -57,14 +57,14 @@ fn until_end_of_input() -> Arc<AtomicBool> {
     ended
 }
 
-/// Sends datagrams as fast as it can until its input ends, then says how many.
-fn blast(to: &str) {
-    let ended = until_end_of_input();
+/// Sends datagrams as fast as possible until its input ends, then prints their number.
+fn flood_datagrams(to: &str) {
+    let ended = end_of_input_flag();
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
     println!("ready");
     let mut sent = 0_u64;
     while !ended.load(Ordering::Relaxed) {
-        // Sending into a cut must look like sending into the void.
+        // Sending over a partitioned link must not fail.
         socket
             .send_to(&sent.to_le_bytes(), (to, PORT))
             .expect("sent");
@@ -73,7 +73,7 @@ fn blast(to: &str) {
     println!("{sent}");
 }
 
-/// Counts datagrams until its input ends, then says how many.
+/// Counts datagrams until its input ends, then prints their number.
 fn count() {
     let socket = UdpSocket::bind(("0.0.0.0", PORT)).expect("a socket");
     let received = Arc::new(AtomicU64::new(0));
@@ -101,8 +101,8 @@ fn echo() {
     }
 }
 
-/// Sends a ping every few milliseconds, or all at once, and prints the answers in the order in
-/// which they came, as `number:microseconds`.
+/// Sends a ping every `gap_ms`, and prints the responses in order of arrival, as
+/// `number:microseconds`.
 fn ping(to: &str, count: u64, gap_ms: u64) {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
     socket.connect((to, PORT)).expect("an address");
@@ -153,7 +153,7 @@ fn send(to: &str, bytes: usize) {
     println!("{bytes} {:x}", digest.finalize());
 }
 
-/// Receives one TCP connection to its end and prints the digest of what came.
+/// Reads one TCP connection to its end, and prints the length and digest of the data.
 fn receive() {
     let listener = TcpListener::bind(("0.0.0.0", PORT)).expect("a port");
     println!("ready");
@@ -167,38 +167,38 @@ fn receive() {
     println!("{bytes} {:x}", digest.finalize());
 }
 
-/// Prints that many short lines, then reads as many and says how many came.
+/// Prints `count` short lines, then reads as many and prints the number read.
 fn lines(count: u64) {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     for number in 0..count {
         writeln!(out, "{{\"x\":\"ok\",\"id\":{number}}}").expect("written");
     }
     out.flush().expect("written");
-    let came = std::io::stdin().lock().lines().take(count as usize).count();
-    writeln!(out, "{came}").expect("written");
+    let received = std::io::stdin().lock().lines().take(count as usize).count();
+    writeln!(out, "{received}").expect("written");
 }
 
-/// A web server that answers with what it was asked, but does not answer `/slow`.
+/// A web server that echoes each request, but never responds to `/slow`.
 fn web_server() {
     let listener = TcpListener::bind("0.0.0.0:80").expect("a port");
     let mut unanswered = Vec::new();
     for socket in listener.incoming() {
         let mut socket = socket.expect("a connection");
-        let (mut asked, mut buffer) = (Vec::new(), [0; 4096]);
-        while !asked.ends_with(b"the end") {
+        let (mut request, mut buffer) = (Vec::new(), [0; 4096]);
+        while !request.ends_with(b"the exit") {
             let len = socket.read(&mut buffer).expect("a request");
-            asked.extend_from_slice(&buffer[..len]);
+            request.extend_from_slice(&buffer[..len]);
         }
-        if asked.starts_with(b"POST /slow ") {
+        if request.starts_with(b"POST /slow ") {
             unanswered.push(socket);
             continue;
         }
         let head = format!(
             "HTTP/1.1 418 teapot\r\ncontent-length: {}\r\n\r\n",
-            asked.len()
+            request.len()
         );
         socket
-            .write_all(&[head.as_bytes(), &asked].concat())
-            .expect("an answer");
+            .write_all(&[head.as_bytes(), &request].concat())
+            .expect("a response");
     }
 }

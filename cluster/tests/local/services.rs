@@ -7,21 +7,21 @@ use cluster::{
     Error, Exit, FreezeMethod, LinkPolicy, NodeEvent, NodeEventKind, Pipe, RefusalKind, ServiceSpec,
 };
 
-use crate::support::{Lab, program, shell, soon, until};
+use crate::support::{TestCluster, program, shell, wait_until, with_timeout};
 
 /// A service that grows a file as fast as it can, and a child that does the same to another.
 const BUSY: &str = "(while :; do echo x >> child; done) & while :; do echo x >> parent; done";
 
-fn len(lab: &Lab, file: &str) -> u64 {
-    std::fs::metadata(lab.dir.path().join("n1").join(file)).map_or(0, |meta| meta.len())
+fn file_len(fixture: &TestCluster, file: &str) -> u64 {
+    std::fs::metadata(fixture.dir.path().join("n1").join(file)).map_or(0, |meta| meta.len())
 }
 
 pub(crate) async fn start_freeze_thaw_kill() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let pid = n1.start(&shell("busy", BUSY)).await.expect("started");
-    until("progress", || async {
-        len(&lab, "child") > 0 && len(&lab, "parent") > 0
+    wait_until("progress", || async {
+        file_len(&fixture, "child") > 0 && file_len(&fixture, "parent") > 0
     })
     .await;
 
@@ -34,11 +34,11 @@ pub(crate) async fn start_freeze_thaw_kill() {
         frozen.processes.iter().all(|process| process.state == 'T'),
         "{frozen:?}"
     );
-    let before = (len(&lab, "parent"), len(&lab, "child"));
+    let before = (file_len(&fixture, "parent"), file_len(&fixture, "child"));
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(
         before,
-        (len(&lab, "parent"), len(&lab, "child")),
+        (file_len(&fixture, "parent"), file_len(&fixture, "child")),
         "it ran while frozen"
     );
 
@@ -47,32 +47,34 @@ pub(crate) async fn start_freeze_thaw_kill() {
         thawed.processes.iter().all(|process| process.state != 'T'),
         "{thawed:?}"
     );
-    until("progress", || async {
-        len(&lab, "child") > before.1 && len(&lab, "parent") > before.0
+    wait_until("progress", || async {
+        file_len(&fixture, "child") > before.1 && file_len(&fixture, "parent") > before.0
     })
     .await;
 
-    // SIGKILL must reach what is frozen, too.
+    // SIGKILL must also work on paused processes.
     n1.freeze("busy").await.expect("frozen again");
     let killed = n1.kill("busy", libc::SIGKILL).await.expect("killed");
     assert!(killed.gone);
     assert_eq!(killed.processes.len(), 2);
     assert_eq!(n1.processes("busy").await.expect("a list"), []);
 
-    // And it can be started again under its name at once.
+    // The name can be reused at once.
     let again = n1.start(&shell("busy", BUSY)).await.expect("started again");
     let listed = n1.processes("busy").await.expect("a list");
     assert_eq!(listed[0].pid, again);
     assert!(
         !killed.processes.contains(&listed[0]),
-        "the old process lives"
+        "the old process still runs"
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 async fn next_exit(events: &mut cluster::Events) -> (String, Exit) {
     loop {
-        let NodeEvent { node, kind } = soon("an event", events.next()).await.expect("an event");
+        let NodeEvent { node, kind } = with_timeout("an event", events.next())
+            .await
+            .expect("an event");
         assert_eq!(node, "n1");
         if let NodeEventKind::ServiceExit { service, exit, .. } = kind {
             return (service, exit);
@@ -81,9 +83,9 @@ async fn next_exit(events: &mut cluster::Events) -> (String, Exit) {
 }
 
 pub(crate) async fn exits_and_logs_are_reported() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
-    let mut events = lab.cluster.events();
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
+    let mut events = fixture.cluster.events();
     n1.start(&shell(
         "seven",
         "echo to stdout; echo to stderr >&2; exit 7",
@@ -107,8 +109,8 @@ pub(crate) async fn exits_and_logs_are_reported() {
         ("shot".to_owned(), Exit::Signal(9))
     );
 
-    // A log is appended to, so that a restart does not hide why it was needed.
-    until("the end", || async {
+    // The log is appended to, so that a restart keeps the cause of the exit.
+    wait_until("the exit", || async {
         n1.processes("seven").await.expect("a list").is_empty()
     })
     .await;
@@ -139,13 +141,13 @@ pub(crate) async fn exits_and_logs_are_reported() {
             .count(),
         5
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
 pub(crate) async fn orphans_belong_to_their_service() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
-    let mut events = lab.cluster.events();
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
+    let mut events = fixture.cluster.events();
     // The grandchild leaves its session, its environment and its parents behind.
     let command = "(setsid env -i sleep 1000 &) ; exit 0";
     n1.start(&shell("daemon", command)).await.expect("started");
@@ -153,37 +155,39 @@ pub(crate) async fn orphans_belong_to_their_service() {
         next_exit(&mut events).await,
         ("daemon".to_owned(), Exit::Code(0))
     );
-    until("the orphan", || async {
+    wait_until("the orphan", || async {
         let left = n1.processes("daemon").await.expect("a list");
         left.len() == 1 && left[0].command == "sleep"
     })
     .await;
     let again = n1.start(&shell("daemon", "true")).await;
-    assert_eq!(kind(again), RefusalKind::AlreadyRunning);
+    assert_eq!(refusal_kind(again), RefusalKind::AlreadyRunning);
     let frozen = n1.freeze("daemon").await.expect("frozen");
     assert_eq!(frozen.processes.len(), 1);
     assert!(n1.kill("daemon", libc::SIGKILL).await.expect("killed").gone);
-    let gone = soon("an event", events.next()).await.expect("an event");
+    let gone = with_timeout("an event", events.next())
+        .await
+        .expect("an event");
     assert_eq!(
         gone.kind,
         NodeEventKind::ServiceGone {
             service: "daemon".to_owned()
         }
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn stop_is_gentle_first() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
-    let mut events = lab.cluster.events();
+pub(crate) async fn stop_sends_sigterm_first() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
+    let mut events = fixture.cluster.events();
     let polite = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.01; done";
     n1.start(&shell("polite", polite)).await.expect("started");
-    until("the trap", || async {
+    wait_until("the trap", || async {
         n1.tail("polite.log", 1).await.is_ok_and(|up| up == "up")
     })
     .await;
-    // Also when it is frozen.
+    // A paused service also gets to handle SIGTERM.
     n1.freeze("polite").await.expect("frozen");
     assert!(n1.stop("polite").await.expect("stopped").gone);
     assert_eq!(
@@ -196,10 +200,10 @@ pub(crate) async fn stop_is_gentle_first() {
             .expect("a log")
             .contains("bye")
     );
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-fn kind<T: std::fmt::Debug>(result: Result<T, Error>) -> RefusalKind {
+fn refusal_kind<T: std::fmt::Debug>(result: Result<T, Error>) -> RefusalKind {
     result
         .expect_err("a refusal")
         .refusal()
@@ -208,34 +212,46 @@ fn kind<T: std::fmt::Debug>(result: Result<T, Error>) -> RefusalKind {
 }
 
 pub(crate) async fn refusals_have_kinds() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let missing = ServiceSpec {
         argv: vec!["/no/such/program".to_owned()],
         ..shell("x", "")
     };
-    assert_eq!(kind(n1.start(&missing).await), RefusalKind::CannotStart);
-    // A name that was refused is free again.
-    n1.start(&shell("x", "exit 0")).await.expect("started");
-    assert_eq!(kind(n1.freeze("y").await), RefusalKind::NoSuchService);
     assert_eq!(
-        kind(n1.fetch_from("../../etc/passwd", 0).await),
+        refusal_kind(n1.start(&missing).await),
+        RefusalKind::CannotStart
+    );
+    // A failed start releases the name.
+    n1.start(&shell("x", "exit 0")).await.expect("started");
+    assert_eq!(
+        refusal_kind(n1.freeze("y").await),
+        RefusalKind::NoSuchService
+    );
+    assert_eq!(
+        refusal_kind(n1.fetch_from("../../etc/passwd", 0).await),
         RefusalKind::BadRequest
     );
-    assert_eq!(kind(n1.fetch_from("nothing", 0).await), RefusalKind::Io);
-    until("the end", || async {
+    assert_eq!(
+        refusal_kind(n1.fetch_from("nothing", 0).await),
+        RefusalKind::Io
+    );
+    wait_until("the exit", || async {
         n1.processes("x").await.expect("a list").is_empty()
     })
     .await;
-    assert_eq!(kind(n1.freeze("x").await), RefusalKind::NotRunning);
-    assert_eq!(kind(n1.kill("x", 9).await), RefusalKind::NotRunning);
-    assert_eq!(kind(n1.kill("x", 4000).await), RefusalKind::BadRequest);
-    lab.end().await;
+    assert_eq!(refusal_kind(n1.freeze("x").await), RefusalKind::NotRunning);
+    assert_eq!(refusal_kind(n1.kill("x", 9).await), RefusalKind::NotRunning);
+    assert_eq!(
+        refusal_kind(n1.kill("x", 4000).await),
+        RefusalKind::BadRequest
+    );
+    fixture.destroy().await;
 }
 
-pub(crate) async fn files_go_both_ways() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn files_are_uploaded_and_fetched() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let bytes: Vec<u8> = (0..3_000_000_u32).map(|at| (at * 31 % 251) as u8).collect();
     n1.put_file("bin/data", bytes.clone(), 0o644)
         .await
@@ -257,35 +273,41 @@ pub(crate) async fn files_go_both_ways() {
         ..shell("run", "")
     };
     n1.start(&spec).await.expect("started");
-    until("its output", || async {
+    wait_until("its output", || async {
         n1.tail("run.log", 1).await.is_ok_and(|out| out == "ran")
     })
     .await;
     let content = std::fs::read(n1.dir().join("bin/data")).expect("the same file");
     assert_eq!(content, bytes, "it is where the controller sees it");
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn connections_from_inside() {
-    let lab = Lab::new(2).await;
-    let (n1, n2) = (lab.node("n1"), lab.node("n2"));
+pub(crate) async fn connect_reports_refusal_success_and_timeout() {
+    let fixture = TestCluster::new(2).await;
+    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
     let port = SocketAddr::new(n2.addr(), 80);
-    let soon = Duration::from_secs(5);
-    assert_eq!(kind(n1.connect(port, soon).await), RefusalKind::Unreachable);
+    let timeout = Duration::from_secs(5);
+    assert_eq!(
+        refusal_kind(n1.connect(port, timeout).await),
+        RefusalKind::Unreachable
+    );
     n2.start(&program(&["web-server"])).await.expect("started");
-    until("the server", || async {
-        n1.connect(port, soon).await.is_ok()
+    wait_until("the server", || async {
+        n1.connect(port, timeout).await.is_ok()
     })
     .await;
-    lab.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
-    let soon = Duration::from_millis(50);
-    assert_eq!(kind(n1.connect(port, soon).await), RefusalKind::Timeout);
-    lab.end().await;
+    fixture.apply(&[("n1", "n2", LinkPolicy::CUT)]).await;
+    let timeout = Duration::from_millis(50);
+    assert_eq!(
+        refusal_kind(n1.connect(port, timeout).await),
+        RefusalKind::Timeout
+    );
+    fixture.destroy().await;
 }
 
 pub(crate) async fn streams_are_intact() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let Pipe {
         stdin, mut stdout, ..
     } = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
@@ -313,7 +335,7 @@ pub(crate) async fn streams_are_intact() {
     assert_eq!(at, total);
     writer.await.expect("the writer");
 
-    // Many short lines, both ways, in the pieces in which a client protocol writes them.
+    // Many short lines in both directions, as in the client protocol.
     let count = 100_000;
     let spec = program(&["lines", &count.to_string()]);
     let Pipe {
@@ -327,42 +349,44 @@ pub(crate) async fn streams_are_intact() {
                 .expect("written");
         }
     });
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     while let Some(chunk) = stdout.read().await {
-        said.extend_from_slice(&chunk);
+        output.extend_from_slice(&chunk);
     }
-    let said = String::from_utf8(said).expect("text");
-    assert_eq!(said.lines().count(), count + 1);
-    assert_eq!(said.lines().last(), Some("100000"));
-    lab.end().await;
+    let output = String::from_utf8(output).expect("text");
+    assert_eq!(output.lines().count(), count + 1);
+    assert_eq!(output.lines().last(), Some("100000"));
+    fixture.destroy().await;
 }
 
-pub(crate) async fn a_reader_that_does_not_read_holds_up_nobody_else() {
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+pub(crate) async fn unread_stream_blocks_only_its_producer() {
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     let flood = shell("flood", "exec cat /dev/zero");
     let mut unread = n1.spawn(&flood).await.expect("spawned");
-    // The window and the pipe fill up, then the process waits; everything else goes on.
+    // The window and the pipe fill up and block the process; other requests and streams still work.
     tokio::time::sleep(Duration::from_millis(100)).await;
-    soon("the freeze", n1.freeze("flood"))
+    with_timeout("the freeze", n1.freeze("flood"))
         .await
         .expect("frozen");
     n1.thaw("flood").await.expect("thawed");
     let mut cat = n1.spawn(&shell("cat", "cat")).await.expect("spawned");
     cat.stdin.write("through\n").await.expect("written");
     assert_eq!(
-        soon("the line", cat.stdout.read()).await.expect("a line"),
+        with_timeout("the line", cat.stdout.read())
+            .await
+            .expect("a line"),
         "through\n"
     );
-    // It continues where it stopped, and is not blocked any more when nobody is interested.
+    // The stream resumes when it is read, and dropping the reader unblocks the process.
     let mut bytes = 0;
     while bytes < 32 << 20 {
-        bytes += soon("more", unread.stdout.read())
+        bytes += with_timeout("more", unread.stdout.read())
             .await
             .expect("more")
             .len();
     }
     drop(unread);
     assert!(n1.kill("flood", libc::SIGKILL).await.expect("killed").gone);
-    lab.end().await;
+    fixture.destroy().await;
 }

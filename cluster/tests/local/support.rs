@@ -11,17 +11,17 @@ use cluster::{Backend, Cluster, ClusterSpec, Node, ServiceSpec};
 use libtest_mimic::{Arguments, Failed, Trial};
 use tempfile::TempDir;
 
-/// A name and what it does; it panics when it fails.
+/// A test's name and function, which panics on failure.
 pub(crate) type Test = (&'static str, fn());
 
-/// The user that has no privileges anywhere.
+/// The uid and gid of the unprivileged user `nobody`.
 const NOBODY: u32 = 65534;
 
-/// Runs the tests as the arguments say.
+/// Runs the tests that the command line selects.
 pub(crate) fn main(tests: &'static [Test]) -> ExitCode {
     let mut args = Arguments::from_args();
-    // Several clusters at once on a small machine would measure each other, and orphans are buried
-    // without asking whose they are.
+    // Concurrent clusters would distort each other's timings on a small host, and reap each other's
+    // orphans.
     args.test_threads = Some(1);
     let root = nix::unistd::geteuid().is_root();
     let mut trials = Vec::new();
@@ -33,10 +33,10 @@ pub(crate) fn main(tests: &'static [Test]) -> ExitCode {
             }));
         }
         let name = format!("rootless::{name}");
-        let again = name.clone();
+        let child_test = name.clone();
         trials.push(Trial::test(name, move || {
             if root {
-                return run_as_nobody(&again);
+                return run_as_nobody(&child_test);
             }
             test();
             Ok(())
@@ -47,7 +47,7 @@ pub(crate) fn main(tests: &'static [Test]) -> ExitCode {
 
 /// Runs one test of this program again, in a child without privileges.
 fn run_as_nobody(name: &str) -> Result<(), Failed> {
-    // The program may lie where others cannot reach it.
+    // The test executable may be in a directory that `nobody` cannot access.
     let dir = tempfile::tempdir()?;
     std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o755))?;
     let copy = dir.path().join("test");
@@ -66,8 +66,8 @@ fn run_as_nobody(name: &str) -> Result<(), Failed> {
     if output.status.success() {
         return Ok(());
     }
-    let said = [output.stdout, output.stderr].concat();
-    Err(String::from_utf8_lossy(&said).into_owned().into())
+    let text = [output.stdout, output.stderr].concat();
+    Err(String::from_utf8_lossy(&text).into_owned().into())
 }
 
 /// Runs an asynchronous test on a runtime of its own.
@@ -78,12 +78,12 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
 }
 
 /// A cluster in a directory that is removed with it.
-pub(crate) struct Lab {
+pub(crate) struct TestCluster {
     pub cluster: Cluster,
     pub dir: TempDir,
 }
 
-impl Lab {
+impl TestCluster {
     pub(crate) async fn new(nodes: usize) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let spec = spec(nodes, dir.path());
@@ -101,8 +101,8 @@ impl Lab {
         self.cluster.node(name).expect("a node of this name")
     }
 
-    pub(crate) async fn end(self) {
-        self.cluster.destroy().await.expect("a clean end");
+    pub(crate) async fn destroy(self) {
+        self.cluster.destroy().await.expect("a clean shutdown");
     }
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn shell(name: &str, command: &str) -> ServiceSpec {
     }
 }
 
-/// A service that is this program under another name; that name is also the service's.
+/// A service that runs the test program `argv[0]`, and has that name.
 pub(crate) fn program(argv: &[&str]) -> ServiceSpec {
     let this = std::env::current_exe()
         .expect("this program")
@@ -144,18 +144,21 @@ pub(crate) fn program(argv: &[&str]) -> ServiceSpec {
     }
 }
 
-/// Waits for something to come within ten seconds.
-pub(crate) async fn soon<T>(what: &str, coming: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(Duration::from_secs(10), coming).await {
-        Ok(came) => came,
-        Err(_) => panic!("{what} did not come within 10 s"),
+/// Awaits a future, and panics after ten seconds.
+pub(crate) async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    match tokio::time::timeout(Duration::from_secs(10), future).await {
+        Ok(value) => value,
+        Err(_) => panic!("{what} timed out after 10 s"),
     }
 }
 
-/// Looks again and again until something is so; for what nobody announces.
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut is_so: impl FnMut() -> F) {
-    soon(what, async {
-        while !is_so().await {
+/// Polls a condition until it holds, and panics after ten seconds.
+pub(crate) async fn wait_until<F: Future<Output = bool>>(
+    what: &str,
+    mut condition: impl FnMut() -> F,
+) {
+    with_timeout(what, async {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     })

@@ -6,7 +6,7 @@ use cluster::{Gap, Node};
 use nix::sys::signal::Signal;
 
 use crate::lifecycle::signal_all;
-use crate::support::{Lab, shell, until};
+use crate::support::{TestCluster, shell, wait_until};
 
 const STOPPED: Duration = Duration::from_secs(1);
 
@@ -17,35 +17,39 @@ async fn longest_gap(node: &Node, after_ns: u64) -> Option<Gap> {
     vitals.gaps.into_iter().max_by_key(length_ns)
 }
 
-/// Stops some processes of a cluster for a second, and returns when.
-async fn stop(lab: &Lab, command: &[u8]) -> (u64, u64) {
-    signal_all(lab, command, Signal::SIGSTOP);
+/// Stops the matching processes of a cluster for a second, and returns the start and end times.
+async fn pause_processes(fixture: &TestCluster, command: &[u8]) -> (u64, u64) {
+    signal_all(fixture, command, Signal::SIGSTOP);
     let stopped_ns = cluster::clock::monotonic_ns();
     tokio::time::sleep(STOPPED).await;
     let continued_ns = cluster::clock::monotonic_ns();
-    signal_all(lab, command, Signal::SIGCONT);
+    signal_all(fixture, command, Signal::SIGCONT);
     (stopped_ns, continued_ns)
 }
 
-pub(crate) async fn gaps_are_seen_by_whoever_was_stopped() {
-    let lab = Lab::new(2).await;
-    let (n1, n2) = (lab.node("n1"), lab.node("n2"));
-    let (stopped_ns, continued_ns) = stop(&lab, b"schism\0agent\0n1\0").await;
+pub(crate) async fn only_stopped_agents_report_a_gap() {
+    let fixture = TestCluster::new(2).await;
+    let (n1, n2) = (fixture.node("n1"), fixture.node("n2"));
+    let (stopped_ns, continued_ns) = pause_processes(&fixture, b"schism\0agent\0n1\0").await;
     let gap = longest_gap(n1, stopped_ns).await.expect("a gap");
     assert!(
         gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns,
         "{gap:?}"
     );
-    assert_eq!(gap.suspended_ns / 1_000_000, 0, "the machine ran: {gap:?}");
+    assert_eq!(
+        gap.suspended_ns / 1_000_000,
+        0,
+        "the host was not suspended: {gap:?}"
+    );
     let other = longest_gap(n2, stopped_ns).await;
     let is_covered = |gap: Gap| gap.from_ns <= stopped_ns && gap.until_ns >= continued_ns;
     assert!(
         !other.is_some_and(is_covered),
-        "nobody stopped n2: {other:?}"
+        "n2 was not stopped: {other:?}"
     );
 
-    // What was seen before is not told again.
-    let (stopped_ns, continued_ns) = stop(&lab, b"schism\0").await;
+    // Earlier gaps are not reported again.
+    let (stopped_ns, continued_ns) = pause_processes(&fixture, b"schism\0").await;
     for node in [n1, n2] {
         let gap = longest_gap(node, stopped_ns).await.expect("a gap");
         assert!(
@@ -53,25 +57,25 @@ pub(crate) async fn gaps_are_seen_by_whoever_was_stopped() {
             "{gap:?}"
         );
     }
-    lab.end().await;
+    fixture.destroy().await;
 }
 
-pub(crate) async fn waiting_for_a_processor_is_counted() {
-    /// More than any machine has processors for.
+pub(crate) async fn run_queue_delay_is_counted() {
+    /// Starts one more busy loop than the host has CPUs.
     const BUSY: &str = "for i in $(seq $(nproc)) more; do while :; do :; done & done; wait";
-    let lab = Lab::new(1).await;
-    let n1 = lab.node("n1");
+    let fixture = TestCluster::new(1).await;
+    let n1 = fixture.node("n1");
     n1.start(&shell("idle", "sleep 1000"))
         .await
         .expect("started");
     n1.start(&shell("busy", BUSY)).await.expect("started");
     let waited_ns = async |name: &str| n1.vitals(0).await.expect("vitals").waited_ns[name];
-    until("a wait", || async { waited_ns("busy").await > 200_000_000 }).await;
+    wait_until("a wait", || async { waited_ns("busy").await > 200_000_000 }).await;
     let before_ns = waited_ns("busy").await;
     n1.kill("busy", libc::SIGKILL).await.expect("killed");
     assert!(
         waited_ns("busy").await >= before_ns,
-        "the dead are not forgotten"
+        "the delay of exited processes was lost"
     );
     assert!(waited_ns("idle").await < before_ns);
     let vitals = n1.vitals(0).await.expect("vitals");
@@ -79,5 +83,5 @@ pub(crate) async fn waiting_for_a_processor_is_counted() {
         vitals.since_ns < vitals.at_ns && vitals.oom_kills.is_some(),
         "{vitals:?}"
     );
-    lab.end().await;
+    fixture.destroy().await;
 }

@@ -32,9 +32,9 @@ enum Content {
     Special,
 }
 
-/// The copy.
+/// A copy of a directory tree.
 pub(super) struct Snapshot {
-    /// By relative path, which puts directories before their entries.
+    /// The entries by relative path, which sorts directories before their contents.
     entries: BTreeMap<PathBuf, (Metadata, Content)>,
     store: File,
 }
@@ -47,12 +47,12 @@ impl Snapshot {
             store: tempfile::tempfile_in(scratch)?,
         };
         let mut first_names = HashMap::new();
-        let mut pending: BTreeSet<PathBuf> = names(dir)?.into_iter().collect();
+        let mut pending: BTreeSet<PathBuf> = entry_names(dir)?.into_iter().collect();
         while let Some(name) = pending.pop_first() {
             let path = dir.join(&name);
             let metadata = fs::symlink_metadata(&path)?;
             let content = if metadata.is_dir() {
-                pending.extend(names(&path)?.iter().map(|child| name.join(child)));
+                pending.extend(entry_names(&path)?.iter().map(|child| name.join(child)));
                 Content::Directory
             } else if metadata.is_symlink() {
                 Content::Symlink(fs::read_link(&path)?)
@@ -186,7 +186,7 @@ impl Snapshot {
 }
 
 /// The entries of a directory; none if it does not exist.
-pub(super) fn names(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn entry_names(dir: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?
@@ -197,7 +197,7 @@ pub(super) fn names(dir: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Empties a directory, which may be a mount point.
 pub(super) fn clear(dir: &Path) -> io::Result<()> {
-    for name in names(dir)? {
+    for name in entry_names(dir)? {
         let path = dir.join(name);
         match fs::symlink_metadata(&path)?.is_dir() {
             true => fs::remove_dir_all(path)?,

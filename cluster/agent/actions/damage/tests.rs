@@ -8,10 +8,10 @@ use super::*;
 
 const WAL_BYTES: usize = 1 << 20;
 
-/// A directory in which `db/wal` has changed since the earlier copy, after this damage.
-fn damaged(damage: &Damage) -> (tempfile::TempDir, Data, Copies) {
+/// Applies `damage` to a directory in which `db/wal` has changed since the earlier snapshot.
+fn damaged_directory(damage: &Damage) -> (tempfile::TempDir, DataDir, Snapshots) {
     let node = tempfile::tempdir().unwrap();
-    let data = Data {
+    let data = DataDir {
         dir: node.path().join("data"),
         scratch: node.path().to_owned(),
     };
@@ -26,7 +26,7 @@ fn damaged(damage: &Damage) -> (tempfile::TempDir, Data, Copies) {
         .unwrap();
     fs::hard_link(&wal, data.dir.join("alias")).unwrap();
     file.write_all_at(b"old", 0).unwrap();
-    let mut copies = Copies {
+    let mut copies = Snapshots {
         earlier: data.copy().ok(),
         undamaged: None,
     };
@@ -36,7 +36,7 @@ fn damaged(damage: &Damage) -> (tempfile::TempDir, Data, Copies) {
     (node, data, copies)
 }
 
-fn padded(data: &[u8]) -> Vec<u8> {
+fn zero_padded(data: &[u8]) -> Vec<u8> {
     [data, &vec![0; WAL_BYTES - data.len()]].concat()
 }
 
@@ -45,26 +45,26 @@ fn damage_stays_in_the_directory_and_is_not_verified_once_undone() {
     let corrupt = |files, change| Damage::corrupt(files, change).unwrap();
     for (damage, expected) in [
         (Damage::Wipe, None),
-        (Damage::Rollback, Some(padded(b"old"))),
+        (Damage::Rollback, Some(zero_padded(b"old"))),
         (
             corrupt("*", Corruption::Flip(99)),
-            Some(padded(&b"new".map(|byte| !byte))),
+            Some(zero_padded(&b"new".map(|byte| !byte))),
         ),
         (
             corrupt("wal", Corruption::Truncate(1)),
             Some(b"ne".to_vec()),
         ),
     ] {
-        let (node, data, copies) = damaged(&damage);
+        let (node, data, copies) = damaged_directory(&damage);
         let wal = data.dir.join("db/wal");
         assert!(fs::read(&wal).ok() == expected, "{damage:?}");
         data.verify(&damage, &copies).unwrap();
 
-        taken(&copies.undamaged)
+        require_snapshot(&copies.undamaged)
             .unwrap()
             .restore(&data.dir)
             .unwrap();
-        assert!(fs::read(&wal).unwrap() == padded(b"new"), "{damage:?}");
+        assert!(fs::read(&wal).unwrap() == zero_padded(b"new"), "{damage:?}");
         let file = fs::metadata(&wal).unwrap();
         assert_eq!((file.nlink(), file.mode() & 0o777), (2, 0o640));
         assert_eq!(fs::read(node.path().join("outside")).unwrap(), b"intact");

@@ -31,7 +31,7 @@ use super::rules::{Call, Caller};
 use super::state::{Command, State, Submitted};
 use crate::lock::lock;
 
-/// The file system.
+/// A FUSE file system that forwards requests to the underlying directory.
 pub(super) struct Passthrough {
     pub state: Arc<Mutex<State>>,
     /// Wakes the thread that releases delayed calls.
@@ -39,7 +39,7 @@ pub(super) struct Passthrough {
 }
 
 impl Passthrough {
-    fn with<T>(&self, call: impl FnOnce(&mut Inodes) -> io::Result<T>) -> io::Result<T> {
+    fn with_inodes<T>(&self, call: impl FnOnce(&mut Inodes) -> io::Result<T>) -> io::Result<T> {
         call(&mut lock(&self.state).inodes)
     }
 
@@ -69,17 +69,17 @@ impl Passthrough {
     }
 
     /// Creates a directory entry that belongs to the caller.
-    fn make(
+    fn create_entry(
         &self,
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        make: impl FnOnce(&Path) -> io::Result<()>,
+        create_entry: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<FileAttr> {
         let State { inodes, rules, .. } = &mut *lock(&self.state);
         rules.admit(Caller::of_thread(request.pid()), Call::Allocate)?;
         let path = inodes.child(parent, name)?;
-        make(&path)?;
+        create_entry(&path)?;
         if (request.uid(), request.gid()) != (geteuid().as_raw(), getegid().as_raw()) {
             let inherits_group = u32::from(inodes.attributes(parent)?.perm) & libc::S_ISGID != 0;
             lchown(
@@ -133,7 +133,10 @@ fn timespec(time: Option<TimeOrNow>) -> TimeSpec {
 
 impl Filesystem for Passthrough {
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        reply_entry(reply, self.with(|inodes| inodes.lookup(parent, name)));
+        reply_entry(
+            reply,
+            self.with_inodes(|inodes| inodes.lookup(parent, name)),
+        );
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
@@ -141,7 +144,7 @@ impl Filesystem for Passthrough {
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        reply_attributes(reply, self.with(|inodes| inodes.attributes(ino)));
+        reply_attributes(reply, self.with_inodes(|inodes| inodes.attributes(ino)));
     }
 
     fn setattr(
@@ -162,7 +165,7 @@ impl Filesystem for Passthrough {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let changed = self.with(|inodes| {
+        let changed = self.with_inodes(|inodes| {
             let inode = inodes.get(ino)?;
             let path = inode.path();
             if uid.is_some() || gid.is_some() {
@@ -187,7 +190,7 @@ impl Filesystem for Passthrough {
     }
 
     fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
-        match self.with(|inodes| Ok(readlinkat(&inodes.get(ino)?.file, "")?)) {
+        match self.with_inodes(|inodes| Ok(readlinkat(&inodes.get(ino)?.file, "")?)) {
             Ok(target) => reply.data(target.as_bytes()),
             Err(error) => reply.error(error.into()),
         }
@@ -207,8 +210,11 @@ impl Filesystem for Passthrough {
             SFlag::from_bits_truncate(mode),
             Mode::from_bits_truncate(mode),
         );
-        let make = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
-        reply_entry(reply, self.make(request, parent, name, make));
+        let create_entry = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
+        reply_entry(
+            reply,
+            self.create_entry(request, parent, name, create_entry),
+        );
     }
 
     fn mkdir(
@@ -220,8 +226,11 @@ impl Filesystem for Passthrough {
         _: u32,
         reply: ReplyEntry,
     ) {
-        let make = |path: &Path| DirBuilder::new().mode(mode).create(path);
-        reply_entry(reply, self.make(request, parent, name, make));
+        let create_entry = |path: &Path| DirBuilder::new().mode(mode).create(path);
+        reply_entry(
+            reply,
+            self.create_entry(request, parent, name, create_entry),
+        );
     }
 
     fn symlink(
@@ -232,8 +241,11 @@ impl Filesystem for Passthrough {
         target: &Path,
         reply: ReplyEntry,
     ) {
-        let make = |path: &Path| symlink(target, path);
-        reply_entry(reply, self.make(request, parent, name, make));
+        let create_entry = |path: &Path| symlink(target, path);
+        reply_entry(
+            reply,
+            self.create_entry(request, parent, name, create_entry),
+        );
     }
 
     fn create(
@@ -253,7 +265,7 @@ impl Filesystem for Passthrough {
         let mut options = File::options();
         options.write(true).create_new(true).mode(mode);
         let (handle, flags) = (caller.handle(), FopenFlags::empty());
-        match self.make(request, parent, name, |path| options.open(path).map(drop)) {
+        match self.create_entry(request, parent, name, |path| options.open(path).map(drop)) {
             Ok(file) => {
                 self.count_handle(file.ino, open_flags, 1);
                 reply.created(&ttl(&file), &file, Generation(0), handle, flags);
@@ -263,12 +275,12 @@ impl Filesystem for Passthrough {
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with(|inodes| fs::remove_file(inodes.child(parent, name)?));
+        let removed = self.with_inodes(|inodes| fs::remove_file(inodes.child(parent, name)?));
         reply_empty(reply, removed);
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with(|inodes| fs::remove_dir(inodes.child(parent, name)?));
+        let removed = self.with_inodes(|inodes| fs::remove_dir(inodes.child(parent, name)?));
         reply_empty(reply, removed);
     }
 
@@ -282,7 +294,7 @@ impl Filesystem for Passthrough {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let renamed = self.with(|inodes| {
+        let renamed = self.with_inodes(|inodes| {
             let from = inodes.child(parent, name)?;
             let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
             inodes.rename(&from, (new_parent, new_name), flags)
@@ -291,7 +303,7 @@ impl Filesystem for Passthrough {
     }
 
     fn link(&self, _: &Request, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let linked = self.with(|inodes| {
+        let linked = self.with_inodes(|inodes| {
             let (from, to) = (inodes.get(ino)?.path(), inodes.child(parent, name)?);
             linkat(AT_FDCWD, &from, AT_FDCWD, &to, AtFlags::AT_SYMLINK_FOLLOW)?;
             inodes.lookup(parent, name)
@@ -354,7 +366,7 @@ impl Filesystem for Passthrough {
         let (caller, data) = (Caller::of_handle(handle), data.to_vec());
         lock(&self.state).used |= caller == Caller::Service;
         let end = offset + data.len() as u64;
-        let call = match self.with(|inodes| Ok(inodes.get(ino)?.write_kind(end))) {
+        let call = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.write_kind(end))) {
             Ok(call) => call,
             Err(error) => return reply.error(error.into()),
         };
@@ -394,7 +406,7 @@ impl Filesystem for Passthrough {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let call = match self.with(|inodes| Ok(inodes.get(ino)?.write_kind(offset + len))) {
+        let call = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.write_kind(offset + len))) {
             Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => Call::Overwrite,
             Ok(call) => call,
             Err(error) => return reply.error(error.into()),
@@ -415,7 +427,7 @@ impl Filesystem for Passthrough {
         reply: ReplyEmpty,
     ) {
         let (thread, caller) = (request.pid(), Caller::of_handle(handle));
-        let range = match self.with(|inodes| Ok(inodes.get(ino)?.take_sync_range(thread))) {
+        let range = match self.with_inodes(|inodes| Ok(inodes.get(ino)?.take_sync_range(thread))) {
             Ok(range) => range,
             Err(error) => return reply.error(error.into()),
         };
@@ -452,7 +464,7 @@ impl Filesystem for Passthrough {
             libc::SEEK_DATA => Whence::SeekData,
             _ => Whence::SeekHole,
         };
-        match self.with(|inodes| Ok(lseek(&inodes.get(ino)?.file, offset, whence)?)) {
+        match self.with_inodes(|inodes| Ok(lseek(&inodes.get(ino)?.file, offset, whence)?)) {
             Ok(offset) => reply.offset(offset),
             Err(error) => reply.error(error.into()),
         }
@@ -499,7 +511,7 @@ impl Filesystem for Passthrough {
     fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
         let caller = Caller::of_thread(request.pid());
         let is_full = lock(&self.state).rules.is_full(caller);
-        match self.with(|inodes| Ok(fstatvfs(&inodes.get(INodeNo::ROOT)?.file)?)) {
+        match self.with_inodes(|inodes| Ok(fstatvfs(&inodes.get(INodeNo::ROOT)?.file)?)) {
             Ok(disk) => reply.statfs(
                 disk.blocks(),
                 if is_full { 0 } else { disk.blocks_free() },

@@ -21,20 +21,20 @@ use super::rules::Call;
 use super::unsynced::Unsynced;
 use crate::clock::monotonic_ns;
 
-/// The numbers of inodes whose underlying number is taken start here.
+/// The first replacement for inode numbers that are already in use.
 const SPARE_NUMBERS: u64 = 1 << 62;
 
 /// A file, directory or link.
 pub(super) struct Inode {
     /// Open for reading and writing if it is a regular file.
     pub file: File,
-    /// The kernel's references.
+    /// The kernel's reference count.
     lookups: u64,
     /// The layer must not resolve `..` itself: that may lead onto the mount, and deadlock.
     parent: INodeNo,
     /// How many handles are open for reading and writing, as a writable mapping requires.
     pub mappable_handles: u64,
-    /// Only its own calls sync a probe file.
+    /// Whether it is a probe file, which only explicit sync calls make durable.
     is_probe: bool,
     unsynced: Unsynced,
     /// The range of each thread's synchronous write. The kernel follows such a write with a sync
@@ -104,7 +104,7 @@ impl Inode {
         Ok(())
     }
 
-    /// Notes a part of a thread's synchronous write.
+    /// Records a part of a thread's synchronous write.
     pub(super) fn expect_sync(&mut self, thread: u32, part: Range<u64>) {
         let range = self.synchronous.entry(thread).or_insert(part.clone());
         *range = range.start.min(part.start)..range.end.max(part.end);
@@ -135,7 +135,7 @@ type Listing = Vec<(INodeNo, FileType, OsString)>;
 /// The inodes that the kernel knows or that have unsynced writes.
 pub(super) struct Inodes {
     inodes: BTreeMap<u64, Inode>,
-    /// Our number for each underlying device and inode.
+    /// The FUSE inode number for each underlying device and inode.
     numbers: HashMap<(u64, u64), u64>,
     /// The entries of open directories, whose offsets must not shift when files are removed.
     listings: HashMap<u64, Listing>,
@@ -251,7 +251,7 @@ impl Inodes {
         self.listings.remove(&handle);
     }
 
-    fn number_of(&self, path: &Path) -> Option<INodeNo> {
+    fn inode_number_of(&self, path: &Path) -> Option<INodeNo> {
         let found = fs::symlink_metadata(path).ok()?;
         let number = self.numbers.get(&(found.dev(), found.ino()))?;
         Some(INodeNo(*number))
@@ -266,7 +266,7 @@ impl Inodes {
         flags: RenameFlags,
     ) -> io::Result<()> {
         let to = self.child(parent, name)?;
-        let (moved, replaced) = (self.number_of(from), self.number_of(&to));
+        let (moved, replaced) = (self.inode_number_of(from), self.inode_number_of(&to));
         renameat2(AT_FDCWD, from, AT_FDCWD, &to, flags)?;
         if let Some(moved) = moved {
             self.get(moved)?.parent = parent;
@@ -284,26 +284,29 @@ impl Inodes {
         Ok(())
     }
 
-    fn of_services(&mut self) -> impl Iterator<Item = &mut Inode> {
+    fn service_inodes(&mut self) -> impl Iterator<Item = &mut Inode> {
         self.inodes.values_mut().filter(|inode| !inode.is_probe)
     }
 
     pub(super) fn commit_replacements(&mut self) {
-        self.of_services()
+        self.service_inodes()
             .for_each(|inode| inode.unsynced.commit_replacement());
     }
 
     pub(super) fn sync_all(&mut self) {
-        self.of_services().for_each(|inode| inode.unsynced.sync());
+        self.service_inodes()
+            .for_each(|inode| inode.unsynced.sync());
     }
 
     pub(super) fn discard_all(&mut self) {
-        self.of_services().for_each(|inode| inode.discard(None));
+        self.service_inodes().for_each(|inode| inode.discard(None));
     }
 
     /// The paths of the files whose changes may be in mapped pages that only the kernel knows.
-    pub(super) fn mappable(&mut self) -> Vec<PathBuf> {
-        let open = self.of_services().filter(|file| file.mappable_handles > 0);
+    pub(super) fn mappable_paths(&mut self) -> Vec<PathBuf> {
+        let open = self
+            .service_inodes()
+            .filter(|file| file.mappable_handles > 0);
         open.filter_map(|file| fs::read_link(file.path()).ok())
             .collect()
     }
@@ -320,7 +323,9 @@ impl Inodes {
                 continue;
             }
             let log = std::mem::take(&mut inode.unsynced);
-            let from = tear.as_mut().map_or(0, |random| log.tear(random));
+            let from = tear
+                .as_mut()
+                .map_or(0, |random| log.random_tear_offset(random));
             if log.undo(&inode.file, from)? && !inode.is_probe {
                 let path = fs::read_link(inode.path())?;
                 let relative = path.strip_prefix(&root).unwrap_or(&path);

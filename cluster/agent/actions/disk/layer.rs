@@ -43,7 +43,7 @@ const DESCRIPTORS: u64 = 1 << 16;
 pub(crate) struct Layer {
     commands: mpsc::Sender<Command>,
     device: u64,
-    /// Why `sync` and `syncfs` are not intercepted.
+    /// The error that prevented intercepting `sync` and `syncfs`, if any.
     sync_error: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Layer {
         let (commands, received) = mpsc::channel();
         let (report, mounted) = mpsc::channel();
         let (mountpoint, wake) = (dir.clone(), commands.clone());
-        let run = move || match start(&mountpoint, wake) {
+        let run = move || match start_session(&mountpoint, wake) {
             Ok((state, _session)) => {
                 let _ = report.send(Ok(()));
                 serve(&state, &received);
@@ -63,7 +63,7 @@ impl Layer {
         thread
             .spawn(run)
             .map_err(Refusal::io("start the disk layer"))?;
-        blocking(move || mounted.recv().map_err(stopped)?).await?;
+        blocking(move || mounted.recv().map_err(stopped_error)?).await?;
         // Without the layer, the directory would be on its parent's file system.
         let underlying = device(dir.join("..")).await?;
         let mut layer = Layer {
@@ -88,7 +88,7 @@ impl Layer {
     }
 
     /// Runs a command on the layer's thread. It must neither capture nor return a descriptor.
-    pub(super) async fn with<T: Send + 'static>(
+    pub(super) async fn with_state<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
@@ -96,15 +96,15 @@ impl Layer {
         blocking(move || layer.call(command)).await
     }
 
-    /// Like [`Layer::with`], but blocks.
+    /// Like [`Layer::with_state`], but blocks.
     fn call<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut State) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let (answer, answered) = mpsc::channel();
         let command: Command = Box::new(move |state| drop(answer.send(command(state))));
-        self.commands.send(command).map_err(stopped)?;
-        answered.recv().map_err(stopped)
+        self.commands.send(command).map_err(stopped_error)?;
+        answered.recv().map_err(stopped_error)
     }
 
     /// Makes every write durable. Blocks.
@@ -126,14 +126,14 @@ impl Layer {
                 state.inodes.discard_all();
             }
         })?;
-        let admitted = admitted.recv().map_err(stopped)?;
+        let admitted = admitted.recv().map_err(stopped_error)?;
         admitted.map_err(Refusal::io("sync the data directory"))?;
         self.sync()
     }
 
     /// Opens the files that may be mapped, which makes the kernel send their dirty pages.
     fn open_mappable(&self) -> Result<impl Iterator<Item = File>, Refusal> {
-        let paths = self.call(|state| state.inodes.mappable())?;
+        let paths = self.call(|state| state.inodes.mappable_paths())?;
         // A removed file needs no writeback.
         Ok(paths.into_iter().filter_map(|path| File::open(path).ok()))
     }
@@ -162,7 +162,7 @@ impl Layer {
     }
 }
 
-fn stopped<E>(_: E) -> Refusal {
+fn stopped_error<E>(_: E) -> Refusal {
     Refusal::new(RefusalKind::Io, "the disk layer has stopped")
 }
 
@@ -171,11 +171,11 @@ async fn device(dir: PathBuf) -> Result<u64, Refusal> {
     Ok(blocking(read).await?.dev())
 }
 
-fn start(
+fn start_session(
     dir: &Path,
     wake: mpsc::Sender<Command>,
 ) -> Result<(Arc<Mutex<State>>, BackgroundSession), Refusal> {
-    create(dir).map_err(Refusal::io("create the data directory"))?;
+    create_data_dir(dir).map_err(Refusal::io("create the data directory"))?;
     isolate_thread().map_err(Refusal::io("isolate the disk layer's thread"))?;
     let state = Arc::new(Mutex::new(State {
         inodes: Inodes::new(dir).map_err(Refusal::io("open the data directory"))?,
@@ -221,7 +221,7 @@ fn start(
     Ok((state, session))
 }
 
-fn create(dir: &Path) -> io::Result<()> {
+fn create_data_dir(dir: &Path) -> io::Result<()> {
     if dir.exists() {
         return Ok(());
     }

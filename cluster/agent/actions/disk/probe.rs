@@ -28,8 +28,8 @@ pub(super) fn fault_of(name: &OsStr) -> Option<u64> {
 }
 
 /// The delay of a probe's calls, which must return while those of services are stalled.
-pub(super) fn delay(of_services: Duration) -> Duration {
-    of_services.min(DELAY_MAX)
+pub(super) fn delay(service_delay: Duration) -> Duration {
+    service_delay.min(DELAY_MAX)
 }
 
 /// The probe file of one fault.
@@ -40,8 +40,8 @@ impl Probe {
         Probe(dir.join(format!("{PREFIX}{fault}")))
     }
 
-    /// Writes, syncs and reads.
-    pub(super) fn exercise(&self) -> io::Result<()> {
+    /// Writes, syncs and reads the probe file.
+    pub(super) fn write_sync_read(&self) -> io::Result<()> {
         let mut file = File::create_new(&self.0)?;
         fs::remove_file(&self.0)?;
         file.write_all(SYNCED)?;
@@ -51,9 +51,9 @@ impl Probe {
     }
 
     /// Describes the effect of an impairment, or refuses if it has none.
-    pub(super) fn expect(&self, impairment: Impairment) -> Result<String, Refusal> {
+    pub(super) fn verify_impairment(&self, impairment: Impairment) -> Result<String, Refusal> {
         let start_ns = monotonic_ns();
-        let result = self.exercise();
+        let result = self.write_sync_read();
         let took = Duration::from_nanos(monotonic_ns() - start_ns);
         let errno = result.as_ref().err().and_then(io::Error::raw_os_error);
         let affected = match impairment {
@@ -83,7 +83,7 @@ impl Probe {
     }
 
     /// Refuses unless exactly the synced data is left.
-    pub(super) fn expect_loss(&self) -> Result<(), Refusal> {
+    pub(super) fn verify_loss(&self) -> Result<(), Refusal> {
         let found = fs::read(&self.0).map_err(Refusal::io("read a probe file"))?;
         match found == SYNCED {
             true => self.remove(),

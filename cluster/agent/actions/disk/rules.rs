@@ -1,4 +1,4 @@
-//! Decides which calls fail or wait, and keeps those that wait.
+//! Decides which calls fail or are delayed, and queues the delayed calls.
 //!
 //! A thread that waits for a FUSE reply can be neither killed nor stopped. So the call of a killed
 //! thread fails without effect, and that of a thread that is being stopped completes early.
@@ -21,7 +21,7 @@ use crate::clock::monotonic_ns;
 /// How often waiting threads are checked for signals.
 const POLL_NS: u64 = 20_000_000;
 
-/// Who opened a file. The file handle encodes it.
+/// The process that opened a file, encoded in the file handle.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Caller {
     Service,
@@ -102,10 +102,10 @@ struct Rule {
 /// Performs a call and replies, or replies with the error.
 pub(super) type Completion = Box<dyn FnOnce(io::Result<&mut Inodes>) + Send>;
 
-/// A call that waits.
+/// A delayed call.
 pub(super) struct Delayed {
     pub thread: u32,
-    /// Until when each fault delays it.
+    /// The end of the delay, by fault.
     pub until_ns: BTreeMap<u64, u64>,
     pub complete: Completion,
 }
@@ -141,31 +141,31 @@ impl Rules {
     }
 
     /// Whether a call waits because of this fault.
-    pub(super) fn holds(&self, fault: u64) -> bool {
+    pub(super) fn has_delayed_calls(&self, fault: u64) -> bool {
         self.delayed
             .iter()
             .any(|call| call.until_ns.contains_key(&fault))
     }
 
     pub(super) fn is_full(&mut self, caller: Caller) -> bool {
-        self.of(caller)
+        self.rules_for(caller)
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Full { .. }))
     }
 
     /// Whether a sync that fails marks the writes as clean.
     pub(super) fn discards(&mut self, caller: Caller) -> bool {
-        self.of(caller)
+        self.rules_for(caller)
             .any(|(_, rule)| matches!(rule.impairment, Impairment::Discard { .. }))
     }
 
-    fn of(&mut self, caller: Caller) -> impl Iterator<Item = (&u64, &mut Rule)> {
+    fn rules_for(&mut self, caller: Caller) -> impl Iterator<Item = (&u64, &mut Rule)> {
         let rules = self.rules.iter_mut();
         rules.filter(move |(fault, _)| [Caller::Service, Caller::Probe(**fault)].contains(&caller))
     }
 
     /// The injected error of a call, if any.
     pub(super) fn admit(&mut self, caller: Caller, call: Call) -> io::Result<()> {
-        for (_, rule) in self.of(caller) {
+        for (_, rule) in self.rules_for(caller) {
             let errno = match rule.impairment {
                 Impairment::Error {
                     operations,
@@ -192,10 +192,10 @@ impl Rules {
         Ok(())
     }
 
-    /// Until when each fault delays a call that arrives now.
+    /// The end of the delay for a call that arrives now, by fault.
     pub(super) fn delays(&mut self, caller: Caller, call: Call) -> BTreeMap<u64, u64> {
         let mut until_ns = BTreeMap::new();
-        for (&fault, rule) in self.of(caller) {
+        for (&fault, rule) in self.rules_for(caller) {
             if let Impairment::Slow {
                 operations,
                 mut delay,
@@ -216,13 +216,17 @@ impl Rules {
         self.delayed.push(call);
     }
 
-    /// Completes the calls that wait no longer, and returns the time until the next check.
+    /// Completes the delayed calls that are due or interrupted, and returns the time until the next
+    /// check.
     pub(super) fn release(&mut self, inodes: &mut Inodes) -> Duration {
         let (now_ns, mut wait) = (monotonic_ns(), Duration::MAX);
         for mut call in std::mem::take(&mut self.delayed) {
             call.until_ns
                 .retain(|fault, due_ns| *due_ns > now_ns && self.rules.contains_key(fault));
-            match (interruption(call.thread), call.until_ns.values().max()) {
+            match (
+                pending_interruption(call.thread),
+                call.until_ns.values().max(),
+            ) {
                 (Some(Interruption::Kill), _) => {
                     (call.complete)(Err(io::Error::from_raw_os_error(libc::EINTR)))
                 }
@@ -242,7 +246,7 @@ enum Interruption {
     Stop,
 }
 
-fn interruption(thread: u32) -> Option<Interruption> {
+fn pending_interruption(thread: u32) -> Option<Interruption> {
     // A readahead outlives its thread, and keeps pages locked.
     let Ok(status) = fs::read(format!("/proc/{thread}/status")) else {
         return Some(Interruption::Stop);

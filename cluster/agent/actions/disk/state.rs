@@ -5,7 +5,7 @@ use std::io;
 use super::inodes::Inodes;
 use super::rules::{Call, Caller, Delayed, Rules};
 
-/// What the layer's threads share.
+/// The inodes, fault rules and flags of one disk layer.
 pub(super) struct State {
     pub inodes: Inodes,
     pub rules: Rules,
@@ -17,12 +17,12 @@ pub(super) struct State {
     pub dropped: Vec<String>,
 }
 
-/// What became of a call.
+/// The outcome of submitting a call.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Submitted {
     Completed,
     Delayed,
-    /// It was a sync that failed, and its writes are to be marked as clean.
+    /// The call was a sync that failed, and its writes must be marked as clean.
     Discarded,
 }
 

@@ -31,7 +31,7 @@ struct Listener {
     devices: [u64; 2],
 }
 
-/// Answers the calls of all programs that are started from now on.
+/// Intercepts the sync calls of all programs that are started from now on.
 pub(super) fn intercept(layer: Layer, devices: [u64; 2]) -> io::Result<()> {
     let listener = Arc::new(Listener {
         notifications: install_filter()?,
@@ -90,10 +90,10 @@ impl Listener {
                     // A fault may delay the answer.
                     let listener = Arc::clone(&self);
                     if thread::Builder::new()
-                        .spawn(move || listener.answer(&call))
+                        .spawn(move || listener.respond(&call))
                         .is_err()
                     {
-                        self.answer(&call);
+                        self.respond(&call);
                     }
                 }
                 // A signal interrupted the call. `sync` cannot report that, so it must take effect.
@@ -116,7 +116,7 @@ impl Listener {
         Ok(call)
     }
 
-    fn answer(&self, call: &seccomp_notif) {
+    fn respond(&self, call: &seccomp_notif) {
         let mut response = seccomp_notif_resp {
             id: call.id,
             val: 0,
@@ -137,7 +137,8 @@ impl Listener {
         unsafe { libc::ioctl(fd, request, &raw mut response) };
     }
 
-    /// A descriptor that cannot be inspected counts, so that no synced write is ever dropped.
+    /// Whether `syncfs` on this descriptor covers the data directory. True if the descriptor cannot
+    /// be inspected, so that no synced write is ever dropped.
     fn covers_data(&self, thread: u32, descriptor: i32) -> bool {
         match fs::metadata(format!("/proc/{thread}/fd/{descriptor}")) {
             Ok(file) => self.devices.contains(&file.dev()),

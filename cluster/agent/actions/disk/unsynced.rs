@@ -85,18 +85,23 @@ impl Unsynced {
         let Some(current) = self.generations.back_mut().filter(|_| !range.is_empty()) else {
             return Ok(());
         };
-        for offset in aligned(&range).step_by(BLOCK as usize) {
+        for offset in block_aligned(&range).step_by(BLOCK as usize) {
             if let Entry::Vacant(entry) = current.blocks.entry(offset) {
                 let mut old = vec![0; BLOCK.min(current.len.saturating_sub(offset)) as usize];
                 file.read_exact_at(&mut old, offset)?;
                 entry.insert(self.discarded.remove(&offset).unwrap_or(old));
             }
         }
-        current.span = current.span.take().into_iter().chain([range]).reduce(cover);
+        current.span = current
+            .span
+            .take()
+            .into_iter()
+            .chain([range])
+            .reduce(covering_range);
         Ok(())
     }
 
-    /// The log of a file of length `len` that a rename puts in the place of this one.
+    /// The log of a file of length `len` that replaces this file by a rename.
     pub(super) fn replaced(&self, file: &File, len: u64, now_ns: u64) -> io::Result<Unsynced> {
         let mut log = self.clone();
         log.save(file, 0..len.max(file.metadata()?.len()), now_ns)?;
@@ -107,7 +112,7 @@ impl Unsynced {
         Ok(log)
     }
 
-    /// Notes a new length. Shrinking is durable at once, as a journal commit may make it.
+    /// Records a new length. Shrinking is durable at once, as a journal commit may make it.
     pub(super) fn resize(&mut self, len: u64) {
         self.commit_replacement();
         self.reserved = len;
@@ -131,14 +136,14 @@ impl Unsynced {
     /// Makes the blocks of a range durable, in a file of length `len`.
     pub(super) fn sync_range(&mut self, range: &Range<u64>, len: u64) {
         self.commit_replacement();
-        let range = aligned(range);
+        let range = block_aligned(range);
         for old in &mut self.generations {
             old.len = old.len.max(range.end.max(self.reserved).min(len));
             take(&mut old.blocks, &range);
         }
     }
 
-    /// ext4 writes a replacement's data before it commits the rename.
+    /// Makes a replacement durable: ext4 writes its data before it commits the rename.
     pub(super) fn commit_replacement(&mut self) {
         if self.is_replacement() {
             self.sync();
@@ -150,7 +155,7 @@ impl Unsynced {
         if self.is_replacement() {
             return;
         }
-        let range = range.map_or(0..u64::MAX, aligned);
+        let range = range.map_or(0..u64::MAX, block_aligned);
         for old in &mut self.generations {
             for (offset, content) in take(&mut old.blocks, &range) {
                 self.discarded.entry(offset).or_insert(content);
@@ -159,9 +164,11 @@ impl Unsynced {
     }
 
     /// A random sector boundary before the end of the writes. A replacement is never torn.
-    pub(super) fn tear(&self, random: &mut Random) -> u64 {
+    pub(super) fn random_tear_offset(&self, random: &mut Random) -> u64 {
         let spans = self.generations.iter().filter_map(|old| old.span.clone());
-        let span = spans.reduce(cover).filter(|_| !self.is_replacement());
+        let span = spans
+            .reduce(covering_range)
+            .filter(|_| !self.is_replacement());
         span.map_or(0, |span| {
             (span.start + random.below(span.end - span.start)) / SECTOR * SECTOR
         })
@@ -180,11 +187,11 @@ impl Unsynced {
     }
 }
 
-fn aligned(range: &Range<u64>) -> Range<u64> {
+fn block_aligned(range: &Range<u64>) -> Range<u64> {
     range.start / BLOCK * BLOCK..range.end.next_multiple_of(BLOCK)
 }
 
-fn cover(one: Range<u64>, other: Range<u64>) -> Range<u64> {
+fn covering_range(one: Range<u64>, other: Range<u64>) -> Range<u64> {
     one.start.min(other.start)..one.end.max(other.end)
 }
 

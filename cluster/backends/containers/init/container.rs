@@ -15,7 +15,7 @@ use super::user::{Identity, User};
 use super::{host_view, tools};
 use crate::emulation::step::{Step, StepError, step};
 
-/// The container that this process is the first process of.
+/// The container in which this process is pid 1.
 pub(crate) struct Container {
     config: Config,
     user: User,
@@ -25,7 +25,7 @@ pub(crate) struct Container {
 static CURRENT: OnceLock<Container> = OnceLock::new();
 
 impl Container {
-    /// `None` on other backends.
+    /// The current container; `None` on other backends.
     pub(crate) fn current() -> Option<&'static Container> {
         CURRENT.get()
     }
@@ -47,7 +47,7 @@ impl Container {
 
     /// The identity of services and hooks. Their user gets the files that schism has created.
     pub(crate) fn prepare_service(&self) -> io::Result<Identity<'_>> {
-        ownership::lend(&self.config, self.owner, &self.user)?;
+        ownership::transfer_to_user(&self.config, self.owner, &self.user)?;
         Ok(Identity::Service(&self.user))
     }
 
@@ -62,7 +62,7 @@ impl Container {
 
     fn set_up() -> Step<&'static Container> {
         let (1, Ok(json)) = (std::process::id(), std::env::var(CONFIG_VARIABLE)) else {
-            return Err(StepError::Seen(
+            return Err(StepError::Check(
                 "this is an internal command that only schism runs".to_owned(),
             ));
         };
@@ -77,10 +77,10 @@ impl Container {
         let owner = step("read the node's directory", Owner::of(&config.dir))?;
         step("store the configuration", std::fs::write(CONFIG_FILE, json))?;
         step("install a shell and utilities", tools::install(&config))?;
-        step("mount the host view", host_view::complete(&config))?;
+        step("mount the host view", host_view::finish_mounts(&config))?;
         step(
             "make the node's directory reachable",
-            ownership::open_parents(&config),
+            ownership::make_parents_searchable(&config),
         )?;
         Ok(CURRENT.get_or_init(|| Container {
             config,
@@ -89,7 +89,7 @@ impl Container {
         }))
     }
 
-    /// Sets the container up, does its work and cleans up.
+    /// Sets the container up, runs `work` and cleans up.
     pub(super) fn run(work: fn(&Container) -> Step<ExitCode>) -> Step<ExitCode> {
         let container = Container::set_up()?;
         let exit = work(container);

@@ -15,8 +15,8 @@ use crate::backends::containers::host::mounts_below;
 
 const NONE: Option<&str> = None;
 
-/// Adds the node's part to what the engine has mounted.
-pub(super) fn complete(config: &Config) -> io::Result<()> {
+/// Completes the host view that the engine has mounted with the node's own files and devices.
+pub(super) fn finish_mounts(config: &Config) -> io::Result<()> {
     for (link, target) in &config.host.links {
         let link = in_host_view(link);
         create_parent(&link)?;
@@ -27,7 +27,7 @@ pub(super) fn complete(config: &Config) -> io::Result<()> {
     }
     // Engines may leave the submounts of a read-only mount writable.
     for path in mounts_below(Path::new(HOST_VIEW))? {
-        // What root cannot reach needs no protection.
+        // A mount that root cannot access needs no protection.
         let flags = statvfs(&path).map_or(FsFlags::ST_RDONLY, |stat| stat.flags());
         if !flags.contains(FsFlags::ST_RDONLY) {
             let kept = flags & (FsFlags::ST_NOSUID | FsFlags::ST_NODEV | FsFlags::ST_NOEXEC);
@@ -51,9 +51,9 @@ pub(super) fn complete(config: &Config) -> io::Result<()> {
         .filter(|path| path.exists())
         .chain(config.writable())
     {
-        bind(path, path)?;
+        bind_mount(path, path)?;
     }
-    bind(Path::new(EXECUTABLE), Path::new(SCHISM))
+    bind_mount(Path::new(EXECUTABLE), Path::new(SCHISM))
 }
 
 /// Makes the view the root of this process, with the same working directory.
@@ -72,7 +72,7 @@ pub(super) fn unmount_below(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn bind(source: &Path, path_in_view: &Path) -> io::Result<()> {
+fn bind_mount(source: &Path, path_in_view: &Path) -> io::Result<()> {
     let target = in_host_view(path_in_view);
     if source.is_dir() {
         fs::create_dir_all(&target)?;

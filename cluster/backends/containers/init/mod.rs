@@ -38,9 +38,9 @@ const NETWORK_WITHIN_NS: u64 = 120_000_000_000;
 /// Runs one of the hidden subcommands.
 pub(crate) fn main(subcommand: &str) -> ExitCode {
     let result = match subcommand {
-        NODE => Container::run(|_| node()),
-        SHELL => Container::run(shell),
-        _ => host_shell(),
+        NODE => Container::run(|_| run_node()),
+        SHELL => Container::run(run_shell),
+        _ => run_host_shell(),
     };
     result.unwrap_or_else(|error| {
         eprintln!("{subcommand}: {error}");
@@ -49,7 +49,7 @@ pub(crate) fn main(subcommand: &str) -> ExitCode {
 }
 
 /// Tells the controller that the container runs, waits for the switch and becomes the agent.
-fn node() -> Step<ExitCode> {
+fn run_node() -> Step<ExitCode> {
     step("write to the controller", io::stdout().write_all(b"\n"))?;
     let addr = std::env::args().nth(3).unwrap_or_default();
     let (input, deadline_ns) = (io::stdin(), monotonic_ns() + NETWORK_WITHIN_NS);
@@ -61,7 +61,7 @@ fn node() -> Step<ExitCode> {
         // The controller sends nothing before the agent is ready, so any event is the end of input.
         let closed = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], 10_u8) == Ok(1);
         if closed || monotonic_ns() > deadline_ns {
-            return Err(StepError::Seen(
+            return Err(StepError::Check(
                 "the controller did not connect the network".to_owned(),
             ));
         }
@@ -77,7 +77,7 @@ fn sh() -> Command {
     Command::new("/bin/sh")
 }
 
-fn shell(container: &Container) -> Step<ExitCode> {
+fn run_shell(container: &Container) -> Step<ExitCode> {
     let mut command = sh();
     command
         .args(std::env::args_os().skip(3))
@@ -105,7 +105,7 @@ fn shell(container: &Container) -> Step<ExitCode> {
     Ok(ExitCode::from(status.code().unwrap_or(1) as u8))
 }
 
-fn host_shell() -> Step<ExitCode> {
+fn run_host_shell() -> Step<ExitCode> {
     let json = step("read the configuration", std::fs::read(CONFIG_FILE))?;
     let config: Config = step("read the configuration", serde_json::from_slice(&json))?;
     let mut command = sh();
@@ -115,7 +115,7 @@ fn host_shell() -> Step<ExitCode> {
             command.env_remove(name);
         }
     }
-    command.envs(crate::agent::shim::FIXED.iter().copied());
+    command.envs(crate::agent::shim::FIXED_ENV.iter().copied());
     command
         .env("PATH", &config.host.search_path)
         .env("HOME", &config.host.home);

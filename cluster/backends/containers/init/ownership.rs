@@ -27,7 +27,7 @@ impl Owner {
 }
 
 /// Lets every user pass through the image's directories above the mounts, such as `/root`.
-pub(super) fn open_parents(config: &Config) -> io::Result<()> {
+pub(super) fn make_parents_searchable(config: &Config) -> io::Result<()> {
     let parents = config.writable().flat_map(Path::ancestors);
     for parent in parents.filter(|parent| !config.writable().any(|mount| parent.starts_with(mount)))
     {
@@ -39,8 +39,8 @@ pub(super) fn open_parents(config: &Config) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives the user what the controller and the agent have created.
-pub(super) fn lend(config: &Config, owner: Owner, user: &User) -> io::Result<()> {
+/// Transfers the files of the controller and the agent to the image's user.
+pub(super) fn transfer_to_user(config: &Config, owner: Owner, user: &User) -> io::Result<()> {
     // Root needs no shared file, but may enter a user namespace in which only it is mapped.
     for dir in config
         .writable()

@@ -21,7 +21,7 @@ use super::config::Config;
 
 /// Whether this program needs no loader.
 pub(crate) const IS_STATIC: bool = cfg!(target_feature = "crt-static");
-/// Where this program is mounted.
+/// The mount path of the schism executable.
 pub(crate) const EXECUTABLE: &str = "/.schism/schism";
 pub(crate) const SCHISM: &str = "/.schism/bin/schism";
 pub(crate) const ENTRYPOINT_MARKER: &str = "/.schism/state/entrypoint";
@@ -111,7 +111,7 @@ fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<(
     write_executable(&format!("{BIN}/{name}"), &script)
 }
 
-/// The script that does what the engine does with the arguments of `run`.
+/// A script that combines `ENTRYPOINT`, `CMD` and its arguments as the engine's `run` does.
 fn entrypoint(image: &Image) -> String {
     let words = |words: &[String]| {
         words

@@ -58,7 +58,7 @@ fn records(file: &str) -> impl Iterator<Item = Vec<&str>> {
     records.filter(|fields| fields.len() >= 4)
 }
 
-/// Who a process in a container runs as.
+/// The user and capabilities of a process in a container.
 #[derive(Clone, Copy)]
 pub(crate) enum Identity<'a> {
     /// The image's user, without the agent's additional capabilities.

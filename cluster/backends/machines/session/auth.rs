@@ -62,7 +62,7 @@ pub(super) fn authenticate(session: &Session, to: &Target) -> Result<(), SshErro
         "public key authentication failed for {to}\n  {}{}\n  install a key with `ssh-copy-id -i KEY.pub`; if it \
          has a passphrase or is on a security key, load it with `ssh-add KEY`",
         failures.join("\n  "),
-        to.unsupported(&[
+        to.describe_unsupported(&[
             "PKCS11Provider",
             "GSSAPIAuthentication",
             "HostbasedAuthentication"
@@ -78,7 +78,7 @@ fn try_agent(
     failures: &mut Vec<String>,
 ) -> Result<(), ssh2::Error> {
     let mut agent = session.agent()?;
-    match to.raw("IdentityAgent") {
+    match to.raw_option("IdentityAgent") {
         None | Some("SSH_AUTH_SOCK") => {}
         Some("none") => {
             failures.push("ssh-agent: disabled by IdentityAgent".to_owned());

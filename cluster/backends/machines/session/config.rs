@@ -63,21 +63,21 @@ impl Account {
     }
 
     /// Evaluates the configuration for a host. The given options override it.
-    fn options(&self, host: &str, given: &[String]) -> Result<String, SshError> {
+    fn options(&self, host: &str, overrides: &[String]) -> Result<String, SshError> {
         let file = self.home.join(".ssh/config");
         let mut ssh = command("ssh");
         if self.home != self.registered_home {
             let empty = Path::new("/dev/null");
             ssh.arg("-F").arg(if file.exists() { &file } else { empty });
         }
-        ssh.args(given.iter().flat_map(|option| ["-o", option]));
+        ssh.args(overrides.iter().flat_map(|option| ["-o", option]));
         let why = match ssh.args(["-G", "-T", "--", host]).output() {
             Ok(output) if output.status.success() => {
                 return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
             }
             Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound && !file.exists() => {
-                return Ok(format!("{}\n{DEFAULTS}", given.join("\n")));
+                return Ok(format!("{}\n{DEFAULTS}", overrides.join("\n")));
             }
             Err(error) => format!("{error}; install openssh-client"),
         };
@@ -93,7 +93,7 @@ impl std::fmt::Display for Target {
 
 impl Target {
     pub(super) fn of(machine: &Machine) -> Result<Target, SshError> {
-        let (user, host, port) = split(&machine.host);
+        let (user, host, port) = parse_destination(&machine.host);
         let (user, port) = (machine.user.as_deref().or(user), machine.port.or(port));
         let mut target = Target::resolve((user, host, port), &machine.jump.join(","))?;
         target.key = machine.key.as_ref().map(|key| target.in_home(key));
@@ -107,7 +107,7 @@ impl Target {
         };
         let jumps = self.expand("ProxyJump", jumps)?;
         let (before, last) = jumps.rsplit_once(',').unwrap_or(("", &jumps));
-        Target::resolve(split(last), before).map(Some)
+        Target::resolve(parse_destination(last), before).map(Some)
     }
 
     fn resolve((user, host, port): Destination<'_>, jumps: &str) -> Result<Target, SshError> {
@@ -120,13 +120,13 @@ impl Target {
                 "`{name}` is not a host or user name; expected [user@]host[:port]"
             )));
         }
-        let mut given = Vec::new();
-        given.extend(user.map(|user| format!("user {user}")));
-        given.extend(port.map(|port| format!("port {port}")));
-        given.extend((!jumps.is_empty()).then(|| format!("proxyjump {jumps}")));
+        let mut overrides = Vec::new();
+        overrides.extend(user.map(|user| format!("user {user}")));
+        overrides.extend(port.map(|port| format!("port {port}")));
+        overrides.extend((!jumps.is_empty()).then(|| format!("proxyjump {jumps}")));
         let account = Account::current();
-        let options = account.options(host, &given)?;
-        let first = |option| values(&options, option).next();
+        let options = account.options(host, &overrides)?;
+        let first = |option| option_values(&options, option).next();
         Ok(Target {
             alias: host.to_owned(),
             host: first("HostName").unwrap_or(host).to_owned(),
@@ -141,19 +141,19 @@ impl Target {
     }
 
     /// The value of an option, even if it is `no` or `none`.
-    pub(super) fn raw(&self, option: &'static str) -> Option<&str> {
-        values(&self.options, option).next()
+    pub(super) fn raw_option(&self, option: &'static str) -> Option<&str> {
+        option_values(&self.options, option).next()
     }
 
     /// The value of an option that is not switched off.
     pub(super) fn get(&self, option: &'static str) -> Option<&str> {
         let is_on = |value: &&str| !["none", "no", "false"].contains(value);
-        self.raw(option).filter(is_on)
+        self.raw_option(option).filter(is_on)
     }
 
     /// The files of an option that is repeated for each, and whose tokens `ssh -G` does not expand.
     pub(super) fn key_files(&self, option: &'static str) -> Result<Vec<PathBuf>, SshError> {
-        let files = values(&self.options, option).filter(|file| *file != "none");
+        let files = option_values(&self.options, option).filter(|file| *file != "none");
         let path = |file| {
             let file = expand_variables(option, &self.expand(option, file)?)?;
             Ok(self.in_home(Path::new(&file)))
@@ -214,7 +214,7 @@ impl Target {
     }
 
     /// A line for an error message that names those of these unsupported options that are set.
-    pub(super) fn unsupported(&self, options: &[&'static str]) -> String {
+    pub(super) fn describe_unsupported(&self, options: &[&'static str]) -> String {
         // With a shared connection, `ssh` skips every step that can fail here.
         let options = options.iter().copied().chain(["ControlPath"]);
         let set: Vec<&str> = options
@@ -229,13 +229,13 @@ impl Target {
         }
     }
 
-    /// The arguments with which `ssh` reaches it.
+    /// The `ssh` arguments that connect to this host.
     pub(super) fn ssh_args(&self) -> String {
         format!("-p {} {}@{}", self.port, self.user, self.alias)
     }
 }
 
-fn values<'a>(options: &'a str, option: &'static str) -> impl Iterator<Item = &'a str> {
+fn option_values<'a>(options: &'a str, option: &'static str) -> impl Iterator<Item = &'a str> {
     let pairs = options.lines().filter_map(|line| line.split_once(' '));
     pairs.filter_map(move |(name, value)| name.eq_ignore_ascii_case(option).then_some(value))
 }
@@ -258,7 +258,7 @@ fn expand_variables(option: &str, mut rest: &str) -> Result<String, SshError> {
 type Destination<'a> = (Option<&'a str>, &'a str, Option<u16>);
 
 /// Parses `[user@]host[:port]`. An IPv6 address needs brackets to have a port.
-fn split(name: &str) -> Destination<'_> {
+fn parse_destination(name: &str) -> Destination<'_> {
     let name = name.strip_prefix("ssh://").unwrap_or(name);
     let (user, host) = match name.rsplit_once('@') {
         Some((user, host)) => (Some(user), host),
@@ -284,8 +284,14 @@ mod tests {
 
     #[test]
     fn destinations_are_split() {
-        assert_eq!(split("ida@gate:22"), (Some("ida"), "gate", Some(22)));
-        assert_eq!(split("fe80::1"), (None, "fe80::1", None));
-        assert_eq!(split("ssh://[fe80::1]:2"), (None, "fe80::1", Some(2)));
+        assert_eq!(
+            parse_destination("ida@gate:22"),
+            (Some("ida"), "gate", Some(22))
+        );
+        assert_eq!(parse_destination("fe80::1"), (None, "fe80::1", None));
+        assert_eq!(
+            parse_destination("ssh://[fe80::1]:2"),
+            (None, "fe80::1", Some(2))
+        );
     }
 }

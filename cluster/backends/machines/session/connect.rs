@@ -16,13 +16,13 @@ use super::auth::authenticate;
 use super::config::{Target, command};
 use super::error::SshError;
 use super::host_keys::KnownKeys;
-use crate::backends::files::said;
+use crate::backends::files::log_tail;
 
 /// The default of `ConnectTimeout`, in seconds.
 const CONNECT_WITHIN_S: u64 = 10;
 /// How long a host may take for one response, in milliseconds.
 const ANSWER_WITHIN_MS: u32 = 30_000;
-/// A longer chain of jump hosts is taken for a loop.
+/// The longest chain of jump hosts. A longer one is assumed to be a loop.
 const JUMPS_MAX: usize = 8;
 
 /// A running `ProxyCommand`, which is killed on drop.
@@ -46,11 +46,14 @@ pub(super) fn log_in(to: &Target, depth: usize) -> Result<Login, SshError> {
     let known = KnownKeys::read(&session, to);
     choose_algorithms(&session, to, &known)?;
     let (socket, proxy) = match (to.jump()?, to.get("ProxyCommand")) {
-        (Some(jump), _) => (through_jump(to, &jump, depth)?, None),
+        (Some(jump), _) => (connect_through_jump_host(to, &jump, depth)?, None),
         (None, Some(line)) => {
-            through_command(to, line).map(|(socket, proxy)| (socket, Some(proxy)))?
+            connect_through_proxy_command(to, line).map(|(socket, proxy)| (socket, Some(proxy)))?
         }
-        (None, None) => (direct(to).map_err(|error| unreachable(to, &error))?, None),
+        (None, None) => (
+            connect_directly(to).map_err(|error| connect_error(to, &error))?,
+            None,
+        ),
     };
     session.set_tcp_stream(socket.try_clone()?);
     if let Err(error) = session.handshake() {
@@ -59,9 +62,9 @@ pub(super) fn log_in(to: &Target, depth: usize) -> Result<Login, SshError> {
             why += "; the host may require KexAlgorithms, HostKeyAlgorithms, Ciphers or MACs that schism does not support";
         }
         if let Some(proxy) = &proxy {
-            why += &format!(" (through ProxyCommand){}", said(proxy.stderr.path()));
+            why += &format!(" (through ProxyCommand){}", log_tail(proxy.stderr.path()));
         }
-        return Err(unreachable(to, &why));
+        return Err(connect_error(to, &why));
     }
     known.verify(&session)?;
     authenticate(&session, to)?;
@@ -105,21 +108,21 @@ fn choose_algorithms(
             )));
         }
         // Known host keys go first. ChaCha20 goes last, because libssh2 does not accelerate it.
-        usable.sort_by_key(|name| (!known.has(name), name.starts_with("chacha20")));
+        usable.sort_by_key(|name| (!known.has_key_for(name), name.starts_with("chacha20")));
         session.method_pref(method, &usable.join(","))?;
     }
     Ok(())
 }
 
-fn unreachable(to: &Target, why: &dyn std::fmt::Display) -> SshError {
+fn connect_error(to: &Target, why: &dyn std::fmt::Display) -> SshError {
     SshError::Login(format!(
         "cannot connect to {to}: {why}\n  check that the host is up and sshd is listening: `ssh {}` must work{}",
         to.ssh_args(),
-        to.unsupported(&["BindAddress", "BindInterface"])
+        to.describe_unsupported(&["BindAddress", "BindInterface"])
     ))
 }
 
-fn direct(to: &Target) -> io::Result<OwnedFd> {
+fn connect_directly(to: &Target) -> io::Result<OwnedFd> {
     let seconds = to
         .get("ConnectTimeout")
         .and_then(|value| value.parse().ok());
@@ -146,7 +149,11 @@ fn direct(to: &Target) -> io::Result<OwnedFd> {
 }
 
 /// A socket to a thread that forwards through a session with the jump host.
-fn through_jump(to: &Target, jump: &Target, depth: usize) -> Result<OwnedFd, SshError> {
+fn connect_through_jump_host(
+    to: &Target,
+    jump: &Target,
+    depth: usize,
+) -> Result<OwnedFd, SshError> {
     if depth == JUMPS_MAX {
         return Err(SshError::Config(format!(
             "ProxyJump loops at {jump}; set `ProxyJump none` for the first jump host"
@@ -154,19 +161,19 @@ fn through_jump(to: &Target, jump: &Target, depth: usize) -> Result<OwnedFd, Ssh
     }
     let login = log_in(jump, depth + 1)?;
     let channel = login.session.channel_direct_tcpip(&to.host, to.port, None);
-    let mut channel = channel.map_err(|error| unreachable(to, &format!("{jump}: {error}")))?;
+    let mut channel = channel.map_err(|error| connect_error(to, &format!("{jump}: {error}")))?;
     let (ours, theirs) = UnixStream::pair()?;
-    let carry = move || {
+    let relay = move || {
         // The inner session reports the failure.
-        let _ = login.carry(&mut channel, &ours, &mut io::sink(), false);
+        let _ = login.relay(&mut channel, &ours, &mut io::sink(), false);
     };
     std::thread::Builder::new()
         .name("ssh-jump".to_owned())
-        .spawn(carry)?;
+        .spawn(relay)?;
     Ok(theirs.into())
 }
 
-fn through_command(to: &Target, line: &str) -> Result<(OwnedFd, Proxy), SshError> {
+fn connect_through_proxy_command(to: &Target, line: &str) -> Result<(OwnedFd, Proxy), SshError> {
     if to.get("ProxyUseFdpass").is_some() {
         let why = "schism does not support ProxyUseFdpass; use a ProxyCommand that relays standard input and output";
         return Err(SshError::Config(why.to_owned()));
@@ -185,7 +192,7 @@ fn through_command(to: &Target, line: &str) -> Result<(OwnedFd, Proxy), SshError
         .process_group(0)
         .spawn()
         .map_err(|error| {
-            unreachable(to, &format!("cannot run $SHELL for ProxyCommand: {error}"))
+            connect_error(to, &format!("cannot run $SHELL for ProxyCommand: {error}"))
         })?;
     Ok((ours.into(), Proxy { process, stderr }))
 }

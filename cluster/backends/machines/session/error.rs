@@ -2,8 +2,8 @@
 
 use std::io;
 
-/// An agent answers once a second. One that is silent for so long is lost, or its machine is; by
-/// then it has ended by itself where it hears nothing either.
+/// The silence after which a host is considered lost. An agent responds to a heartbeat every
+/// second, and exits by itself after a similar silence.
 pub(super) const SILENT_MAX_NS: u64 = 10_000_000_000;
 
 /// An error that makes an SSH host unusable.

@@ -24,7 +24,7 @@ struct Entry {
     /// `@revoked`, `@cert-authority` or empty.
     marker: String,
     kind: String,
-    /// In base64.
+    /// The public key in base64.
     key: String,
     /// False if it names the host without its non-standard port, and may be another server's.
     is_exact: bool,
@@ -50,8 +50,10 @@ impl<'a> KnownKeys<'a> {
                 let [hosts, kind, key, ..] = words.collect::<Vec<_>>()[..] else {
                     continue;
                 };
-                let is_exact = lists(session, hosts, &name);
-                if !hosts.starts_with('#') && (is_exact || lists(session, hosts, &host)) {
+                let is_exact = hosts_field_matches(session, hosts, &name);
+                if !hosts.starts_with('#')
+                    && (is_exact || hosts_field_matches(session, hosts, &host))
+                {
                     entries.push(Entry {
                         file: file.clone(),
                         marker: marker.unwrap_or_default().to_owned(),
@@ -71,29 +73,29 @@ impl<'a> KnownKeys<'a> {
         KnownKeys { to, name, entries }
     }
 
-    fn marked(&self, marker: &'static str) -> impl Iterator<Item = &Entry> {
+    fn entries_with_marker(&self, marker: &'static str) -> impl Iterator<Item = &Entry> {
         self.entries
             .iter()
             .filter(move |entry| entry.marker == marker)
     }
 
     /// Whether a key for this host key algorithm is known.
-    pub(super) fn has(&self, algorithm: &str) -> bool {
+    pub(super) fn has_key_for(&self, algorithm: &str) -> bool {
         let is_rsa = algorithm.starts_with("rsa-sha2-");
         let kind = if is_rsa { "ssh-rsa" } else { algorithm };
-        self.marked("").any(|entry| entry.kind == kind)
+        self.entries_with_marker("").any(|entry| entry.kind == kind)
     }
 
     /// Checks the key that the server presented.
     pub(super) fn verify(&self, session: &Session) -> Result<(), SshError> {
         let (to, name) = (self.to, &self.name);
         let (blob, _) = session.host_key().ok_or_else(ssh2::Error::unknown)?;
-        let kind = kind_of(blob).ok_or_else(ssh2::Error::unknown)?;
+        let kind = key_type(blob).ok_or_else(ssh2::Error::unknown)?;
         let key = BASE64_STANDARD.encode(blob);
         let hash = session.host_key_hash(HashType::Sha256).unwrap_or_default();
         let print = format!("SHA256:{}", BASE64_STANDARD_NO_PAD.encode(hash));
         let is_lax = matches!(
-            to.raw("StrictHostKeyChecking"),
+            to.raw_option("StrictHostKeyChecking"),
             Some("false" | "accept-new")
         );
         let why = if let Some(file) = self.revoked_in(kind, &key)? {
@@ -101,16 +103,16 @@ impl<'a> KnownKeys<'a> {
                 "the host key of {to} is revoked in {}: {print}\n  give the host a new key",
                 file.display()
             )
-        } else if self.marked("").any(|entry| entry.key == key) {
+        } else if self.entries_with_marker("").any(|entry| entry.key == key) {
             return Ok(());
-        } else if let Some(old) = self.marked("").find(|entry| entry.is_exact) {
+        } else if let Some(old) = self.entries_with_marker("").find(|entry| entry.is_exact) {
             format!(
                 "the host key of {to} has changed: {print}. This may be a man-in-the-middle attack, \
                  so schism refuses it regardless of StrictHostKeyChecking\n  if the host was rebuilt, \
                  remove the old key: `ssh-keygen -R '{name}' -f '{}'`, then log in once manually",
                 old.file.display()
             )
-        } else if self.marked("@cert-authority").next().is_some() {
+        } else if self.entries_with_marker("@cert-authority").next().is_some() {
             format!(
                 "{to} is known only through @cert-authority, and schism does not support host \
                  certificates\n  add its key ({print}) to known_hosts: `ssh {} cat \
@@ -130,7 +132,7 @@ impl<'a> KnownKeys<'a> {
                 "unknown host key for {to}: {print}\n  compare it with the output of `ssh-keygen -lf` for \
                  /etc/ssh/ssh_host_*_key.pub on the host, then log in once manually: `ssh {}`{}",
                 to.ssh_args(),
-                to.unsupported(&sources)
+                to.describe_unsupported(&sources)
             )
         };
         Err(SshError::Login(why))
@@ -138,7 +140,10 @@ impl<'a> KnownKeys<'a> {
 
     /// The file that revokes a key.
     fn revoked_in(&self, kind: &str, key: &str) -> Result<Option<PathBuf>, SshError> {
-        if let Some(entry) = self.marked("@revoked").find(|entry| entry.key == key) {
+        if let Some(entry) = self
+            .entries_with_marker("@revoked")
+            .find(|entry| entry.key == key)
+        {
             return Ok(Some(entry.file.clone()));
         }
         let Some(file) = self.to.key_files("RevokedHostKeys")?.pop() else {
@@ -181,7 +186,7 @@ impl<'a> KnownKeys<'a> {
 }
 
 /// The key type, with which a key's encoding begins.
-fn kind_of(blob: &[u8]) -> Option<&str> {
+fn key_type(blob: &[u8]) -> Option<&str> {
     let (len, rest) = blob.split_first_chunk()?;
     str::from_utf8(rest.get(..u32::from_be_bytes(*len) as usize)?).ok()
 }
@@ -204,7 +209,7 @@ fn revokes(file: &Path, kind: &str, key: &str) -> io::Result<bool> {
 }
 
 /// Whether the first field of a `known_hosts` line selects this name.
-fn lists(session: &Session, hosts: &str, name: &str) -> bool {
+fn hosts_field_matches(session: &Session, hosts: &str, name: &str) -> bool {
     if hosts.starts_with('|') {
         // libssh2 compares a hashed name only together with a key, so both sides get the same one.
         let key = [0; 33];
@@ -230,9 +235,9 @@ mod tests {
     #[test]
     fn host_patterns_have_wildcards_negation_and_ports() {
         let session = Session::new().unwrap();
-        assert!(lists(&session, "a,*.Lab", "db.lab"));
-        assert!(!lists(&session, "*.lab,!db.*", "db.lab"));
-        assert!(lists(&session, "[db?]:2222", "[db1]:2222"));
-        assert!(!lists(&session, "[db]:2222", "d:2222"));
+        assert!(hosts_field_matches(&session, "a,*.Lab", "db.lab"));
+        assert!(!hosts_field_matches(&session, "*.lab,!db.*", "db.lab"));
+        assert!(hosts_field_matches(&session, "[db?]:2222", "[db1]:2222"));
+        assert!(!hosts_field_matches(&session, "[db]:2222", "d:2222"));
     }
 }

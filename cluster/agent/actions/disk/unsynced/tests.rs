@@ -1,4 +1,4 @@
-//! What a power loss leaves of a file.
+//! Tests of a file's content after a power loss.
 
 use proptest::prelude::*;
 use random::Seed;
@@ -25,7 +25,7 @@ impl Logged {
         }
     }
 
-    fn wait(&mut self, ms: u64) {
+    fn advance_time(&mut self, ms: u64) {
         self.now_ns += ms * 1_000_000;
     }
 
@@ -79,7 +79,7 @@ proptest! {
         let mut synced: Vec<u8> = (0..len).map(|at| (at % 199) as u8).collect();
         let mut file = Logged::new(&synced);
         for (byte, (offset, written, ms)) in (200..).zip(changes) {
-            file.wait(ms);
+            file.advance_time(ms);
             if let Some(count) = written {
                 file.write(offset, &vec![byte; count]);
             } else {
@@ -100,7 +100,7 @@ fn only_writes_of_the_last_thirty_seconds_are_lost() {
     for second in 0..40 {
         file.write(0, &[second]);
         file.write(1 + u64::from(second), &[second]);
-        file.wait(1000);
+        file.advance_time(1000);
     }
     let kept: Vec<u8> = [10].into_iter().chain(0..=10).collect();
     assert_eq!(file.after_power_loss(0), kept);
@@ -110,7 +110,7 @@ fn only_writes_of_the_last_thirty_seconds_are_lost() {
 fn a_synchronous_write_syncs_only_its_pages() {
     let mut file = Logged::new(&[1; 2 * PAGE]);
     file.write(BLOCK, &[2; 2 * PAGE]);
-    file.wait(1500);
+    file.advance_time(1500);
     file.write_synchronously(0, &[3; PAGE]);
     assert!(file.after_power_loss(0) == [[3; PAGE], [1; PAGE]].concat());
 }
@@ -139,7 +139,7 @@ fn a_discarded_page_is_lost_unless_it_is_written_again() {
     file.log.discard(None);
     file.write(2 * BLOCK, &[2]);
     file.log.sync();
-    file.wait(60_000);
+    file.advance_time(60_000);
     assert!(file.after_power_loss(0) == [[1; PAGE], [0; PAGE], [2; PAGE]].concat());
 }
 
@@ -148,14 +148,19 @@ fn an_unsynced_replacement_is_undone_as_a_whole() {
     let replaced = || {
         let mut file = Logged::new(b"first");
         file.replace(b"2nd");
-        file.wait(10_000);
+        file.advance_time(10_000);
         file.replace(&[3; 2 * PAGE]);
         file
     };
-    assert_eq!(replaced().log.tear(&mut Seed::new(1).stream()), 0);
+    assert_eq!(
+        replaced()
+            .log
+            .random_tear_offset(&mut Seed::new(1).stream()),
+        0
+    );
     assert_eq!(replaced().after_power_loss(0), b"first");
     let mut aged = replaced();
-    aged.wait(25_000);
+    aged.advance_time(25_000);
     assert_eq!(aged.after_power_loss(0), b"2nd");
     let mut committed = replaced();
     committed.log.commit_replacement();

@@ -12,43 +12,43 @@ use super::adjustment::{Adjustment, RATE};
 use super::error::ClockError;
 use super::rate::Reading;
 use super::remote_call::RemoteCall;
-use super::stub::{self, ANSWER, JUMP, PAGE, Prologue, READS, SEQUENCE, SLOT, SLOTS, Stub};
+use super::stub::{self, JUMP, PAGE, Prologue, READS, RESULT, SEQUENCE, SLOT, SLOTS, Stub};
 use super::tracee::{PatchSite, RemoteThread};
 use super::usage::Reads;
 use super::vdso::{self, Vdso};
 use crate::clock::read_ns;
 
 const SECOND_NS: i64 = 1_000_000_000;
-/// How coarse the clock is that `time` reads: a tick of the slowest kernel.
+/// The resolution of the coarse clock that `time` reads: one tick at the lowest `CONFIG_HZ`.
 const TICK_NS: i64 = 10_000_000;
 
 /// The patch state of a process's vDSO.
 pub(super) enum VdsoState {
-    /// As the kernel made it. Where our code is behind it from an earlier time, this is the
-    /// parameter page, or 0 if whoever put the code there did not come further.
-    Own(Option<u64>),
-    /// The same with our jumps in it, and the parameter page.
-    Moved(u64),
-    /// Somebody else has changed it.
+    /// The vDSO functions are not redirected. If an earlier patch left the stub behind, this holds
+    /// the address of the parameter page, or 0 if that page was never mapped.
+    Unpatched(Option<u64>),
+    /// All wall clock functions jump to the stub. Holds the address of the parameter page.
+    Patched(u64),
+    /// Another program has modified the vDSO.
     Foreign,
 }
 
-/// The memory of a process that has the kernel's vDSO, and where it is.
+/// Access to the memory of a process whose vDSO has the same size as the agent's.
 pub(super) struct ProcessMemory {
     vdso: &'static Vdso,
     memory: File,
-    /// Where the vDSO begins there.
+    /// The base address of the vDSO in the process.
     base: u64,
 }
 
 impl ProcessMemory {
-    /// Nothing if the process has a vDSO of another size. It has none at all for a moment while another
-    /// program is executed in it.
+    /// Opens the memory of a process; `None` if its vDSO has a different size. A process briefly
+    /// has no vDSO during `exec`, which is a transient error.
     pub(super) fn of(pid: i32) -> Result<Option<Self>, ClockError> {
-        let vdso = Vdso::own()?;
+        let vdso = Vdso::of_this_process()?;
         let gone = |error: std::io::Error| match error.raw_os_error() {
             Some(libc::ENOENT | libc::ESRCH) => ClockError::Gone,
-            _ => ClockError::Never(format!(
+            _ => ClockError::Permanent(format!(
                 "cannot access the memory of process {pid}: {error}"
             )),
         };
@@ -60,35 +60,35 @@ impl ProcessMemory {
             return Err(ClockError::Gone);
         }
         let mapping = vdso::find(&maps).ok_or_else(|| {
-            ClockError::Later(
+            ClockError::Transient(
                 "the process has no vDSO and reads the time by system call".to_owned(),
             )
         })?;
-        let is_like_ours = mapping.end - mapping.start == vdso.image.len() as u64;
+        let has_same_size = mapping.end - mapping.start == vdso.image.len() as u64;
         let base = mapping.start;
-        Ok(is_like_ours.then_some(Self { vdso, memory, base }))
+        Ok(has_same_size.then_some(Self { vdso, memory, base }))
     }
 
-    /// Our code, which is behind all that the vDSO has.
+    /// The stub, which follows the vDSO's `PT_LOAD` segment.
     fn stub(&self) -> Stub {
         Stub {
             base: self.base + self.vdso.loaded as u64,
         }
     }
 
-    /// Where a thread is that is on an errand.
-    pub(super) fn errands(&self) -> Range<u64> {
-        self.stub().errand()..self.stub().needs()
+    /// The address range of the stub's remote call code.
+    pub(super) fn remote_call_code(&self) -> Range<u64> {
+        self.stub().remote_call_entry()..self.stub().argument_block()
     }
 
-    /// The beginnings of the functions, which our jumps overwrite.
-    pub(super) fn pieces(&self) -> [PatchSite; 3] {
+    /// The function prologues that the jumps overwrite.
+    pub(super) fn patch_sites(&self) -> [PatchSite; 3] {
         let prologues = self.prologues();
         std::array::from_fn(|function| {
             let Prologue { code, at } = prologues[function];
             PatchSite {
                 code: at..at + JUMP as u64,
-                copy: code.map(|_| self.stub().copy(function)),
+                trampoline: code.map(|_| self.stub().trampoline(function)),
             }
         })
     }
@@ -98,7 +98,7 @@ impl ProcessMemory {
         vdso.entries.map(|entry| {
             let code = &vdso.image[entry..];
             Prologue {
-                code: stub::movable(code).map(|len| &code[..len]),
+                code: stub::relocatable_len(code).map(|len| &code[..len]),
                 at: self.base + entry as u64,
             }
         })
@@ -109,55 +109,55 @@ impl ProcessMemory {
     }
 
     fn read(&self, at: u64, bytes: &mut [u8]) -> Result<(), ClockError> {
-        self.memory.read_exact_at(bytes, at).map_err(unreadable)
+        self.memory.read_exact_at(bytes, at).map_err(read_error)
     }
 
-    /// As much as can be read.
-    pub(super) fn read_some(&self, at: u64, bytes: &mut [u8]) -> usize {
+    /// Reads as many bytes as possible, and returns their number.
+    pub(super) fn read_partial(&self, at: u64, bytes: &mut [u8]) -> usize {
         self.memory.read_at(bytes, at).unwrap_or(0)
     }
 
     fn write(&self, at: u64, bytes: &[u8]) -> Result<(), ClockError> {
         self.memory.write_all_at(bytes, at).map_err(|error| {
-            ClockError::Never(format!("cannot write the memory of a process: {error}"))
+            ClockError::Permanent(format!("cannot write the memory of a process: {error}"))
         })
     }
 
-    /// Whose the vDSO is. One that has only some of our jumps counts as the kernel's: they lead to
-    /// true clocks, since whoever made them did not come further.
-    pub(super) fn sight(&self) -> Result<VdsoState, ClockError> {
+    /// Reads the patch state of the vDSO. A vDSO with only some of the jumps counts as unpatched,
+    /// because the offset stays zero until all are installed.
+    pub(super) fn vdso_state(&self) -> Result<VdsoState, ClockError> {
         let kernel = &self.vdso.image;
         let mut image = vec![0; kernel.len()];
         self.read(self.base, &mut image)?;
         if image == *kernel {
-            return Ok(VdsoState::Own(None));
+            return Ok(VdsoState::Unpatched(None));
         }
-        let Some(params) = self.take_out(&mut image) else {
+        let Some(params) = self.erase_stub(&mut image) else {
             return Ok(VdsoState::Foreign);
         };
         let mut jumps = 0;
         for (entry, to) in self.vdso.entries.into_iter().zip(self.stub().entries()) {
-            let piece = entry..entry + JUMP;
-            if stub::target(self.base + entry as u64, &image[piece.clone()]) == Some(to) {
-                image[piece.clone()].copy_from_slice(&kernel[piece]);
+            let site = entry..entry + JUMP;
+            if stub::jump_target(self.base + entry as u64, &image[site.clone()]) == Some(to) {
+                image[site.clone()].copy_from_slice(&kernel[site]);
                 jumps += 1;
             }
         }
         Ok(match image == *kernel {
             false => VdsoState::Foreign,
-            true if jumps == self.vdso.entries.len() => VdsoState::Moved(params),
-            true => VdsoState::Own(Some(params)),
+            true if jumps == self.vdso.entries.len() => VdsoState::Patched(params),
+            true => VdsoState::Unpatched(Some(params)),
         })
     }
 
-    /// Takes our code out of an image, if it is there, and returns the address of the parameter
-    /// page.
-    fn take_out(&self, image: &mut [u8]) -> Option<u64> {
+    /// Erases the stub from a copy of the vDSO and returns the address of the parameter page;
+    /// `None` if the copy has no stub.
+    fn erase_stub(&self, image: &mut [u8]) -> Option<u64> {
         let mut ours = self.stub().bytes(self.prologues());
         let there = image.get_mut(self.vdso.loaded..)?.get_mut(..ours.len())?;
-        // These change while it is there.
-        for changing in self.stub().changing() {
-            ours[changing.clone()].copy_from_slice(&there[changing]);
+        // These fields change while the stub is installed.
+        for mutable_ranges in self.stub().mutable_ranges() {
+            ours[mutable_ranges.clone()].copy_from_slice(&there[mutable_ranges]);
         }
         if there != ours {
             return None;
@@ -166,27 +166,27 @@ impl ProcessMemory {
         Some(u64::from_le_bytes(*ours[stub::PARAMS..].first_chunk()?))
     }
 
-    /// Puts our code into a process, where nothing leads to it yet.
-    pub(super) fn move_in(&self) -> Result<(), ClockError> {
+    /// Writes the stub into the process. It is unreachable until the jumps are installed.
+    pub(super) fn install_stub(&self) -> Result<(), ClockError> {
         let code = self.stub().bytes(self.prologues());
         if self.vdso.loaded + code.len() > self.vdso.image.len() {
             let why = "no space for the stub after this kernel's vDSO".to_owned();
-            return Err(ClockError::Never(why));
+            return Err(ClockError::Permanent(why));
         }
         self.write(self.stub().base, &code)
     }
 
-    /// Has a process map the parameter page.
-    pub(super) fn make_page(&self, borrowed: &RemoteThread) -> Result<u64, ClockError> {
+    /// Maps the parameter page in the process with a remote `mmap`, and returns its address.
+    pub(super) fn map_parameter_page(&self, remote: &RemoteThread) -> Result<u64, ClockError> {
         let protection = libc::PROT_READ | libc::PROT_WRITE;
         let flags = libc::MAP_SHARED | libc::MAP_ANONYMOUS;
-        let nowhere = u64::MAX;
-        let args = [0, PAGE, protection as u64, flags as u64, nowhere, 0];
-        let mapped = self.send(borrowed, &RemoteCall::system_call(libc::SYS_mmap, args))?;
+        let no_fd = u64::MAX;
+        let args = [0, PAGE, protection as u64, flags as u64, no_fd, 0];
+        let mapped = self.call_remote(remote, &RemoteCall::system_call(libc::SYS_mmap, args))?;
         if let errno @ -4095..0 = mapped.cast_signed() {
             let error = Errno::from_raw(-errno as i32);
             let why = format!("cannot map a page in the process: {error}");
-            return Err(ClockError::Never(why));
+            return Err(ClockError::Permanent(why));
         }
         self.write(
             self.stub().base + stub::PARAMS as u64,
@@ -195,20 +195,24 @@ impl ProcessMemory {
         Ok(mapped)
     }
 
-    /// Sends a thread on an errand and returns the answer.
-    pub(super) fn send(
+    /// Runs a remote call on the thread and returns its result.
+    pub(super) fn call_remote(
         &self,
-        borrowed: &RemoteThread,
-        errand: &RemoteCall,
+        remote: &RemoteThread,
+        call: &RemoteCall,
     ) -> Result<u64, ClockError> {
-        let needs = errand.bytes(&borrowed.home(), borrowed.mask);
-        self.write(self.stub().needs(), &needs)?;
+        let argument_block = call.bytes(&remote.resume_registers(), remote.signal_mask);
+        self.write(self.stub().argument_block(), &argument_block)?;
         let stub = self.stub();
-        borrowed.run([stub.errand(), stub.quiet(), stub.done()])
+        remote.run([
+            stub.remote_call_entry(),
+            stub.remote_call_masked(),
+            stub.remote_call_done(),
+        ])
     }
 
-    /// Changes the offset: the process sees the old one or the new one, also while it runs.
-    pub(super) fn set(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
+    /// Changes the offset atomically, so the process may be running.
+    pub(super) fn set_offset(&self, params: u64, offset_ns: i64) -> Result<(), ClockError> {
         self.adjust(params, Adjustment::Offset(offset_ns))
     }
 
@@ -249,80 +253,75 @@ impl ProcessMemory {
         self.write(params + SEQUENCE, &[next])
     }
 
-    /// Puts the jumps to our code in place.
-    pub(super) fn divert(&self) -> Result<(), ClockError> {
+    /// Overwrites the function prologues with jumps to the stub.
+    pub(super) fn install_jumps(&self) -> Result<(), ClockError> {
         for (from, to) in self.entries().into_iter().zip(self.stub().entries()) {
-            self.write(from, &stub::jump(from, to))?;
+            self.write(from, &stub::encode_jump(from, to))?;
         }
         Ok(())
     }
 
-    /// Takes the jumps away, and sees that the vDSO is the kernel's own again.
+    /// Restores the original prologues, and verifies that the vDSO is unpatched.
     pub(super) fn restore(&self) -> Result<(), ClockError> {
         for (entry, at) in self.vdso.entries.into_iter().zip(self.entries()) {
             self.write(at, &self.vdso.image[entry..entry + JUMP])?;
         }
-        match self.sight()? {
-            VdsoState::Own(_) => Ok(()),
-            VdsoState::Moved(_) | VdsoState::Foreign => Err(foreign()),
+        match self.vdso_state()? {
+            VdsoState::Unpatched(_) => Ok(()),
+            VdsoState::Patched(_) | VdsoState::Foreign => Err(foreign_vdso_error()),
         }
     }
 
     /// Calls `clock_gettime` for the wall clock in the process.
-    pub(super) fn sample(
-        &self,
-        borrowed: &RemoteThread,
-        params: u64,
-    ) -> Result<Reading, ClockError> {
-        let args = [libc::CLOCK_REALTIME as u64, params + ANSWER];
+    pub(super) fn sample(&self, remote: &RemoteThread, params: u64) -> Result<Reading, ClockError> {
+        let args = [libc::CLOCK_REALTIME as u64, params + RESULT];
         let call = RemoteCall::call(self.entries()[0], args, params + PAGE);
         let from_ns = read_ns(ClockId::CLOCK_REALTIME);
-        self.send(borrowed, &call)?;
+        self.call_remote(remote, &call)?;
         let until_ns = read_ns(ClockId::CLOCK_REALTIME);
         Ok(Reading {
             from_ns,
-            shown_ns: self.answer_ns(params, 1)?,
+            shown_ns: self.result_ns(params, 1)?,
             until_ns,
         })
     }
 
     /// The time that a remote call stored, whose fraction is in units of `unit_ns`.
-    fn answer_ns(&self, params: u64, unit_ns: i64) -> Result<i64, ClockError> {
-        let mut answer = [[0; 8]; 2];
-        self.read(params + ANSWER, answer.as_flattened_mut())?;
-        let [seconds, fraction] = answer.map(i64::from_le_bytes);
+    fn result_ns(&self, params: u64, unit_ns: i64) -> Result<i64, ClockError> {
+        let mut result = [[0; 8]; 2];
+        self.read(params + RESULT, result.as_flattened_mut())?;
+        let [seconds, fraction] = result.map(i64::from_le_bytes);
         Ok(seconds * SECOND_NS + fraction * unit_ns)
     }
 
-    /// Asks all clocks of the process, by calling what it calls. Returns how far its wall clock is
-    /// ahead, and how far off that may be. The functions must agree, and the monotonic clock must
-    /// be true.
-    pub(super) fn ask(
+    /// Calls all vDSO time functions in the process. Returns the offset of its wall clock and the
+    /// uncertainty, in nanoseconds. Fails if the functions disagree or the monotonic clock is off.
+    pub(super) fn measure_offset(
         &self,
-        borrowed: &RemoteThread,
+        remote: &RemoteThread,
         params: u64,
     ) -> Result<(i64, u64), ClockError> {
         let [gettime, timeofday, time] = self.entries();
-        let answer = params + ANSWER;
+        let result = params + RESULT;
         let call = |function, args| {
             let stack = params + PAGE;
-            self.send(borrowed, &RemoteCall::call(function, args, stack))
+            self.call_remote(remote, &RemoteCall::call(function, args, stack))
         };
-        let told = |unit_ns| self.answer_ns(params, unit_ns);
+        let read_result = |unit_ns| self.result_ns(params, unit_ns);
         let wall = libc::CLOCK_REALTIME as u64;
         let monotonic = libc::CLOCK_MONOTONIC as u64;
 
         let true_wall_ns = || read_ns(ClockId::CLOCK_REALTIME);
         let (mono_from, from) = (read_ns(ClockId::CLOCK_MONOTONIC), true_wall_ns());
-        call(gettime, [wall, answer])?;
+        call(gettime, [wall, result])?;
         let until = true_wall_ns();
-        let by_gettime = told(1)?;
-        call(timeofday, [answer, 0])?;
-        let by_timeofday = told(1000)?;
-        // The answer is an integer of 64 bits.
+        let by_gettime = read_result(1)?;
+        call(timeofday, [result, 0])?;
+        let by_timeofday = read_result(1000)?;
+        // `time` returns a signed 64-bit integer.
         let by_time = call(time, [0, 0])?.cast_signed() * SECOND_NS;
-        call(gettime, [monotonic, answer])?;
-        let by_monotonic = told(1)?;
+        call(gettime, [monotonic, result])?;
+        let by_monotonic = read_result(1)?;
         let (mono_until, last) = (read_ns(ClockId::CLOCK_MONOTONIC), true_wall_ns());
 
         let half = (until - from) / 2;
@@ -335,24 +334,24 @@ impl ProcessMemory {
                 "clocks disagree: clock_gettime {by_gettime} ns, gettimeofday {by_timeofday} ns, time \
                  {by_time} ns"
             );
-            return Err(ClockError::Never(why));
+            return Err(ClockError::Permanent(why));
         }
         if !(mono_from..=mono_until).contains(&by_monotonic) {
             let why = format!("expected monotonic time {mono_from} ns, found {by_monotonic} ns");
-            return Err(ClockError::Never(why));
+            return Err(ClockError::Permanent(why));
         }
         Ok((ahead, half.cast_unsigned() + 1))
     }
 }
 
-fn unreadable(error: std::io::Error) -> ClockError {
-    // A process without memory is one that ends.
+fn read_error(error: std::io::Error) -> ClockError {
+    // A process without an address space is exiting.
     match error.raw_os_error() {
         Some(libc::ESRCH) | None => ClockError::Gone,
-        _ => ClockError::Never(format!("cannot read the memory of a process: {error}")),
+        _ => ClockError::Permanent(format!("cannot read the memory of a process: {error}")),
     }
 }
 
-pub(super) fn foreign() -> ClockError {
-    ClockError::Never("the process's vDSO was modified outside schism".to_owned())
+pub(super) fn foreign_vdso_error() -> ClockError {
+    ClockError::Permanent("the process's vDSO was modified outside schism".to_owned())
 }

@@ -25,51 +25,51 @@ use crate::emulation::step::{Step, StepError, step};
 use crate::emulation::switch::open_port;
 use crate::remedy::{self, Remedy};
 
-/// One thing that the local backend needs or can use, and whether this machine and user have it.
+/// A host feature that a backend needs or can use, and whether this user has it on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capability {
     /// A short name, such as `user-namespaces`.
     pub name: String,
-    /// Whether it works here, for this user.
+    /// Whether the probe succeeded.
     pub works: bool,
-    /// Whether a local cluster can be made without it.
+    /// Whether a cluster can be created without it.
     pub optional: bool,
-    /// What was tried to find out.
+    /// A description of the probe.
     pub tried: String,
-    /// What was found: what the kernel said, or what it offers.
+    /// The probe's result or error message.
     pub found: String,
-    /// What to change so that it works, if it does not and that is known.
+    /// How to enable the capability, if it is missing and a remedy is known.
     pub remedy: Option<Remedy>,
 }
 
-/// The name of the capability that moves what processes read as the time of day.
+/// The name of the capability to skew the wall clocks of processes.
 pub const WALL_CLOCKS: &str = "wall-clocks";
 
-/// How one capability is found out.
-pub(crate) struct Attempt {
+/// The probe for one capability.
+pub(crate) struct CapabilityProbe {
     pub name: &'static str,
     pub optional: bool,
     pub tried: &'static str,
     pub remedy: fn() -> Remedy,
-    pub attempt: fn() -> Step<String>,
+    pub run: fn() -> Step<String>,
 }
 
-/// Whether [`WALL_CLOCKS`] can be moved.
-pub(crate) const WALL_CLOCK: Attempt = Attempt {
+/// The probe for [`WALL_CLOCKS`].
+pub(crate) const WALL_CLOCK: CapabilityProbe = CapabilityProbe {
     name: WALL_CLOCKS,
     optional: true,
     tried: "skewed a child process's wall clock by one minute and reset it",
     remedy: remedy::allow_ptrace,
-    attempt: || in_sandbox(move_clock),
+    run: || in_sandbox(probe_clock_skew),
 };
 
-pub(super) const ATTEMPTS: &[Attempt] = &[
-    Attempt {
+pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
+    CapabilityProbe {
         name: "user-namespaces",
         optional: true,
         tried: "created a user namespace and became root in it",
         remedy: remedy::allow_namespaces,
-        attempt: || {
+        run: || {
             in_child(|| {
                 namespaces::enter_user_namespace()?;
                 let root = if geteuid().is_root() {
@@ -81,12 +81,12 @@ pub(super) const ATTEMPTS: &[Attempt] = &[
             })
         },
     },
-    Attempt {
+    CapabilityProbe {
         name: "namespaces",
         optional: false,
         tried: "created net, mount, pid and ipc namespaces, as the sandbox does",
         remedy: remedy::allow_namespaces,
-        attempt: || {
+        run: || {
             let with = |how: &str| Ok(format!("created {how} a user namespace"));
             in_child(|| {
                 with(if namespaces::enter_namespaces()? {
@@ -97,65 +97,64 @@ pub(super) const ATTEMPTS: &[Attempt] = &[
             })
         },
     },
-    Attempt {
+    CapabilityProbe {
         name: "pid-namespaces",
         optional: false,
         tried: "mounted /proc as pid 1 and checked that no other process is visible",
         remedy: remedy::allow_namespaces,
-        attempt: || in_sandbox(own_proc),
+        run: || in_sandbox(probe_private_proc),
     },
-    Attempt {
+    CapabilityProbe {
         name: "veth",
         optional: false,
         tried: "created a veth pair in a new network namespace",
         remedy: || remedy::as_root("modprobe veth"),
-        attempt: || in_sandbox(|| make_pair().map(|()| "created".to_owned())),
+        run: || in_sandbox(|| create_veth_pair().map(|()| "created".to_owned())),
     },
-    Attempt {
+    CapabilityProbe {
         name: "packet-sockets",
         optional: false,
         tried: "sent a frame with an offload header between packet sockets over a veth pair",
         remedy: || remedy::as_root("modprobe af_packet"),
-        attempt: || in_sandbox(pass_frame),
+        run: || in_sandbox(probe_packet_sockets),
     },
-    Attempt {
+    CapabilityProbe {
         name: "freeze",
         optional: false,
         tried: "sent SIGSTOP to a child process and checked for state T",
         remedy: || remedy::as_root("mount -t proc proc /proc"),
-        attempt: stop_child,
+        run: probe_sigstop,
     },
     WALL_CLOCK,
-    Attempt {
+    CapabilityProbe {
         name: "max-namespaces",
         optional: false,
         tried: "read the limits in /proc/sys/user",
-        remedy: raise_limits,
-        attempt: read_limits,
+        remedy: limits_remedy,
+        run: read_limits,
     },
 ];
 
-/// The argument after which the sandbox only tries.
+/// The argument that makes a subcommand only run its probes.
 pub(crate) const PROBE: &str = "probe";
 
-/// Tries all of these and prints what was found as JSON. This process must have one thread.
-pub(crate) fn probe(attempts: &[Attempt]) -> ExitCode {
-    // What fails in the same words fails for the same reason: what helps the first helps all of
-    // them.
+/// Runs the probes and prints the capabilities as JSON. This process must be single-threaded.
+pub(crate) fn probe(probes: &[CapabilityProbe]) -> ExitCode {
+    // Probes with the same error message have the same cause, so they share the first one's remedy.
     let mut remedies: BTreeMap<String, Remedy> = BTreeMap::new();
-    let found: Vec<Capability> = attempts
+    let found: Vec<Capability> = probes
         .iter()
-        .map(|attempt| {
-            let result = (attempt.attempt)().map_err(|failure| failure.to_string());
+        .map(|probe| {
+            let result = (probe.run)().map_err(|failure| failure.to_string());
             let remedy = result.as_ref().err().map(|failure| {
                 let known = remedies.entry(failure.clone());
-                known.or_insert_with(attempt.remedy).clone()
+                known.or_insert_with(probe.remedy).clone()
             });
             Capability {
-                name: attempt.name.to_owned(),
+                name: probe.name.to_owned(),
                 works: result.is_ok(),
-                optional: attempt.optional,
-                tried: attempt.tried.to_owned(),
+                optional: probe.optional,
+                tried: probe.tried.to_owned(),
                 found: result.unwrap_or_else(|failure| failure),
                 remedy,
             }
@@ -168,54 +167,53 @@ pub(crate) fn probe(attempts: &[Attempt]) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// It does not work, as this shows.
-fn seen<T>(what: impl Into<String>) -> Step<T> {
-    Err(StepError::Seen(what.into()))
+fn probe_failure<T>(what: impl Into<String>) -> Step<T> {
+    Err(StepError::Check(what.into()))
 }
 
-/// Does something in a forked child that ends with it, and passes on what it says.
+/// Runs `work` in a forked child, and returns its result.
 fn in_child(work: impl FnOnce() -> Step<String>) -> Step<String> {
-    let (said, say) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
+    let (reader, writer) = step("create a pipe", pipe2(OFlag::O_CLOEXEC))?;
     // SAFETY: the probing process has one thread.
     match step("fork", unsafe { fork() })? {
         ForkResult::Child => {
-            drop(said);
+            drop(reader);
             let (head, text) = match work() {
                 Ok(text) => ("+", text),
                 Err(failure) => ("-", failure.to_string()),
             };
-            let written = fs::File::from(say).write_all(format!("{head}{text}").as_bytes());
+            let written = fs::File::from(writer).write_all(format!("{head}{text}").as_bytes());
             std::process::exit(i32::from(written.is_err()));
         }
         ForkResult::Parent { child } => {
-            drop(say);
+            drop(writer);
             let mut text = String::new();
             step(
                 "read the child's result",
-                fs::File::from(said).read_to_string(&mut text),
+                fs::File::from(reader).read_to_string(&mut text),
             )?;
             step("wait for the child", waitpid(child, None))?;
             match text.split_at_checked(1) {
                 Some(("+", text)) => Ok(text.to_owned()),
-                Some((_, text)) => seen(text),
-                None => seen("the child exited without a result"),
+                Some((_, text)) => probe_failure(text),
+                None => probe_failure("the child exited without a result"),
             }
         }
     }
 }
 
-/// Does something as pid 1 of namespaces like the sandbox's.
+/// Runs `work` as pid 1 of namespaces like the sandbox's.
 pub(crate) fn in_sandbox(work: fn() -> Step<String>) -> Step<String> {
     in_child(|| {
         namespaces::enter_namespaces()?;
         in_child(|| {
-            namespaces::separate_mounts()?;
+            namespaces::isolate_mounts()?;
             work()
         })
     })
 }
 
-fn own_proc() -> Step<String> {
+fn probe_private_proc() -> Step<String> {
     let entries = step("read /proc", fs::read_dir("/proc"))?;
     let names = entries.flatten().map(|entry| entry.file_name());
     let pids: Vec<String> = names
@@ -225,11 +223,11 @@ fn own_proc() -> Step<String> {
     if pids == ["1"] {
         Ok("only pid 1 is visible".to_owned())
     } else {
-        seen(format!("expected only pid 1, found {pids:?}"))
+        probe_failure(format!("expected only pid 1, found {pids:?}"))
     }
 }
 
-fn make_pair() -> Step<()> {
+fn create_veth_pair() -> Step<()> {
     let end = |name, mac, up| End {
         name,
         mac,
@@ -248,14 +246,15 @@ fn make_pair() -> Step<()> {
     step("bring a device up", batch.run())
 }
 
-fn pass_frame() -> Step<String> {
-    make_pair()?;
+fn probe_packet_sockets() -> Step<String> {
+    create_veth_pair()?;
     let (near, far) = (
         step("open a packet socket", open_port("v1"))?,
         open_port("v2"),
     );
     let far: OwnedFd = step("open a packet socket", far)?;
-    // An offload head that asks for nothing, addresses, a type for local experiments, and a body.
+    // An empty offload header, the MAC addresses, the EtherType for local experiments, and a
+    // payload.
     let mut frame = vec![0; 10];
     frame.extend_from_slice(&node_mac(0));
     frame.extend_from_slice(&port_mac(0));
@@ -268,19 +267,19 @@ fn pass_frame() -> Step<String> {
     )];
     for _ in 0..10 {
         step("wait for the frame", nix::poll::poll(&mut fds, 200_u16))?;
-        let mut came = [0; 256];
-        // The kernel may have said something on the new device first.
-        if let Ok(len) = read(&far, &mut came)
-            && came[10..len] == frame[10..]
+        let mut received = [0; 256];
+        // The kernel may have sent its own frames on the new device first.
+        if let Ok(len) = read(&far, &mut received)
+            && received[10..len] == frame[10..]
         {
             return Ok("the frame arrived unchanged".to_owned());
         }
     }
-    seen("the frame did not arrive")
+    probe_failure("the frame did not arrive")
 }
 
 /// Forks a child that waits to be killed.
-fn victim() -> Step<Pid> {
+fn fork_idle_child() -> Step<Pid> {
     // SAFETY: the probing process has one thread.
     match step("fork", unsafe { fork() })? {
         ForkResult::Child => loop {
@@ -290,39 +289,39 @@ fn victim() -> Step<Pid> {
     }
 }
 
-fn bury(victim: Pid) -> Step<()> {
-    step("kill the child", kill(victim, Signal::SIGKILL))?;
-    step("wait for the child", waitpid(victim, None)).map(drop)
+fn kill_and_reap(fork_idle_child: Pid) -> Step<()> {
+    step("kill the child", kill(fork_idle_child, Signal::SIGKILL))?;
+    step("wait for the child", waitpid(fork_idle_child, None)).map(drop)
 }
 
-fn stop_child() -> Step<String> {
-    let child = victim()?;
+fn probe_sigstop() -> Step<String> {
+    let child = fork_idle_child()?;
     step("stop the child", kill(child, Signal::SIGSTOP))?;
     let status = waitpid(child, Some(WaitPidFlag::WUNTRACED));
     let stat = fs::read_to_string(format!("/proc/{child}/stat"));
-    bury(child)?;
+    kill_and_reap(child)?;
     if !matches!(step("wait for the child", status)?, WaitStatus::Stopped(..)) {
-        return seen("the child did not stop");
+        return probe_failure("the child did not stop");
     }
     let stat = step("read the child's state", stat)?;
     if stat.contains(") T ") {
         Ok("state T; processes are paused with SIGSTOP".to_owned())
     } else {
-        seen(stat)
+        probe_failure(stat)
     }
 }
 
-fn move_clock() -> Step<String> {
-    let child = victim()?;
-    let moved = agent::clock::try_children();
-    bury(child)?;
-    moved.map_err(|refusal| StepError::Seen(refusal.message))
+fn probe_clock_skew() -> Step<String> {
+    let child = fork_idle_child()?;
+    let result = agent::clock::probe_skew_on_children();
+    kill_and_reap(child)?;
+    result.map_err(|refusal| StepError::Check(refusal.message))
 }
 
-/// How many namespaces of every kind a cluster of this size needs, with one for the sandbox.
-const NODES_WANTED: u64 = 25;
+/// The cluster size that the namespace limits must allow, with one more namespace for the sandbox.
+const NODES_REQUIRED: u64 = 25;
 
-/// The kinds of which each node has one.
+/// The namespace types whose limits are checked.
 const KINDS: [&str; 6] = ["user", "net", "mnt", "pid", "uts", "ipc"];
 
 fn read_limit(kind: &str) -> Step<u64> {
@@ -337,17 +336,17 @@ fn read_limits() -> Step<String> {
         least = least.min(read_limit(kind)?);
     }
     let found = format!("limits allow {} nodes", least.saturating_sub(1));
-    if least > NODES_WANTED {
+    if least > NODES_REQUIRED {
         Ok(found)
     } else {
-        seen(found)
+        probe_failure(found)
     }
 }
 
-fn raise_limits() -> Remedy {
+fn limits_remedy() -> Remedy {
     let low = KINDS
         .iter()
-        .filter(|kind| read_limit(kind).is_ok_and(|limit| limit <= NODES_WANTED));
+        .filter(|kind| read_limit(kind).is_ok_and(|limit| limit <= NODES_REQUIRED));
     let set: Vec<String> = low
         .map(|kind| format!("user.max_{kind}_namespaces=1000"))
         .collect();

@@ -8,57 +8,57 @@ use std::time::Duration;
 use super::overlay::{Endpoint, Overlay};
 use crate::agent;
 use crate::agent::links::Links;
-use crate::backends::local::attempts::{Attempt, WALL_CLOCK, in_sandbox};
+use crate::backends::local::probes::{CapabilityProbe, WALL_CLOCK, in_sandbox};
 use crate::emulation::netlink::Batch;
 use crate::emulation::step::{Step, StepError, step};
 use crate::links::LinkPolicy;
 use crate::protocol::links::{NodeLink, NodeLinks};
 use crate::remedy::{Remedy, as_root};
 
-/// The name of the capability to drop what comes from a node.
+/// The name of the capability to drop packets from a node.
 pub const CUT_LINKS: &str = "cut-links";
-/// The name of the capability to delay what goes to a node.
+/// The name of the capability to delay packets to a node.
 pub const SLOW_LINKS: &str = "slow-links";
-/// The name of the capability to set the clock of a machine.
+/// The name of the capability to set the system clock of a host.
 pub const MACHINE_CLOCK: &str = "machine-clock";
 /// The name of the capability to give nodes that share a host their own addresses.
 pub const NODE_NETWORKS: &str = "node-networks";
 
-pub(super) const ATTEMPTS: &[Attempt] = &[
-    Attempt {
+pub(super) const CAPABILITY_PROBES: &[CapabilityProbe] = &[
+    CapabilityProbe {
         name: CUT_LINKS,
         optional: true,
         tried: "installed an nftables rule that drops packets from an address",
         remedy: || as_root("apt install nftables"),
-        attempt: || in_sandbox(|| harm(LinkPolicy::CUT, LinkPolicy::CLEAR)),
+        run: || in_sandbox(|| probe_link_policies(LinkPolicy::CUT, LinkPolicy::CLEAR)),
     },
-    Attempt {
+    CapabilityProbe {
         name: SLOW_LINKS,
         optional: true,
         tried: "installed a netem qdisc that delays packets to an address",
-        // Debian's kernels for clouds come without it.
+        // Debian's cloud kernels lack netem.
         remedy: || as_root("apt install iproute2 linux-image-amd64 && modprobe sch_netem"),
-        attempt: || in_sandbox(|| harm(LinkPolicy::CLEAR, SLOW)),
+        run: || in_sandbox(|| probe_link_policies(LinkPolicy::CLEAR, SLOW)),
     },
-    Attempt {
+    CapabilityProbe {
         name: NODE_NETWORKS,
         optional: true,
         tried: "created a network namespace with a VXLAN device",
         remedy: || as_root("apt install iproute2 && modprobe -a bridge vxlan"),
-        attempt: || in_sandbox(isolate),
+        run: || in_sandbox(probe_overlay),
     },
     WALL_CLOCK,
-    Attempt {
+    CapabilityProbe {
         name: MACHINE_CLOCK,
         optional: true,
         tried: "set the system clock's frequency to its current value",
         remedy: || {
             Remedy::from("use a host with its own clock: not a container or the controller's host")
         },
-        attempt: || {
+        run: || {
             let controllers_boot = std::env::args().nth(3).unwrap_or_default();
-            let tried = agent::try_clock(&controllers_boot);
-            tried.map_err(|refusal| StepError::Seen(refusal.message))
+            let tried = agent::probe_system_clock(&controllers_boot);
+            tried.map_err(|refusal| StepError::Check(refusal.message))
         },
     },
 ];
@@ -68,7 +68,7 @@ const SLOW: LinkPolicy = LinkPolicy {
     ..LinkPolicy::CLEAR
 };
 
-fn isolate() -> Step<String> {
+fn probe_overlay() -> Step<String> {
     let endpoint = Endpoint {
         host: Ipv4Addr::LOCALHOST.into(),
         is_isolated: true,
@@ -77,8 +77,8 @@ fn isolate() -> Step<String> {
     Ok("done".to_owned())
 }
 
-/// Does to a link what a fault would do.
-fn harm(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
+/// Applies these policies to a loopback link, as a fault would.
+fn probe_link_policies(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
     let (own, other) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
     let mut batch = Batch::default();
     batch.up(1);
@@ -97,6 +97,6 @@ fn harm(from: LinkPolicy, to: LinkPolicy) -> Step<String> {
         links: vec![link],
     };
     let changed = Links::default().apply(own.into(), &links);
-    changed.map_err(|refusal| StepError::Seen(refusal.message))?;
+    changed.map_err(|refusal| StepError::Check(refusal.message))?;
     Ok("done".to_owned())
 }
