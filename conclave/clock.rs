@@ -29,7 +29,6 @@ impl Clock {
     }
 }
 
-/// Wall-clock time since the Unix epoch.
 #[expect(
     clippy::disallowed_methods,
     reason = "this crate's only read of the wall clock"

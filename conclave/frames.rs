@@ -179,15 +179,10 @@ pub fn lock_directory(directory: &Path) -> Result<File, Error> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(Error::InUse(directory.to_owned())),
-        Err(TryLockError::Error(source)) => Err(Error::File {
-            action: "lock",
-            path,
-            source,
-        }),
+        Err(TryLockError::Error(source)) => Err(Error::file("lock", path)(source)),
     }
 }
 
-/// Makes a directory's entries durable.
 fn sync_directory(path: &Path) -> Result<(), Error> {
     let directory = File::open(path).map_err(Error::file("open", path))?;
     directory.sync_all().map_err(Error::file("sync", path))

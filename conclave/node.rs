@@ -446,11 +446,7 @@ fn parse_command(entry: &Entry, directory: &Path) -> Result<Command, Error> {
 
 fn encode_snapshot(machine: &Machine, directory: &Path) -> Result<Vec<u8>, Error> {
     let path = directory.join("snapshot");
-    serde_json::to_vec(machine).map_err(|e| Error::File {
-        action: "encode",
-        path,
-        source: e.into(),
-    })
+    serde_json::to_vec(machine).map_err(|e| Error::file("encode", path)(e.into()))
 }
 
 fn decode_snapshot(snapshot: &Snapshot, directory: &Path) -> Result<Machine, Error> {

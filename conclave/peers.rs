@@ -31,7 +31,6 @@ const QUEUE: usize = 4_096;
 const BATCH: usize = 128;
 /// The largest message that is accepted; snapshots are the large ones.
 const MESSAGE_BYTES_MAX: u32 = 1 << 30;
-/// The delay before reconnecting.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The identity and timeout settings for peer connections.
@@ -70,7 +69,6 @@ impl Outbox {
     }
 }
 
-/// Notifies Raft that a message was dropped.
 fn report_dropped(inputs: &mpsc::UnboundedSender<Input>, message: &Message) {
     let _ = match message.body {
         Body::Snapshot(_) => inputs.send(Input::SnapshotSent {

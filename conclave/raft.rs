@@ -434,7 +434,6 @@ impl Raft {
         self.election_timeout = self.random.random_range(shortest..shortest * 2);
     }
 
-    /// The size of a majority.
     fn quorum(&self) -> usize {
         self.config.voters.len() / 2 + 1
     }

@@ -13,9 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// The maximum session TTL.
 const TTL_MS_MAX: u64 = 86_400_000;
-/// The interval between progress lines on an idle watch.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The HTTP handlers of one node.

@@ -105,7 +105,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Raft ids follow from the order of the names, so that all nodes agree on them.
+    /// Assigns Raft ids in the sorted order of the names, so that all nodes agree on them.
     fn from_args(args: &ServeArgs) -> Result<Cluster, Error> {
         let mut names: Vec<&str> = args.peers.iter().map(|member| &*member.name).collect();
         names.sort_unstable();

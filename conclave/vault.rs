@@ -90,7 +90,6 @@ impl Contents {
         Ok(entry)
     }
 
-    /// Applies an accepted operation.
     fn apply(&mut self, accepted: VaultEntry) {
         let entry = self.keys.entry(accepted.key.clone()).or_default();
         match accepted.op {

@@ -21,7 +21,6 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// The largest body that is accepted, in bytes.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// A request with its complete body.
@@ -142,7 +141,6 @@ fn json_response<T: Serialize>(status: StatusCode, body: &T) -> Answer {
 /// How long to retry an address that an exiting process may still hold.
 const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Creates the single-threaded runtime of a server process.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Error> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build();

@@ -278,7 +278,6 @@ impl Setup {
         })
     }
 
-    /// A configuration with sample nodes, for tests.
     #[cfg(test)]
     pub(crate) fn sample(workload: &str, nodes: u8) -> Setup {
         let nodes = (1..=nodes).map(|at| Node {

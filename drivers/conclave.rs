@@ -17,7 +17,6 @@ use crate::http::{Answer, Endpoint};
 use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, millis};
 use crate::watch::Subscription;
 
-/// `schism client conclave`.
 pub(crate) static PROGRAM: Program = Program {
     name: "conclave",
     can: &[
@@ -50,7 +49,6 @@ pub(crate) static PROGRAM: Program = Program {
     },
 };
 
-/// The conclave client of one worker.
 struct Conclave {
     grants: Grants,
     watch: Option<Subscription>,
@@ -338,7 +336,6 @@ impl Nodes {
     }
 }
 
-/// An error or unparsable response from conclave or the vault.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum ResponseError {
     /// An error body from the server.
@@ -360,7 +357,6 @@ impl ResponseError {
     }
 }
 
-/// Parses a response from conclave or the vault.
 pub(crate) fn parse_response<R: DeserializeOwned>(response: &Answer) -> Result<R, ResponseError> {
     let unparsable = ResponseError::Unparsable(response.status);
     if response.status == 200 {

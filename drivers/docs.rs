@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::etcd::{ERRORS, ErrorClass};
+use crate::etcd::ERRORS;
 use crate::folder::DEFINITION_FILE;
 use crate::{SYSTEMS, System, is_untested};
 
@@ -28,14 +28,9 @@ pub fn markdown() -> String {
 
 fn write_etcd_notes(page: &mut String) {
     page.push_str(ETCD_NOTES);
-    for ErrorClass {
-        message,
-        code,
-        definite,
-        why,
-    } in ERRORS
-    {
-        let kind = if *definite { "fail" } else { "info" };
+    for class in ERRORS {
+        let (message, code, why) = (class.message, class.code, class.why);
+        let kind = if class.definite { "fail" } else { "info" };
         let _ = writeln!(page, "| `{message}` | `{kind}`, `{code}` | {why} |");
     }
 }

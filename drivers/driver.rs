@@ -199,7 +199,6 @@ async fn dispatch_requests(
     Ok(())
 }
 
-/// Runs one worker's operations sequentially.
 async fn run_worker(
     mut client: Box<dyn Client>,
     mut ops: mpsc::UnboundedReceiver<Op>,

@@ -18,16 +18,14 @@ use client::election::Elections;
 use client::watch::WatchClient;
 use client::{LeasedKeys, Members, key_prefix};
 
-pub(crate) use gateway::{ERRORS, ErrorClass};
+pub(crate) use gateway::ERRORS;
 use transactions::Transactions;
 
-/// etcd's port for traffic between members.
 const PEER_PORT: u16 = 2380;
 
 /// etcd's default cluster token, from which members derive their ids: see [`member_id`].
 const CLUSTER_TOKEN: &str = "etcd-cluster";
 
-/// `schism client etcd`.
 pub(crate) static PROGRAM: Program = Program {
     name: "etcd",
     can: &[
@@ -55,7 +53,6 @@ pub(crate) static PROGRAM: Program = Program {
     client: |setup, thread| Transactions::wrap(setup, thread, Box::new(Etcd::new(setup, thread))),
 };
 
-/// The etcd client of one worker.
 struct Etcd {
     leases: LeasedKeys,
     /// Replaces `leases` in the workload `herd`.
@@ -65,7 +62,6 @@ struct Etcd {
     members: Members,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
-    /// Node names by member id.
     ids: BTreeMap<u64, String>,
     /// The nodes of an attached cluster, until their member ids have been queried.
     unidentified: Option<Vec<String>>,

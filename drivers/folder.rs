@@ -13,7 +13,6 @@ use std::time::SystemTime;
 
 use sha2::{Digest as _, Sha256};
 
-/// The name of a system's definition file.
 pub(crate) const DEFINITION_FILE: &str = "system.toml";
 
 /// The file name and source of the Python module that implements the protocol.
@@ -100,9 +99,6 @@ impl Folder {
     }
 
     /// Reads a system's directory from disk.
-    ///
-    /// # Errors
-    /// [`FolderError`].
     pub(crate) fn read(dir: &Path) -> Result<Folder, FolderError> {
         let mut folder = Folder::default();
         let mut bytes = 0;
@@ -162,7 +158,6 @@ impl Folder {
         Some(String::from_utf8_lossy(&entry.bytes).into_owned())
     }
 
-    /// The path and content of each file.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         let files = self.files.iter();
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))

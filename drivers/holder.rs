@@ -50,7 +50,6 @@ pub const BARRIER_CHECK: &str = "barrier-check";
 /// The second half of a `put`: writes without another check. Must directly follow [`BARRIER_CHECK`].
 pub const BARRIER_PUT: &str = "barrier-put";
 
-/// The handshake timeout of the holder's client programs.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The program `schism holder`, configured with the shell commands of its two clients.
@@ -226,7 +225,6 @@ struct HeldLease {
     deadline: Instant,
 }
 
-/// The client of one holder.
 #[derive(Debug)]
 struct Holder {
     system: Relay,
@@ -393,7 +391,7 @@ impl Client for Holder {
         }
     }
 
-    /// The servers and groups of the resource are not those of the system under test.
+    /// Reports only the system's server and group, because the resource is not under test.
     fn take_served_by(&mut self) -> ServedBy {
         self.system.take_served_by()
     }

@@ -39,7 +39,6 @@ pub struct Endpoint {
     open: Option<IdleConnection>,
 }
 
-/// An open connection with no pending request.
 #[derive(Debug)]
 struct IdleConnection {
     sender: Sender,
@@ -244,6 +243,14 @@ mod tests {
         }
     }
 
+    /// Accepts a connection, reads one request and sends `response`.
+    async fn respond_once(listener: &TcpListener, response: &[u8]) -> TcpStream {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        read_request(&mut socket).await;
+        socket.write_all(response).await.unwrap();
+        socket
+    }
+
     const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi";
 
     #[tokio::test]
@@ -286,15 +293,8 @@ mod tests {
     #[tokio::test]
     async fn a_connection_is_kept_and_a_closed_one_is_noticed_before_the_next_request() {
         let (listener, mut endpoint) = listener().await;
-        let (mut socket, answer) = tokio::join!(
-            async {
-                let (mut socket, _) = listener.accept().await.unwrap();
-                read_request(&mut socket).await;
-                socket.write_all(OK).await.unwrap();
-                socket
-            },
-            post(&mut endpoint, LONG_TIMEOUT)
-        );
+        let server = respond_once(&listener, OK);
+        let (mut socket, answer) = tokio::join!(server, post(&mut endpoint, LONG_TIMEOUT));
         assert_eq!(answer.unwrap().body, "hi");
         let ((), answer) = tokio::join!(
             async {
@@ -308,30 +308,18 @@ mod tests {
         // The server closes the idle connection; on loopback the FIN arrives immediately.
         drop(socket);
         tokio::time::sleep(Duration::from_millis(50)).await;
-        let ((), answer) = tokio::join!(
-            async {
-                let (mut socket, _) = listener.accept().await.unwrap();
-                read_request(&mut socket).await;
-                socket.write_all(OK).await.unwrap();
-            },
-            post(&mut endpoint, LONG_TIMEOUT)
-        );
+        let server = respond_once(&listener, OK);
+        let (_, answer) = tokio::join!(server, post(&mut endpoint, LONG_TIMEOUT));
         assert_eq!(answer.unwrap().body, "hi", "over a new connection");
     }
 
     #[tokio::test]
     async fn a_redirect_is_not_followed() {
         let (listener, mut endpoint) = listener().await;
-        let ((), answer) = tokio::join!(
-            async {
-                let (mut socket, _) = listener.accept().await.unwrap();
-                read_request(&mut socket).await;
-                let moved = b"HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:1/\r\n\
+        let moved = b"HTTP/1.1 307 Moved\r\nlocation: http://127.0.0.1:1/\r\n\
                     content-length: 0\r\n\r\n";
-                socket.write_all(moved).await.unwrap();
-            },
-            post(&mut endpoint, LONG_TIMEOUT)
-        );
+        let server = respond_once(&listener, moved);
+        let (_, answer) = tokio::join!(server, post(&mut endpoint, LONG_TIMEOUT));
         assert_eq!(answer.unwrap().status, 307);
     }
 }

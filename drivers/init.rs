@@ -100,16 +100,9 @@ pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, 
             .replace("\"CLIENT\"", &toml_string(language.client))
             .replace("PACKAGE", language.package)
     };
-    let own = [
-        (
-            DEFINITION_FILE,
-            substitute(include_str!("../systems/init/system.toml")),
-        ),
-        (
-            "suite.toml",
-            substitute(include_str!("../systems/init/suite.toml")),
-        ),
-    ];
+    let definition = substitute(include_str!("../systems/init/system.toml"));
+    let suite = substitute(include_str!("../systems/init/suite.toml"));
+    let own = [(DEFINITION_FILE, definition), ("suite.toml", suite)];
     let own = own.into_iter().map(|(file, text)| (file.to_owned(), text));
     write_files(dir, &own.chain(language.files()).collect())
 }
@@ -141,7 +134,6 @@ pub fn write_files(dir: &Path, files: &Files) -> Result<Vec<PathBuf>, (PathBuf, 
     Ok(written)
 }
 
-/// Quotes a shell command as a TOML string.
 fn toml_string(line: &str) -> String {
     if line.contains('\'') {
         format!("'''{line}'''")

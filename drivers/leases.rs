@@ -11,13 +11,10 @@ use tokio::time::Instant;
 
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
 
-/// The error of an operation that needs a lease which the worker does not have.
 pub const NOT_HELD: Failure = Failure::Definite(Cow::Borrowed("not-held"));
 
-/// A lease that the system has granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
-    /// The fencing token.
     pub token: u64,
     /// The id of the underlying session or lease.
     pub session: u64,
@@ -25,13 +22,9 @@ pub struct Grant {
     pub ttl: Duration,
 }
 
-/// A system's lease operations.
 #[async_trait(?Send)]
 pub trait Leases {
-    /// Acquires the lock or leadership with a new session.
-    ///
-    /// # Errors
-    /// `held` (definite) if another session holds the lock.
+    /// Acquires the lock with a new session; fails with `held` if another session has it.
     async fn acquire(
         &mut self,
         op: &Op,
@@ -39,10 +32,7 @@ pub trait Leases {
         op_timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure>;
 
-    /// Extends the session by another TTL.
-    ///
-    /// # Errors
-    /// `not-held` (definite) if the lease has expired.
+    /// Extends the session by another TTL; fails with `not-held` if it has expired.
     async fn renew(
         &mut self,
         op: &Op,
@@ -50,10 +40,7 @@ pub trait Leases {
         op_timeout: &mut OpTimeout,
     ) -> Result<(), Failure>;
 
-    /// Releases the lock or leadership.
-    ///
-    /// # Errors
-    /// `not-held` (definite) if the lease has expired.
+    /// Releases the lock; fails with `not-held` if the lease has expired.
     async fn release(
         &mut self,
         op: &Op,
@@ -70,9 +57,6 @@ pub struct Leaseholder {
 
 impl Leaseholder {
     /// Performs `acquire`, `renew` or `release`.
-    ///
-    /// # Errors
-    /// As the functions of [`Leases`].
     pub async fn invoke(
         &mut self,
         leases: &mut impl Leases,

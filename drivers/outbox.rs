@@ -80,7 +80,6 @@ impl Outbox {
         self.in_flight.set(self.in_flight.get() + 1);
     }
 
-    /// Waits until no operation is pending.
     pub(crate) async fn wait_until_idle(&self) {
         while self.in_flight.get() > 0 {
             self.completed.notified().await;

@@ -22,7 +22,6 @@ pub const KEY_PREFIX: &str = "key_prefix";
 /// The function that deletes all keys under that prefix. A client that lists it honours the prefix.
 pub const DELETE_PREFIX: &str = "delete-prefix";
 
-/// The maximum length of a line quoted in an error.
 const QUOTED_BYTES_MAX: usize = 300;
 
 /// A protocol violation, with the offending line.

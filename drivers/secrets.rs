@@ -80,9 +80,6 @@ impl Secrets {
     }
 
     /// Runs the commands that print secrets and `unmasked` variables, in this directory.
-    ///
-    /// # Errors
-    /// [`SecretError`].
     pub(crate) async fn fetch(
         lines: &BTreeMap<String, String>,
         unmasked: &BTreeMap<String, String>,
@@ -127,8 +124,10 @@ impl Secrets {
         })
     }
 
-    /// Adds or replaces variables.
-    pub(crate) fn with(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Secrets {
+    pub(crate) fn with_variables(
+        mut self,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Secrets {
         for variable in variables {
             self.variables.retain(|(name, _)| *name != variable.0);
             self.variables.push(variable);
@@ -142,7 +141,6 @@ impl Secrets {
         &self.variables
     }
 
-    /// The variables that are secret.
     pub(crate) fn masked(&self) -> impl Iterator<Item = &(String, String)> {
         self.variables
             .iter()
@@ -250,7 +248,7 @@ mod tests {
 
         let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
-        let plain = first_secret_bytes(&secrets);
+        let plain = secrets.env()[0].1.clone().into_bytes();
         // The secret spans two reads and also ends the file, which is in a subdirectory.
         let mut long = vec![b'.'; READ_BYTES - 5];
         long.extend(&plain);
@@ -280,14 +278,7 @@ mod tests {
             assert!(hidden.matches('*').count() > 9, "{hidden}");
         }
         let hidden = secrets.hide("?key=p%C3%A4ss%20w%2Frd&x".to_owned());
-        assert_eq!(
-            hidden,
-            "?key=*******************&x".replace("*******************", &"*".repeat(18))
-        );
-    }
-
-    fn first_secret_bytes(secrets: &Secrets) -> Vec<u8> {
-        secrets.env()[0].1.clone().into_bytes()
+        assert_eq!(hidden, format!("?key={}&x", "*".repeat(18)));
     }
 
     #[tokio::test]

@@ -45,7 +45,6 @@ const CRASH_PATTERNS: &[&str] = &[
     r"^[^ ]+: .*: Assertion .* failed\.$",
 ];
 
-/// The secrets of a system that has none.
 static NO_SECRETS: Secrets = Secrets::none();
 
 /// A loaded and validated system definition.
@@ -220,7 +219,10 @@ impl System {
                 secrets.check_absent_from(&file.display().to_string(), content)?;
             }
             // A client may read a generated secret as it loads, also when it is only probed.
-            Ok(secrets.with(self.generated_variables().map(|name| (name, String::new()))))
+            Ok(
+                secrets
+                    .with_variables(self.generated_variables().map(|name| (name, String::new()))),
+            )
         };
         self.secrets.get_or_try_init(fetch).await
     }
@@ -233,7 +235,7 @@ impl System {
             .chain(self.environment_lines.keys());
         let variables = names.map(|name| crate::secrets::variable(name));
         let variables = variables.chain(self.generated_variables());
-        Secrets::none().with(variables.map(|name| (name, String::new())))
+        Secrets::none().with_variables(variables.map(|name| (name, String::new())))
     }
 
     /// The secrets that have been fetched or generated so far.

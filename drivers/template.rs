@@ -28,7 +28,6 @@ pub(crate) struct TemplateContext<'a> {
     pub(crate) schism: &'a str,
 }
 
-/// Why a template cannot be rendered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TemplateError {
     pub(crate) message: String,
@@ -113,7 +112,6 @@ pub(crate) const BUILT_IN: &[&str] = &[
 /// `joins` and `joining`, and not in `params`.
 pub(crate) const JOINS: &str = "schism.joins";
 
-/// How often the node with these parameters joined the running cluster.
 pub(crate) fn joins(params: &Params) -> u64 {
     let count = params.iter().find(|(name, _)| *name == JOINS);
     count.and_then(|(_, count)| count.as_u64()).unwrap_or(0)
@@ -189,7 +187,6 @@ pub(crate) fn node_variables(at: usize, server: &Server, ports: &[u16]) -> BTree
         .into()
 }
 
-/// Converts a parameter to a template value.
 fn to_template_value(value: &serde_json::Value) -> Value {
     match value {
         serde_json::Value::Bool(switch) => Value::from(*switch),

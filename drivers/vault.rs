@@ -11,7 +11,6 @@ use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program};
 use crate::conclave::{ResponseError, parse_response};
 use crate::http::Endpoint;
 
-/// `schism client vault`.
 pub(crate) static PROGRAM: Program = Program {
     name: "vault",
     can: &["put", "get", "delete", "fence", "insert"],

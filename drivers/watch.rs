@@ -8,12 +8,11 @@ use tokio::time::{Instant, timeout_at};
 use crate::client::{Failure, Op};
 use crate::http::stream::ResponseLines;
 
-/// How long one poll collects messages.
 const POLL: Duration = Duration::from_millis(100);
 /// A poll returns early after this much input, to stay within the protocol's line limit.
 const POLL_BYTES: usize = 4 << 20;
 
-/// A worker's watch, or the reason that it has none.
+/// A worker's watch stream, or the error that ended it.
 pub(crate) struct Subscription(Result<ResponseLines, Failure>);
 
 impl Default for Subscription {
@@ -61,7 +60,6 @@ impl Subscription {
     }
 }
 
-/// The first revision that a `watch` operation requests.
 pub(crate) fn start_revision(op: &Op) -> Result<u64, Failure> {
     op.int("from")
         .ok_or_else(|| Failure::bad_argument(op, r#"{"from": revision}"#))

@@ -3,7 +3,6 @@
 use super::{Body, Position, Raft, Role};
 
 impl Raft {
-    /// Becomes a follower in this term.
     pub(super) fn become_follower(&mut self, term: u64, leader: Option<u64>) {
         self.reset_for_term(term);
         self.role = Role::Follower;
@@ -71,7 +70,6 @@ impl Raft {
         self.count_vote(self.config.id, true, self.role);
     }
 
-    /// Responds to a vote or pre-vote request.
     pub(super) fn handle_vote_request(
         &mut self,
         candidate: u64,

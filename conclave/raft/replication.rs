@@ -26,7 +26,6 @@ pub(super) struct Follower {
     round: u64,
 }
 
-/// The replication mode of a follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ReplicationMode {
     /// Send one append at a time until the match index is known.
@@ -191,7 +190,6 @@ impl Raft {
         }
     }
 
-    /// Sends each follower its missing entries.
     pub(super) fn send_entries(&mut self) {
         let all: Vec<u64> = self.followers.keys().copied().collect();
         for id in all {

@@ -16,14 +16,12 @@ const ELECTION_TICKS: u32 = 10;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Bug {
     None,
-    /// The node loses its vote.
     ForgetsVote,
     /// The node loses its last two log entries.
     LosesEntries,
 }
 
 struct Node {
-    /// `None` while the node is down.
     raft: Option<Raft>,
     log: Log,
     hard: HardState,
@@ -127,7 +125,6 @@ impl Simulation {
         }
     }
 
-    /// Notifies the sender that a message was dropped.
     fn report_dropped(&mut self, message: &Message) {
         if let Some(raft) = &mut self.nodes[message.from as usize - 1].raft {
             raft.unreachable(message.to);

@@ -62,7 +62,6 @@ impl Client {
     }
 }
 
-/// Increments one register with reads and compare-and-sets.
 async fn increment_counter(mut client: Client, history: Arc<History>) {
     while !history.stop.load(SeqCst) {
         let floor = history.counter.load(SeqCst);
@@ -180,7 +179,6 @@ async fn poll_leader(address: String, history: Arc<History>) {
     }
 }
 
-/// Injects one random fault and heals it.
 async fn inject_random_fault(cluster: &mut Cluster, random: &mut StdRng) {
     let node = random.random_range(0..cluster.nodes.len());
     let other = *cluster.others(node).choose(random).unwrap();

@@ -45,7 +45,6 @@ impl Program {
         }
     }
 
-    /// Starts the process.
     #[expect(
         clippy::disallowed_methods,
         reason = "a test runs the program that it tests"
@@ -60,7 +59,6 @@ impl Program {
         self.child = Some(command.args(&self.arguments).stderr(log).spawn().unwrap());
     }
 
-    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -68,7 +66,6 @@ impl Program {
         }
     }
 
-    /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) {
         kill(
             Pid::from_raw(self.child.as_ref().unwrap().id() as i32),
@@ -82,7 +79,6 @@ impl Program {
         std::fs::read_to_string(format!("/proc/{id}/{file}")).unwrap()
     }
 
-    /// The CPU time used by the process.
     pub fn cpu(&self) -> Duration {
         let stat = self.read_proc_file("stat");
         let fields: Vec<&str> = stat
@@ -149,7 +145,6 @@ impl Link {
     }
 }
 
-/// An HTTP response with a JSON body.
 #[derive(Debug, Clone)]
 pub struct Reply {
     pub status: u16,
@@ -177,14 +172,12 @@ impl Reply {
     }
 }
 
-/// A connection to a node or a vault.
 pub struct Connection {
     address: String,
     sender: http1::SendRequest<Full<Bytes>>,
 }
 
 impl Connection {
-    /// Connects; `None` if the connection fails.
     pub async fn open(address: &str) -> Option<Connection> {
         let stream = TcpStream::connect(address).await.ok()?;
         stream.set_nodelay(true).ok()?;
@@ -197,7 +190,7 @@ impl Connection {
     }
 
     /// Sends a request and returns the response without reading its body.
-    pub async fn begin(&mut self, path: &str, body: Value) -> Option<Response<Incoming>> {
+    pub async fn start_request(&mut self, path: &str, body: Value) -> Option<Response<Incoming>> {
         let body = Full::new(Bytes::from(body.to_string()));
         let request = Request::post(path)
             .header("host", &self.address)
@@ -206,9 +199,8 @@ impl Connection {
         self.sender.send_request(request).await.ok()
     }
 
-    /// Sends a request and reads the response.
     pub async fn call(&mut self, path: &str, body: Value) -> Option<Reply> {
-        let response = self.begin(path, body).await?;
+        let response = self.start_request(path, body).await?;
         let status = response.status().as_u16();
         let bytes = response.into_body().collect().await.ok()?.to_bytes();
         Some(Reply {
@@ -226,12 +218,15 @@ pub async fn try_call(address: &str, path: &str, body: Value, limit: Duration) -
 
 /// Polls until `poll` returns a value; panics after [`DEADLINE`].
 pub async fn poll_until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let begin = Instant::now();
+    let started = Instant::now();
     loop {
         if let Some(found) = poll().await {
             return found;
         }
-        assert!(begin.elapsed() < DEADLINE, "timed out waiting until {what}");
+        assert!(
+            started.elapsed() < DEADLINE,
+            "timed out waiting until {what}"
+        );
         sleep(Duration::from_millis(10)).await;
     }
 }
@@ -314,12 +309,10 @@ impl Cluster {
         Program::new(self.directory.path().join(format!("{name}.log")), arguments)
     }
 
-    /// A node's data directory.
     pub fn data(&self, node: usize) -> PathBuf {
         self.directory.path().join(format!("n{}", node + 1))
     }
 
-    /// A node's client address.
     pub fn address(&self, node: usize) -> &str {
         &self.clients[node]
     }
@@ -362,7 +355,6 @@ impl Cluster {
         .await
     }
 
-    /// Sends a request to a node in the background.
     pub fn spawn_call(&self, node: usize, path: &'static str, body: Value) -> JoinHandle<Reply> {
         let address = self.clients[node].clone();
         tokio::spawn(async move {
@@ -405,12 +397,10 @@ impl Cluster {
         self.call(node, "/kv/put", put).await.ok();
     }
 
-    /// Reads a register on the leader.
     pub async fn get(&self, key: &str) -> Value {
         self.call_leader("/kv/get", json!({"key": key})).await.ok()["value"].clone()
     }
 
-    /// Opens a session and returns its id.
     pub async fn open_session(&self, ttl_ms: u64) -> u64 {
         let open = json!({"ttl_ms": ttl_ms});
         self.call_leader("/session/open", open).await.int("session")
@@ -421,7 +411,6 @@ impl Cluster {
         self.call_leader(path, json!({"session": session})).await
     }
 
-    /// Asks the leader to acquire a lock.
     pub async fn acquire(&self, key: &str, session: u64) -> Reply {
         let acquire = json!({"key": key, "session": session});
         self.call_leader("/lock/acquire", acquire).await
@@ -434,7 +423,6 @@ impl Cluster {
         serde_json::from_value(read.ok()["values"].clone()).unwrap()
     }
 
-    /// A node's term; panics if it does not respond.
     pub async fn term(&self, node: usize) -> u64 {
         self.status(node).await.unwrap()["term"].as_u64().unwrap()
     }
@@ -446,7 +434,6 @@ impl Cluster {
         self.nodes[leader].start();
     }
 
-    /// A node's status, if it responds.
     pub async fn status(&self, node: usize) -> Option<Value> {
         Some(
             self.try_call(node, "/status", json!({}))
@@ -494,7 +481,6 @@ impl Cluster {
         .await
     }
 
-    /// The nodes other than this one.
     pub fn others(&self, node: usize) -> Vec<usize> {
         (0..self.nodes.len())
             .filter(|other| *other != node)
@@ -502,7 +488,6 @@ impl Cluster {
     }
 }
 
-/// A vault.
 pub struct Vault {
     pub program: Program,
     pub address: String,
@@ -510,7 +495,6 @@ pub struct Vault {
 }
 
 impl Vault {
-    /// Starts a vault with these additional flags.
     pub async fn start(flags: &[&str]) -> Vault {
         let directory = tempfile::tempdir().unwrap();
         let (listener, address) = reserve_port(unique_loopback_address(&directory));
@@ -530,7 +514,6 @@ impl Vault {
         vault
     }
 
-    /// Waits until the vault responds.
     pub async fn ready(&self) {
         let limit = Duration::from_secs(1);
         poll_until("the vault answers", async || {

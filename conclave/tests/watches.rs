@@ -8,7 +8,6 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-/// A watch in progress.
 pub struct Watch {
     response: Response<Incoming>,
     buffer: Vec<u8>,
@@ -19,7 +18,7 @@ impl Watch {
         let body = json!({"key": "a", "from_revision": from});
         let mut connection = Connection::open(address).await.expect("the node listens");
         let response = connection
-            .begin("/watch", body)
+            .start_request("/watch", body)
             .await
             .expect("the node answers");
         Watch {

@@ -31,7 +31,7 @@ use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
 pub(super) struct Members {
     endpoints: Vec<Endpoint>,
     route: Route,
-    /// Precedes every key; empty unless the cluster is attached.
+    /// The prefix of every key; empty unless the cluster is attached.
     key_prefix: String,
 }
 
@@ -136,7 +136,6 @@ impl LeasedKeys {
     }
 }
 
-/// Rounds a TTL up to whole seconds, etcd's unit for leases.
 fn round_up_to_seconds(ttl: Duration) -> u64 {
     ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)
 }
@@ -403,7 +402,6 @@ impl Members {
         }
     }
 
-    /// Requests a member's status.
     pub(super) async fn status(
         &mut self,
         op: &Op,

@@ -11,29 +11,24 @@ use serde_json::Value;
 use crate::client::Failure;
 use crate::http::Answer;
 
-/// Encodes bytes in Base64, as the gateway expects.
 pub(super) fn to_base64(bytes: impl AsRef<[u8]>) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Decodes Base64 from the gateway.
 pub(super) fn from_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// Deserializes an integer that is encoded as a string.
 pub(super) fn int_from_string<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = std::borrow::Cow::<str>::deserialize(deserializer)?;
     text.parse().map_err(serde::de::Error::custom)
 }
 
-/// The header of every response.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Header {
     /// The revision of the store when the request was carried out.
     #[serde(default, deserialize_with = "int_from_string")]
     pub(super) revision: u64,
-    /// The member that responded.
     #[serde(default, deserialize_with = "int_from_string")]
     pub(super) member_id: u64,
 }
@@ -62,7 +57,7 @@ pub(super) struct MemberList {
 pub(super) struct Member {
     #[serde(rename = "ID", deserialize_with = "int_from_string")]
     pub(super) id: u64,
-    /// Absent until the member has started.
+    /// The member's name; absent until it has started.
     pub(super) name: Option<String>,
 }
 
@@ -131,7 +126,6 @@ pub(super) struct TxnRequest {
 #[derive(Debug, Serialize)]
 #[serde(tag = "target")]
 pub(super) enum Compare {
-    /// The key has this value.
     #[serde(rename = "VALUE")]
     Value { key: String, value: String },
     /// The key was created at this revision; 0 means absent.
@@ -192,7 +186,6 @@ pub(super) struct KeepAliveResult {
     pub(super) ttl: u64,
 }
 
-/// How an etcd error on a write is classified.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ErrorClass {
     /// The prefix of etcd's error message.
@@ -201,7 +194,6 @@ pub(crate) struct ErrorClass {
     pub(crate) code: &'static str,
     /// Whether the request did not and will not take effect.
     pub(crate) definite: bool,
-    /// The reason for the classification.
     pub(crate) why: &'static str,
 }
 
@@ -216,10 +208,8 @@ const fn definite(message: &'static str, code: &'static str, why: &'static str) 
 
 const fn indefinite(message: &'static str, code: &'static str, why: &'static str) -> ErrorClass {
     ErrorClass {
-        message,
-        code,
         definite: false,
-        why,
+        ..definite(message, code, why)
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) struct Transactions {
     members: Members,
     prefix: String,
     isolation: Isolation,
-    /// Empty unless the workload is `bank`.
+    /// The account names; empty unless the workload is `bank`.
     accounts: Vec<String>,
     /// The value of an absent key.
     initial: Value,

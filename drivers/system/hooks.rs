@@ -129,7 +129,6 @@ impl System {
             .try_for_each(|hook| self.render(hook, context, params).map(drop))
     }
 
-    /// The templates of all hooks.
     pub(super) fn hook_templates(&self) -> impl Iterator<Item = &str> {
         let membership = self
             .membership
@@ -242,5 +241,5 @@ fn is_plain_relative_path(path: &str) -> bool {
         && parts.all(|part| matches!(part, Component::Normal(_)))
 }
 
-/// The nemesis reads these parameters of any fault.
+/// The parameter names that the nemesis reads for every fault.
 const RESERVED_PARAMS: [&str; 5] = ["wait", "process", "command", "down", "up"];

@@ -109,7 +109,7 @@ impl System {
                 .map(|at| output.split_off(at).split_off(1));
             (name, value.unwrap_or_default())
         });
-        self.secrets().clone().with(values)
+        self.secrets().clone().with_variables(values)
     }
 
     /// Sets the secrets of an instance. Only the first call has an effect.

@@ -209,10 +209,8 @@ follow = "audit.log"
             ("follow =", "service = 'ap'\nfollow =", 7, "an entry of"),
         ] {
             let error = parse_definition(&APP.replace(from, to)).unwrap_err();
-            assert!(
-                error.place().0 == line && error.message.contains(message),
-                "{to}: {error}"
-            );
+            assert_eq!(error.place().0, line, "{to}: {error}");
+            assert!(error.message.contains(message), "{to}: {error}");
         }
     }
 }

@@ -10,7 +10,7 @@ use super::schema::RawDefinition;
 pub use super::schema::ServiceDefinition;
 use super::shorthand::Shorthand;
 
-/// The harness runs programs under these names on server nodes, and ignores their exits and logs.
+/// The names of the harness's own programs on server nodes, whose exits and logs are ignored.
 const RESERVED: &[&str] = &["observer", "version", "schism-events"];
 
 /// Creates an error for a byte range of `system.toml`.

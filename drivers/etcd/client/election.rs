@@ -57,7 +57,6 @@ impl Elections {
         self.keys.members.key(self.keys.prefix, op) + "/"
     }
 
-    /// Renews this worker's entry, or creates one.
     async fn renew_or_enqueue(
         &mut self,
         op: &Op,
@@ -115,7 +114,6 @@ impl Elections {
     }
 }
 
-/// Waits until the watched key is deleted.
 async fn wait_for_deletion(responses: &mut ResponseLines) -> Result<(), Failure> {
     loop {
         let line = responses.next_line().await?;

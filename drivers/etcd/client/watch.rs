@@ -12,7 +12,7 @@ use crate::etcd::gateway::{
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision};
 
-/// The directory of the workload's keys.
+/// The key directory of the workload `watch`.
 const KIND: &str = "watch";
 
 pub(in crate::etcd) struct WatchClient {
@@ -120,7 +120,7 @@ enum Line {
 #[serde(default)]
 struct WatchResponse {
     header: Header,
-    /// Absent for the first watch of a stream, and -1 for all of them.
+    /// The watch's id: absent for the first watch of a stream, and -1 for all watches.
     watch_id: Option<String>,
     created: bool,
     canceled: bool,
