@@ -96,6 +96,7 @@ pub static PAGES: &[Page] = &[
     written!("add-a-checker", "how to add a checker to schism"),
     written!("add-a-fault", "how to add a fault to schism"),
     written!("add-a-workload", "how to add a workload to schism"),
+    written!("add-a-backend", "how to add a backend to schism"),
 ];
 
 /// The topic and text of every generated page.
