@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::events::{CellEvent, CellEvents, Event, Events, SuiteOutcome};
+use crate::events::{CellEvent, Event, Events, SuiteOutcome};
 use crate::power::{MutationScore, MutationScores};
 use crate::run::{self, RunSpec};
 use crate::suite::{Cell, Suite};
@@ -137,7 +137,12 @@ fn planned(suite: &Suite, options: &Options, within: Duration) -> SuitePlan {
 const CONTROL_RUNS: usize = 3;
 
 /// The negative controls that did not show their violation, once more.
-fn missed(night: &Night, cells: &[&Cell], jobs_of: &Jobs<'_>, round: usize) -> Vec<(String, Job)> {
+fn missed(
+    night: &Night,
+    cells: &[&Cell],
+    jobs_of: &Jobs<'_>,
+    round: usize,
+) -> Vec<(String, RunSpec)> {
     if *jobs_of.cancel.borrow() {
         return Vec::new();
     }
@@ -153,7 +158,12 @@ const AGAIN_MAX: u64 = 9;
 
 /// The plans that showed a new violation once more, as often as there is time for in half of what
 /// there is to follow it up. The rest is for making them smaller.
-fn again(night: &Night, cells: &[&Cell], jobs_of: &Jobs<'_>, follow_up: u64) -> Vec<(String, Job)> {
+fn again(
+    night: &Night,
+    cells: &[&Cell],
+    jobs_of: &Jobs<'_>,
+    follow_up: u64,
+) -> Vec<(String, RunSpec)> {
     if follow_up == 0 || *jobs_of.cancel.borrow() {
         return Vec::new();
     }
@@ -200,7 +210,7 @@ struct Runner {
 
 impl Runner {
     /// Runs them all; those that left a result are returned with their places in the night.
-    async fn run(&mut self, jobs: Vec<(String, Job)>) -> Vec<Run> {
+    async fn run(&mut self, jobs: Vec<(String, RunSpec)>) -> Vec<Run> {
         let mut tasks = JoinSet::new();
         let mut begun = HashMap::new();
         let mut waiting = jobs.into_iter();
@@ -209,7 +219,7 @@ impl Runner {
             // Cells start in the suite's order, so a deadline always cuts off the last ones.
             for (place, job) in waiting.by_ref().take(self.jobs - tasks.len()) {
                 let events = job.events.clone();
-                begun.insert(tasks.spawn(job.run()).id(), (place, events));
+                begun.insert(tasks.spawn(run_job(job)).id(), (place, events));
             }
             tokio::select! {
                 joined = tasks.join_next_with_id() => match joined {
@@ -248,19 +258,25 @@ struct Jobs<'n> {
 
 impl Jobs<'_> {
     /// One run of a cell with its place in the night.
-    fn job(&self, cell: &Cell, round: usize, rounds: usize, seed: Option<u64>) -> (String, Job) {
+    fn job(
+        &self,
+        cell: &Cell,
+        round: usize,
+        rounds: usize,
+        seed: Option<u64>,
+    ) -> (String, RunSpec) {
         let place = place(&cell.id, round);
         let name = match rounds {
             1 => cell.id.clone(),
             _ => format!("{} ({round} of {rounds})", cell.id),
         };
         let seed = seed.or(cell.seed).or(self.options.seed);
-        let job = Job {
+        let job = RunSpec {
             cell: cell.clone(),
             dir: self.dir.join(&place),
             seed: seed.unwrap_or_else(crate::suite::fresh_seed),
             keep_data: self.options.keep_data,
-            power: self.power.of_cell(cell).map(MutationScore::sentence),
+            mutation_score: self.power.of_cell(cell).map(MutationScore::sentence),
             cancel: self.cancel.clone(),
             events: self.events.of_cell(&name),
         };
@@ -268,40 +284,20 @@ impl Jobs<'_> {
     }
 }
 
-struct Job {
-    cell: Cell,
-    dir: PathBuf,
-    seed: u64,
-    keep_data: bool,
-    power: Option<String>,
-    cancel: watch::Receiver<bool>,
-    events: CellEvents,
-}
-
-impl Job {
-    /// Runs the cell; `None` if it was cancelled before it began or has no folder.
-    async fn run(self) -> Option<Arc<RunResult>> {
-        if *self.cancel.borrow() {
-            return None;
-        }
-        self.events.emit(CellEvent::Began {
-            time_limit: self.cell.time_limit,
-        });
-        if let Err(error) = run::make_dir(&self.dir) {
-            self.events.emit(CellEvent::Trouble(error.to_string()));
-            return None;
-        }
-        let spec = RunSpec {
-            cell: &self.cell,
-            dir: self.dir,
-            seed: self.seed,
-            keep_data: self.keep_data,
-            power: self.power,
-            cancel: self.cancel,
-            events: self.events.clone(),
-        };
-        let result = Arc::new(run::run(spec).await);
-        self.events.emit(CellEvent::Finished(result.clone()));
-        Some(result)
+/// Runs a cell; `None` if it was cancelled before it began or its directory cannot be created.
+async fn run_job(spec: RunSpec) -> Option<Arc<RunResult>> {
+    if *spec.cancel.borrow() {
+        return None;
     }
+    let events = spec.events.clone();
+    events.emit(CellEvent::Began {
+        time_limit: spec.cell.time_limit,
+    });
+    if let Err(error) = run::make_dir(&spec.dir) {
+        events.emit(CellEvent::Trouble(error.to_string()));
+        return None;
+    }
+    let result = Arc::new(run::run(spec).await);
+    events.emit(CellEvent::Finished(result.clone()));
+    Some(result)
 }

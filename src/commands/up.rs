@@ -49,13 +49,13 @@ async fn keep_running(args: &UpArgs) -> Result<Exit, Exit> {
         stop.send_replace(interrupt.wait_for(Option::is_some).await.is_ok());
     });
     let spec = RunSpec {
-        cell: &cell,
+        events: Events::default().of_cell(&cell.id),
+        cell,
         dir,
         seed: 0,
         keep_data: args.keep_data,
-        power: None,
+        mutation_score: None,
         cancel,
-        events: Events::default().of_cell(&cell.id),
     };
     let errors = run::keep_up(spec, listener).await;
     errors.iter().for_each(output::error);

@@ -10,10 +10,13 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
 
+use super::context::RunContext;
 use super::error::StageError;
-use super::{Run, clients, deploy, observe};
+use super::identify::SystemFacts;
+use super::journal::Journal;
+use super::{clients, deploy, observe};
 use crate::attach::{Attach, Service, inspect, quote};
-use crate::events::CellEvent;
+use crate::suite::Cell;
 
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// The connection to a lost agent stays open while its host restores itself.
@@ -35,177 +38,184 @@ fn servers<'a>(
         .filter_map(|(name, services)| Some((cluster.node(name)?, services)))
 }
 
-impl Run {
-    /// Fails if the cluster is unhealthy, or was in an earlier cell.
-    pub(super) async fn check_health(&self) -> Result<(), String> {
-        let Some(attach) = &self.cell.attach else {
-            return Ok(());
-        };
-        if attach.halted.get().is_none()
-            && let Err(why) = attach.health.check().await
-        {
-            attach.halted.get_or_init(|| why);
-        }
-        attach
-            .halted
-            .get()
-            .map_or(Ok(()), |why| Err(format!("not started: {why}")))
+/// Fails if the cluster is unhealthy, or was in an earlier cell.
+pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
+    let Some(attach) = &cell.attach else {
+        return Ok(());
+    };
+    if attach.halted.get().is_none()
+        && let Err(why) = attach.health.check().await
+    {
+        attach.halted.get_or_init(|| why);
     }
+    attach
+        .halted
+        .get()
+        .map_or(Ok(()), |why| Err(format!("not started: {why}")))
+}
 
-    /// Takes over the services, follows their logs, and adds the run's key prefix to the handshake.
-    pub(super) async fn attach(
-        &mut self,
-        cluster: &Cluster,
-        client: &str,
-        mut hello: Hello,
-    ) -> Result<Hello, StageError> {
-        let Some(attach) = self.cell.attach.clone() else {
-            return Ok(hello);
+/// Takes over the services, follows their logs, and adds the run's key prefix to the handshake.
+pub(super) async fn attach(
+    cell: &Cell,
+    cluster: &Cluster,
+    client: &str,
+    mut hello: Hello,
+    journal: &mut Journal,
+) -> Result<Hello, StageError> {
+    let Some(attach) = cell.attach.clone() else {
+        return Ok(hello);
+    };
+    let prefix = attach.fresh_prefix();
+    journal.notes.push(format!("attached to running services with the key prefix {prefix}; a replay needs `--machines` and `--attach`"));
+    hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
+    let secrets = cell.system.secrets();
+    for (node, services) in servers(&attach, cluster) {
+        let attachment = Attachment {
+            services: services.iter().map(Service::control).collect(),
+            cleanup: ShellCommand {
+                script: cleanup_script(client, &hello, node.name()),
+                env: secrets.env().to_vec(),
+                timeout: CLEANUP_WITHIN,
+            },
         };
-        let prefix = attach.fresh_prefix();
-        self.notes.push(format!("attached to running services with the key prefix {prefix}; a replay needs `--machines` and `--attach`"));
-        hello.params.insert(KEY_PREFIX.to_owned(), prefix.into());
-        let secrets = self.cell.system.secrets();
-        for (node, services) in servers(&attach, cluster) {
-            let attachment = Attachment {
-                services: services.iter().map(Service::control).collect(),
-                cleanup: ShellCommand {
-                    script: cleanup_script(client, &hello, node.name()),
-                    env: secrets.env().to_vec(),
-                    timeout: CLEANUP_WITHIN,
-                },
-            };
-            node.attach(attachment)
-                .await
-                .map_err(|error| StageError::Attached(error.to_string()))?;
-            for service in services {
-                let name = service.control().name;
-                // If the follower exits, the run fails as for any unwatched service.
-                let follower = ServiceSpec {
-                    name: format!("log follower of {name}"),
-                    ..deploy::shell(&name, &service.follow_log, secrets)
-                };
-                node.start(&follower)
-                    .await
-                    .map_err(StageError::node(node))?;
-            }
-        }
-        Ok(hello)
-    }
-
-    /// Reads the version and the digests of the main processes on the first server.
-    pub(super) async fn identify_attached(&mut self, attach: &Attach, cluster: &Cluster) {
-        let Some((node, services)) = servers(attach, cluster).next() else {
-            return;
-        };
-        let exe = deploy::executable_on(cluster).unwrap_or_default();
-        let installed = self
-            .cell
-            .system
-            .version_line(&self.cell.system_params, &exe)
-            .ok()
-            .flatten();
-        let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
-        if let Some(script) = attach.version.clone().or(installed) {
-            match inspect::run(node, &script)
-                .await
-                .map(|output| systems::look::version_in(&output))
-            {
-                Ok(Some(version)) => self.version = version,
-                Ok(None) => self.notes.push("`version` printed no version".to_owned()),
-                Err(why) => self.notes.push(format!("`version` failed: {why}")),
-            }
-        }
+        node.attach(attachment)
+            .await
+            .map_err(|error| StageError::Attached(error.to_string()))?;
         for service in services {
-            if let Ok(seen) = node.inspect(service.control()).await
-                && let Ok(output) =
-                    inspect::run(node, &format!("sha256sum /proc/{}/exe", seen.main.pid)).await
-                && let Some((digest, _)) = output.split_once(' ')
-            {
-                self.programs.insert(seen.main.command, digest.to_owned());
-            }
+            let name = service.control().name;
+            // If the follower exits, the run fails as for any unwatched service.
+            let follower = ServiceSpec {
+                name: format!("log follower of {name}"),
+                ..deploy::shell(&name, &service.follow_log, secrets)
+            };
+            node.start(&follower)
+                .await
+                .map_err(StageError::node(node))?;
         }
     }
+    Ok(hello)
+}
 
-    /// A host that loses the controller deletes the run's keys, which clients on other hosts see as
-    /// lost data. A history is therefore checked only if every server's agent outlived it.
-    fn set_history_aside(&mut self, lost: &cluster::Error) {
-        if !self.history_path().exists() {
-            return;
+/// Reads the version and the digests of the main processes on the first server.
+pub(super) async fn identify(
+    cell: &Cell,
+    attach: &Attach,
+    cluster: &Cluster,
+    facts: &mut SystemFacts,
+    journal: &mut Journal,
+) {
+    let Some((node, services)) = servers(attach, cluster).next() else {
+        return;
+    };
+    let exe = deploy::executable_on(cluster).unwrap_or_default();
+    let installed = cell
+        .system
+        .version_line(&cell.system_params, &exe)
+        .ok()
+        .flatten();
+    let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
+    if let Some(script) = attach.version.clone().or(installed) {
+        match inspect::run(node, &script)
+            .await
+            .map(|output| systems::look::version_in(&output))
+        {
+            Ok(Some(version)) => facts.version = version,
+            Ok(None) => journal
+                .notes
+                .push("`version` printed no version".to_owned()),
+            Err(why) => journal.notes.push(format!("`version` failed: {why}")),
         }
-        self.ended_by = None;
-        let outcome = match std::fs::rename(self.history_path(), self.dir.join(UNCHECKED_HISTORY)) {
-            Ok(()) => format!("the history is stored as {UNCHECKED_HISTORY}"),
-            Err(error) => format!("disregard any violation (cannot rename the history: {error})"),
+    }
+    for service in services {
+        if let Ok(seen) = node.inspect(service.control()).await
+            && let Ok(output) =
+                inspect::run(node, &format!("sha256sum /proc/{}/exe", seen.main.pid)).await
+            && let Some((digest, _)) = output.split_once(' ')
+        {
+            facts.programs.insert(seen.main.command, digest.to_owned());
+        }
+    }
+}
+
+/// A host that loses the controller deletes the run's keys, which clients on other hosts see as
+/// lost data. A history is therefore checked only if every server's agent outlived it.
+fn set_history_aside(run: &RunContext, lost: &cluster::Error, journal: &mut Journal) {
+    if !run.history_path().exists() {
+        return;
+    }
+    journal.stopped_by = None;
+    let outcome = match std::fs::rename(run.history_path(), run.dir.join(UNCHECKED_HISTORY)) {
+        Ok(()) => format!("the history is stored as {UNCHECKED_HISTORY}"),
+        Err(error) => format!("disregard any violation (cannot rename the history: {error})"),
+    };
+    journal.record_failure(
+        "detach",
+        format!("{lost}, so its host may have deleted the run's keys early; {outcome}"),
+    );
+}
+
+/// Restores the services and removes the run's keys. After any failure, no further cell runs.
+pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
+    let cell = &run.cell;
+    let Some(attach) = cell.attach.clone() else {
+        return;
+    };
+    journal.announce("detach");
+    let was_halted = attach.halted.get().is_some();
+    let checks = check_services(&attach, cluster).await;
+    if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
+        set_history_aside(run, lost, journal);
+    }
+    let interference = checks
+        .first()
+        .filter(|_| !was_halted)
+        .map(ToString::to_string);
+    let restored = async {
+        let programs = [clients::CLIENT_SERVICE, observe::OBSERVER];
+        let writers = cluster
+            .nodes()
+            .iter()
+            .flat_map(|node| programs.map(|name| (node, name)));
+        let is_ours = |(node, name): &(&Node, &str)| {
+            *name == observe::OBSERVER || !cell.is_attached(node.name())
         };
-        self.failed(
-            "detach",
-            format!("{lost}, so its host may have deleted the run's keys early; {outcome}"),
+        // Each of them runs only on some nodes.
+        join_all(
+            writers
+                .filter(is_ours)
+                .map(|(node, name)| node.kill(name, nix::libc::SIGKILL))
+                .collect::<Vec<_>>(),
+        )
+        .await;
+        let detached = join_all(
+            servers(&attach, cluster)
+                .map(|(node, _)| node.detach())
+                .collect::<Vec<_>>(),
+        )
+        .await;
+        let errors = detached
+            .into_iter()
+            .filter_map(Result::err)
+            .map(|error| format!("cannot confirm the restoration: {error}"));
+        interference.into_iter().chain(errors).collect()
+    };
+    let restored = tokio::time::timeout(DETACH_WITHIN, restored).await;
+    let mut errors: Vec<String> =
+        restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
+    if errors.is_empty() && !was_halted {
+        errors.extend(
+            attach
+                .health
+                .recovery(Duration::from_nanos(cell.settle))
+                .await
+                .err(),
         );
     }
-
-    /// Restores the services and removes the run's keys. After any failure, no further cell runs.
-    pub(super) async fn detach(&mut self, cluster: &Cluster) {
-        let Some(attach) = self.cell.attach.clone() else {
-            return;
-        };
-        self.events.emit(CellEvent::Stage("detach"));
-        let was_halted = attach.halted.get().is_some();
-        let checks = check_services(&attach, cluster).await;
-        if let Some(lost) = checks.iter().find(|error| error.refusal().is_none()) {
-            self.set_history_aside(lost);
-        }
-        let interference = checks
-            .first()
-            .filter(|_| !was_halted)
-            .map(ToString::to_string);
-        let restored = async {
-            let programs = [clients::CLIENT_SERVICE, observe::OBSERVER];
-            let writers = cluster
-                .nodes()
-                .iter()
-                .flat_map(|node| programs.map(|name| (node, name)));
-            let is_ours = |(node, name): &(&Node, &str)| {
-                *name == observe::OBSERVER || !self.cell.is_attached(node.name())
-            };
-            // Each of them runs only on some nodes.
-            join_all(
-                writers
-                    .filter(is_ours)
-                    .map(|(node, name)| node.kill(name, nix::libc::SIGKILL))
-                    .collect::<Vec<_>>(),
-            )
-            .await;
-            let detached = join_all(
-                servers(&attach, cluster)
-                    .map(|(node, _)| node.detach())
-                    .collect::<Vec<_>>(),
-            )
-            .await;
-            let errors = detached
-                .into_iter()
-                .filter_map(Result::err)
-                .map(|error| format!("cannot confirm the restoration: {error}"));
-            interference.into_iter().chain(errors).collect()
-        };
-        let restored = tokio::time::timeout(DETACH_WITHIN, restored).await;
-        let mut errors: Vec<String> =
-            restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
-        if errors.is_empty() && !was_halted {
-            errors.extend(
-                attach
-                    .health
-                    .recovery(Duration::from_nanos(self.cell.settle))
-                    .await
-                    .err(),
-            );
-        }
-        match errors.first() {
-            None => self.done("detach"),
-            Some(first) => {
-                attach.halted.get_or_init(|| first.clone());
-                self.failed("detach", errors.join("\n"));
-            }
+    match errors.first() {
+        None => journal.record_success("detach"),
+        Some(first) => {
+            attach.halted.get_or_init(|| first.clone());
+            journal.record_failure("detach", errors.join("\n"));
         }
     }
 }

@@ -3,208 +3,238 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::Arc;
 
 use checkers::{Checked, Law, Reason, Verdict};
 use history::clock::Clock;
 use history::{Header, History, HistoryBuilder};
 use policy::{Judgement, RunStatus};
-use report::result::{Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
+use report::result::{FaultOutcome, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
 use report::results;
 
-use super::Run;
+use super::collect::Collected;
+use super::context::RunContext;
+use super::host::HostHealth;
+use super::identify::SystemFacts;
+use super::journal::Journal;
 use crate::check::{self, Limits, custom};
-use crate::events::CellEvent;
+
 use crate::{backend, environment};
 
-impl Run {
-    pub(super) fn read_history(&mut self) -> Option<Arc<History>> {
-        let path = self.history_path();
-        if !path.exists() {
-            return None;
-        }
-        match history::read_path(&path) {
-            Ok(read) => {
-                self.notes.extend(read.warnings);
-                Some(Arc::new(read.history))
-            }
-            Err(error) => {
-                self.failed("check", format!("history.jsonl: {error}"));
-                None
-            }
-        }
+/// Checks what was recorded, and says what came out.
+pub(super) async fn conclude(
+    run: &RunContext,
+    mut journal: Journal,
+    facts: SystemFacts,
+    collected: Collected,
+    mutation_score: Option<String>,
+    clock: Clock,
+) -> RunResult {
+    if let Err(error) = report::inventory::record(&run.dir) {
+        journal.notes.push(error.to_string());
     }
+    let history = read_history(run, &mut journal);
+    journal.announce("check");
+    journal.restart_clock();
+    let properties = match &history {
+        Some(history) => check_history(run, history, collected.is_truncated, &mut journal).await,
+        None => unchecked(Reason::Coverage("nothing was recorded".to_owned())),
+    };
+    explain_early_stop(run, &properties, &mut journal);
+    let status = RunStatus {
+        harness: &journal.stages,
+        interrupted: journal.interrupted,
+        expect: run.cell.expect.as_ref(),
+        known: &run.cell.known,
+        day: journal.started.date_naive(),
+    };
+    let Judgement {
+        properties,
+        coverage,
+        harness,
+        outcome,
+        as_expected,
+    } = policy::judge(history.as_deref(), properties, &status);
+    // It is what a pass is worth.
+    let power = mutation_score.filter(|_| outcome == Outcome::Passed);
+    let plan = write_plan(run, &collected.faults, &mut journal);
+    let mut result = RunResult {
+        schema: RESULT_SCHEMA,
+        id: results::short_id(),
+        suite: run.cell.suite.clone(),
+        cell: run.cell.id.clone(),
+        workload: run.cell.workload.name().to_owned(),
+        system: SystemInfo {
+            name: run.cell.system.name().to_owned(),
+            version: facts.version,
+            programs: facts.programs,
+            params: run.cell.system_params.clone(),
+        },
+        backend: backend::name(&run.cell.backend).to_owned(),
+        seed: run.seed,
+        started: journal.started,
+        clock_zero: journal.clock_zero,
+        duration_ms: clock.now() / 1_000_000,
+        outcome,
+        expect: run.cell.expect.as_ref().map(ToString::to_string),
+        as_expected,
+        known: run.cell.known.clone(),
+        sentence: String::new(),
+        properties,
+        coverage,
+        harness,
+        faults: collected.faults,
+        nodes: facts.nodes,
+        environment: describe_environment(collected.host_health, facts.image),
+        argv: std::env::args().collect(),
+        // The report may be read anywhere: it names no folder of this machine.
+        replay: "schism run plan.toml".to_owned(),
+        plan,
+        digests: file_digests(&run.dir),
+        power,
+        notes: journal.notes,
+    };
+    result.sentence = report::sentence(&result);
+    write_reports(&run.dir, &mut result, history.as_deref());
+    result
+}
 
-    /// Checks what was recorded, and says what came out.
-    pub(super) async fn conclude(
-        &mut self,
-        history: Option<Arc<History>>,
-        clock: Clock,
-    ) -> RunResult {
-        self.events.emit(CellEvent::Stage("check"));
-        self.stage_clock = Clock::start();
-        let properties = match &history {
-            Some(history) => self.check(history).await,
-            None => unchecked(Reason::Coverage("nothing was recorded".to_owned())),
-        };
-        self.tell_why_it_ended(&properties);
-        let status = RunStatus {
-            harness: &self.stages,
-            interrupted: self.interrupted,
-            expect: self.cell.expect.as_ref(),
-            known: &self.cell.known,
-            day: self.started.date_naive(),
-        };
-        let Judgement {
-            properties,
-            coverage,
-            harness,
-            outcome,
-            as_expected,
-        } = policy::judge(history.as_deref(), properties, &status);
-        // It is what a pass is worth.
-        let power = self.power.take().filter(|_| outcome == Outcome::Passed);
-        let plan = self.write_plan();
-        let mut result = RunResult {
-            schema: RESULT_SCHEMA,
-            id: results::short_id(),
-            suite: self.cell.suite.clone(),
-            cell: self.cell.id.clone(),
-            workload: self.cell.workload.name().to_owned(),
-            system: SystemInfo {
-                name: self.cell.system.name().to_owned(),
-                version: self.version.clone(),
-                programs: std::mem::take(&mut self.programs),
-                params: self.cell.system_params.clone(),
-            },
-            backend: backend::name(&self.cell.backend).to_owned(),
-            seed: self.seed,
-            started: self.started,
-            clock_zero: self.clock_zero,
-            duration_ms: clock.now() / 1_000_000,
-            outcome,
-            expect: self.cell.expect.as_ref().map(ToString::to_string),
-            as_expected,
-            known: self.cell.known.clone(),
-            sentence: String::new(),
-            properties,
-            coverage,
-            harness,
-            faults: std::mem::take(&mut self.faults),
-            nodes: std::mem::take(&mut self.nodes),
-            environment: self.environment(),
-            argv: std::env::args().collect(),
-            // The report may be read anywhere: it names no folder of this machine.
-            replay: "schism run plan.toml".to_owned(),
-            plan,
-            digests: self.digests(),
-            power,
-            notes: std::mem::take(&mut self.notes),
-        };
-        result.sentence = report::sentence(&result);
-        self.write_reports(&mut result, history.as_deref());
+/// Writes `result.json`. If that fails, the returned result is a harness failure or a violation.
+pub(super) fn store_result(dir: &Path, mut result: RunResult) -> RunResult {
+    if let Err(error) = results::write_result(dir, &result) {
         result
-    }
-
-    /// A run that ended before its time must show why: it was to last longer for a pass.
-    fn tell_why_it_ended(&mut self, properties: &[Property]) {
-        let Some(name) = self.ended_by else { return };
-        let property = properties.iter().find(|property| property.name == name);
-        let verdict = property.map(|property| &property.checked.verdict);
-        if matches!(verdict, Some(Verdict::Invalid | Verdict::Unknown(_))) {
-            let drive = self.stages.iter().find(|stage| stage.name == "drive");
-            let after = drive.map_or(0, |stage| stage.took_ms * 1_000_000);
-            self.notes.push(format!(
-                "stopped early at {} of {}: {name} was violated",
-                params::format_ns(after),
-                params::format_ns(self.cell.time_limit)
-            ));
-        } else {
-            let why = format!(
-                "the run stopped early on a violation of {name} that the full history does not \
-                 confirm: please report this"
-            );
-            self.failed("drive", why);
+            .notes
+            .push(format!("cannot write the result: {error}"));
+        if result.outcome != Outcome::Violation {
+            result.outcome = Outcome::HarnessFailed;
         }
     }
+    result
+}
 
-    fn environment(&self) -> BTreeMap<String, String> {
-        let comfort = self.comfort.as_ref();
-        let comfort = comfort.map(|comfort| (report::result::HOST.to_owned(), comfort.describe()));
-        let facts = environment::describe().into_iter().chain(comfort);
-        facts.chain(self.image.clone()).collect()
+fn read_history(run: &RunContext, journal: &mut Journal) -> Option<Arc<History>> {
+    let path = run.history_path();
+    if !path.exists() {
+        return None;
     }
-
-    /// Writes the plan as it was drawn, with whom it hit, and gives its text.
-    fn write_plan(&mut self) -> String {
-        let plan = self.dir.join("plan.toml");
-        let hits = self.faults.iter().map(|fault| fault.resolved.as_str());
-        let text = self.cell.to_toml(self.seed, &hits.collect::<Vec<_>>());
-        if let Err(error) = results::write_whole(&plan, text.as_bytes()) {
-            self.notes.push(error.to_string());
+    match history::read_path(&path) {
+        Ok(read) => {
+            journal.notes.extend(read.warnings);
+            Some(Arc::new(read.history))
         }
-        text
-    }
-
-    async fn check(&mut self, history: &Arc<History>) -> Vec<Property> {
-        let selected = match check::select_built_in(&history.header.checkers, &history.header) {
-            Ok(selected) => selected,
-            Err(error) => {
-                let why = error.to_string();
-                self.failed("check", why.clone());
-                return unchecked(Reason::Bug(why));
-            }
-        };
-        let mut properties =
-            check::run(history, &selected, Limits::default(), &self.cell.asserts).await;
-        let (own, asserts) = (&self.cell.custom_checkers, &self.cell.asserts);
-        properties.extend(custom::run(history, own, asserts, custom::Permission::Run).await);
-        self.done("check");
-        if self.torn {
-            properties.iter_mut().for_each(without_the_end);
-        }
-        self.ended_by_the_machine(&properties);
-        properties
-    }
-
-    /// A member that the machine ended is a failure of the environment.
-    fn ended_by_the_machine(&mut self, properties: &[Property]) {
-        let crash = properties.iter().find(|property| property.name == "crash");
-        if let Some(Verdict::Unknown(Reason::Host(why))) = crash.map(|crash| &crash.checked.verdict)
-        {
-            self.failed("system", why.clone());
+        Err(error) => {
+            journal.record_failure("check", format!("history.jsonl: {error}"));
+            None
         }
     }
+}
 
-    fn digests(&self) -> BTreeMap<String, String> {
-        ["history.jsonl", "faults.jsonl", "plan.toml"]
-            .iter()
-            .filter_map(|name| {
-                let digest = results::digest(&self.dir.join(name)).ok()?;
-                Some(((*name).to_owned(), digest))
-            })
-            .collect()
+/// A run that ended before its time must show why: it was to last longer for a pass.
+fn explain_early_stop(run: &RunContext, properties: &[Property], journal: &mut Journal) {
+    let Some(name) = journal.stopped_by else {
+        return;
+    };
+    let property = properties.iter().find(|property| property.name == name);
+    let verdict = property.map(|property| &property.checked.verdict);
+    if matches!(verdict, Some(Verdict::Invalid | Verdict::Unknown(_))) {
+        let drive = journal.stages.iter().find(|stage| stage.name == "drive");
+        let after = drive.map_or(0, |stage| stage.took_ms * 1_000_000);
+        journal.notes.push(format!(
+            "stopped early at {} of {}: {name} was violated",
+            params::format_ns(after),
+            params::format_ns(run.cell.time_limit)
+        ));
+    } else {
+        let why = format!(
+            "the run stopped early on a violation of {name} that the full history does not \
+             confirm: please report this"
+        );
+        journal.record_failure("drive", why);
     }
+}
 
-    /// Trouble with a report never changes a verdict; it is noted.
-    fn write_reports(&self, result: &mut RunResult, history: Option<&History>) {
-        let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
-        let drawn = catch_unwind(AssertUnwindSafe(|| match history {
-            Some(history) => report::html::render(result, history, Some(&self.dir)),
-            None => report::html::render(result, &empty(), Some(&self.dir)),
-        }));
-        let markdown = report::markdown::render(result);
-        let mut write = |name: &str, content: &str| {
-            let written = results::write_whole(&self.dir.join(name), content.as_bytes());
-            result
-                .notes
-                .extend(written.err().map(|error| error.to_string()));
-        };
-        write("report.md", &markdown);
-        match drawn {
-            Ok(html) => write("report.html", &html),
-            Err(_) => result.notes.push("cannot render report.html".to_owned()),
+fn describe_environment(
+    host_health: Option<HostHealth>,
+    image: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let host = host_health.map(|health| (report::result::HOST.to_owned(), health.describe()));
+    let facts = environment::describe().into_iter().chain(host);
+    facts.chain(image).collect()
+}
+
+/// Writes the plan as it was drawn, with whom it hit, and gives its text.
+fn write_plan(run: &RunContext, faults: &[FaultOutcome], journal: &mut Journal) -> String {
+    let plan = run.dir.join("plan.toml");
+    let hits = faults.iter().map(|fault| fault.resolved.as_str());
+    let text = run.cell.to_toml(run.seed, &hits.collect::<Vec<_>>());
+    if let Err(error) = results::write_whole(&plan, text.as_bytes()) {
+        journal.notes.push(error.to_string());
+    }
+    text
+}
+
+async fn check_history(
+    run: &RunContext,
+    history: &Arc<History>,
+    is_truncated: bool,
+    journal: &mut Journal,
+) -> Vec<Property> {
+    let selected = match check::select_built_in(&history.header.checkers, &history.header) {
+        Ok(selected) => selected,
+        Err(error) => {
+            let why = error.to_string();
+            journal.record_failure("check", why.clone());
+            return unchecked(Reason::Bug(why));
         }
+    };
+    let mut properties = check::run(history, &selected, Limits::default(), &run.cell.asserts).await;
+    let (own, asserts) = (&run.cell.custom_checkers, &run.cell.asserts);
+    properties.extend(custom::run(history, own, asserts, custom::Permission::Run).await);
+    journal.record_success("check");
+    if is_truncated {
+        properties.iter_mut().for_each(without_the_end);
+    }
+    record_host_kill(&properties, journal);
+    properties
+}
+
+/// A member that the machine ended is a failure of the environment.
+fn record_host_kill(properties: &[Property], journal: &mut Journal) {
+    let crash = properties.iter().find(|property| property.name == "crash");
+    if let Some(Verdict::Unknown(Reason::Host(why))) = crash.map(|crash| &crash.checked.verdict) {
+        journal.record_failure("system", why.clone());
+    }
+}
+
+fn file_digests(dir: &Path) -> BTreeMap<String, String> {
+    ["history.jsonl", "faults.jsonl", "plan.toml"]
+        .iter()
+        .filter_map(|name| {
+            let digest = results::digest(&dir.join(name)).ok()?;
+            Some(((*name).to_owned(), digest))
+        })
+        .collect()
+}
+
+/// Trouble with a report never changes a verdict; it is noted.
+fn write_reports(dir: &Path, result: &mut RunResult, history: Option<&History>) {
+    let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
+    let drawn = catch_unwind(AssertUnwindSafe(|| match history {
+        Some(history) => report::html::render(result, history, Some(dir)),
+        None => report::html::render(result, &empty(), Some(dir)),
+    }));
+    let markdown = report::markdown::render(result);
+    let mut write = |name: &str, content: &str| {
+        let written = results::write_whole(&dir.join(name), content.as_bytes());
+        result
+            .notes
+            .extend(written.err().map(|error| error.to_string()));
+    };
+    write("report.md", &markdown);
+    match drawn {
+        Ok(html) => write("report.html", &html),
+        Err(_) => result.notes.push("cannot render report.html".to_owned()),
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod barrier;
 mod interceptor;
+mod pause;
 mod replies;
 
 use std::borrow::Cow;
@@ -31,6 +32,7 @@ use super::recorder::Recorder;
 use barrier::Release;
 pub use barrier::{Barrier, Steps};
 pub use interceptor::{Delivery, Interceptor};
+use pause::{Pause, PauseEvent};
 
 /// How long the harness waits beyond an operation's own time limit before it gives it up.
 const ANSWER_SLACK: u64 = 500_000_000;
@@ -428,33 +430,33 @@ impl Driver {
 
     /// Records an event of the nemesis or an observer.
     pub fn record_outside(&mut self, mut event: Event) {
-        self.follow_pause(&mut event.value);
+        match PauseEvent::parse(&event.value) {
+            Some(PauseEvent::Begin(pause)) => {
+                if let Some(is_at_barrier) = self.begin_pause(&pause) {
+                    pause::record_barrier(&mut event.value, is_at_barrier);
+                }
+            }
+            Some(PauseEvent::End { fault }) => self.resume(|other| other == fault),
+            None => {}
+        }
         self.recorder.record(&mut event);
     }
 
-    /// Handles the beginning or end of a pause. If it had to meet a barrier, adds whether it did.
-    fn follow_pause(&mut self, value: &mut Value) {
-        let Some(id) = value["id"]
-            .as_u64()
-            .filter(|_| value["programs"] == "frozen")
-        else {
-            return;
-        };
-        if value["phase"] == "end" {
-            return self.resume(|fault| fault == id);
-        }
-        let targets = value["target"].as_str().unwrap_or_default().to_owned();
-        for target in targets.split(',') {
-            let Some(client) = self.clients.iter().position(|link| link.name == target) else {
+    /// Suspends the timeouts of the paused clients and opens their barriers. If the pause had to
+    /// begin at a barrier, returns whether it did.
+    fn begin_pause(&mut self, pause: &Pause) -> Option<bool> {
+        let mut met_barrier = None;
+        for node in &pause.nodes {
+            let Some(client) = self.clients.iter().position(|link| link.name == *node) else {
                 continue;
             };
-            let why = if value["verified"] == true {
-                self.set_paused(client, Some(id));
+            let why = if pause.is_verified {
+                self.set_paused(client, Some(pause.fault));
                 Release::Paused
             } else {
                 Release::Abandoned
             };
-            let mut is_at_barrier = value["barrier"] == true;
+            let mut is_at_barrier = met_barrier.unwrap_or(pause.is_at_barrier);
             for index in self.threads_of(client) {
                 is_at_barrier |= self.release(index, why) == Some(Release::Paused);
             }
@@ -462,9 +464,10 @@ impl Driver {
                 && why == Release::Paused
                 && interceptor.needs_barrier(&self.clients[client])
             {
-                value["barrier"] = is_at_barrier.into();
+                met_barrier = Some(is_at_barrier);
             }
         }
+        met_barrier
     }
 
     fn threads_of(&self, client: usize) -> impl Iterator<Item = usize> + use<> {

@@ -1,6 +1,7 @@
 //! Why a stage of a run failed.
 
 use std::io;
+use std::path::Path;
 
 use params::SpecError;
 use systems::FolderError;
@@ -106,6 +107,14 @@ pub enum StageError {
 }
 
 impl StageError {
+    /// Converts an I/O error on this path.
+    pub fn file(path: &Path) -> impl Fn(io::Error) -> StageError {
+        move |error| StageError::File {
+            path: path.display().to_string(),
+            error,
+        }
+    }
+
     /// What a node's agent said.
     pub fn node(node: &cluster::Node) -> impl Fn(cluster::Error) -> StageError {
         let node = node.name().to_owned();

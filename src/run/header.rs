@@ -6,101 +6,104 @@ use nemeses::PlannedFault;
 use params::Params;
 use policy::{ASSERTS_ALL, Obligations};
 use serde_json::{Map, Value, json};
+use systems::protocol::Renews;
 use workloads::{Placement, Workload};
 
-use super::Run;
+use super::context::RunContext;
 
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
 
-impl Run {
-    /// The header of the history.
-    pub(super) fn header(&self, placement: Placement) -> Header {
-        let cell = &self.cell;
-        let params = &cell.workload_params;
-        let mut header = Header::new(cell.workload.name(), &cell.checkers()).with_rules();
-        header.system = Some(format!("{} {}", cell.system.name(), self.version));
-        header.nodes.clone_from(&self.layout.servers);
-        header.asserts = Some(cell.asserts.clone());
-        let mut map = cell.workload.header_params(params);
-        let timing = cell.system_timing();
-        let election_ms = timing.election_timeout.map(|ns| ns / 1_000_000);
-        let lease_ms = map.get("ttl_ms").and_then(Value::as_u64);
-        if let Some(election_ms) = election_ms {
-            map.insert(ELECTION_TIMEOUT_MS.to_owned(), json!(election_ms));
-            // A leader's lease is as long as an election timeout where the system has no other.
-            let bound_ms = lease_ms.unwrap_or(election_ms) + election_ms;
-            map.entry("bound_ms").or_insert(json!(bound_ms));
-        }
-        map.insert(
-            "op_timeout_ms".to_owned(),
-            json!(cell.op_timeout / 1_000_000),
-        );
-        if cell.has_vault() {
-            let slack = cell.system.lease_slack(&cell.system_params);
-            map.insert("lease_expiry_factor".to_owned(), json!(slack.expiry_factor));
-            map.insert(
-                "lock_delay_ms".to_owned(),
-                json!(slack.lock_delay_ns / 1_000_000),
-            );
-            map.insert(RESOURCE_MUST_NOT.to_owned(), json!(cell.resource.bad_log()));
-        }
-        if !self.layout.roles.is_empty() {
-            map.insert(checkers::ROLE_NODES.to_owned(), json!(self.layout.roles));
-        }
-        if let Some(renews) = self.renews {
-            map.insert("renews".to_owned(), json!(renews));
-        }
-        if cell.asserts_all {
-            map.insert(ASSERTS_ALL.to_owned(), json!(true));
-        }
-        if !self.written.random_faults.is_empty() {
-            map.insert(
-                Obligations::RANDOM_FAULTS.to_owned(),
-                json!(self.random_fault_ids()),
-            );
-        }
-        let functions = functions(cell.workload, params);
-        if !functions.is_empty() {
-            map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
-        }
-        map.extend([cell.declaration().operations.to_param()]);
-        if cell.is_asserted("stale-writes") {
-            map.insert("fencing".to_owned(), json!(true));
-        }
-        map.insert("min_ok".to_owned(), json!(cell.min_ok));
-        map.insert(
-            "required".to_owned(),
-            json!(required(&map, &cell.required())),
-        );
-        let threads = placement.client_nodes * placement.processes_per_node;
-        map.insert("threads".to_owned(), json!(threads));
-        let clients: Map<String, Value> = (0..threads)
-            .map(|thread| {
-                let client = &self.layout.clients[thread % self.layout.clients.len().max(1)];
-                (thread.to_string(), json!(client))
-            })
-            .collect();
-        map.insert("clients".to_owned(), Value::Object(clients));
-        map.extend(cell.checker_params.clone());
-        let must_not = map.entry(MUST_NOT).or_insert_with(|| json!([]));
-        if let Some(patterns) = must_not.as_array_mut() {
-            patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
-        }
-        header.params = map;
-        crate::check::custom::record(&mut header, &cell.custom_checkers);
-        header
+/// The header of the history.
+pub(super) fn history_header(
+    run: &RunContext,
+    placement: Placement,
+    version: &str,
+    renews: Option<Renews>,
+) -> Header {
+    let cell = &run.cell;
+    let params = &cell.workload_params;
+    let mut header = Header::new(cell.workload.name(), &cell.checkers()).with_rules();
+    header.system = Some(format!("{} {version}", cell.system.name()));
+    header.nodes.clone_from(&run.layout.servers);
+    header.asserts = Some(cell.asserts.clone());
+    let mut map = cell.workload.header_params(params);
+    let timing = cell.system_timing();
+    let election_ms = timing.election_timeout.map(|ns| ns / 1_000_000);
+    let lease_ms = map.get("ttl_ms").and_then(Value::as_u64);
+    if let Some(election_ms) = election_ms {
+        map.insert(ELECTION_TIMEOUT_MS.to_owned(), json!(election_ms));
+        // A leader's lease is as long as an election timeout where the system has no other.
+        let bound_ms = lease_ms.unwrap_or(election_ms) + election_ms;
+        map.entry("bound_ms").or_insert(json!(bound_ms));
     }
+    map.insert(
+        "op_timeout_ms".to_owned(),
+        json!(cell.op_timeout / 1_000_000),
+    );
+    if cell.has_vault() {
+        let slack = cell.system.lease_slack(&cell.system_params);
+        map.insert("lease_expiry_factor".to_owned(), json!(slack.expiry_factor));
+        map.insert(
+            "lock_delay_ms".to_owned(),
+            json!(slack.lock_delay_ns / 1_000_000),
+        );
+        map.insert(RESOURCE_MUST_NOT.to_owned(), json!(cell.resource.bad_log()));
+    }
+    if !run.layout.roles.is_empty() {
+        map.insert(checkers::ROLE_NODES.to_owned(), json!(run.layout.roles));
+    }
+    if let Some(renews) = renews {
+        map.insert("renews".to_owned(), json!(renews));
+    }
+    if cell.asserts_all {
+        map.insert(ASSERTS_ALL.to_owned(), json!(true));
+    }
+    if !run.suite_cell.random_faults.is_empty() {
+        map.insert(
+            Obligations::RANDOM_FAULTS.to_owned(),
+            json!(random_fault_ids(run)),
+        );
+    }
+    let functions = functions(cell.workload, params);
+    if !functions.is_empty() {
+        map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
+    }
+    map.extend([cell.declaration().operations.to_param()]);
+    if cell.is_asserted("stale-writes") {
+        map.insert("fencing".to_owned(), json!(true));
+    }
+    map.insert("min_ok".to_owned(), json!(cell.min_ok));
+    map.insert(
+        "required".to_owned(),
+        json!(required(&map, &cell.required())),
+    );
+    let threads = placement.client_nodes * placement.processes_per_node;
+    map.insert("threads".to_owned(), json!(threads));
+    let clients: Map<String, Value> = (0..threads)
+        .map(|thread| {
+            let client = &run.layout.clients[thread % run.layout.clients.len().max(1)];
+            (thread.to_string(), json!(client))
+        })
+        .collect();
+    map.insert("clients".to_owned(), Value::Object(clients));
+    map.extend(cell.checker_params.clone());
+    let must_not = map.entry(MUST_NOT).or_insert_with(|| json!([]));
+    if let Some(patterns) = must_not.as_array_mut() {
+        patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
+    }
+    header.params = map;
+    crate::check::custom::record(&mut header, &cell.custom_checkers);
+    header
+}
 
-    /// The ids of the faults that the suite does not list itself.
-    fn random_fault_ids(&self) -> Vec<u64> {
-        let kind =
-            |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
-        let listed: Vec<_> = self.written.faults.iter().map(kind).collect();
-        let all = (1..).zip(&self.cell.faults);
-        let drawn = all.filter(|(_, fault)| !listed.contains(&kind(fault)));
-        drawn.map(|(id, _)| id).collect()
-    }
+/// The ids of the faults that the suite does not list itself.
+fn random_fault_ids(run: &RunContext) -> Vec<u64> {
+    let kind = |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
+    let listed: Vec<_> = run.suite_cell.faults.iter().map(kind).collect();
+    let all = (1..).zip(&run.cell.faults);
+    let drawn = all.filter(|(_, fault)| !listed.contains(&kind(fault)));
+    drawn.map(|(id, _)| id).collect()
 }
 
 /// What the functions of a workload do, where their names do not say it.

@@ -6,8 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::{Cluster, ContainerLauncher, Image, ShellCommand};
+use report::result::NodeInfo;
 
-use super::{Run, deploy};
+use super::context::RunContext;
+use super::deploy;
+use super::journal::Journal;
 use crate::backend;
 use crate::events::CellEvent;
 
@@ -23,16 +26,45 @@ printf '%s\n' "$exes" "$jars" | sort -u |
     grep -v -E '^$|^/\.schism/|/(schism|sh|dash|bash|busybox|readlink)$| \(deleted\)$' |
     while read -r file; do sha256sum "$file"; done"#;
 
-impl Run {
+/// The nodes, version and executables of the system under test, for the result.
+pub(super) struct SystemFacts {
+    pub nodes: Vec<NodeInfo>,
+    pub version: String,
+    /// The digests of the system's executables, by file name.
+    pub programs: BTreeMap<String, String>,
+    /// Properties of the container image, by name.
+    pub image: BTreeMap<String, String>,
+}
+
+impl Default for SystemFacts {
+    fn default() -> SystemFacts {
+        SystemFacts {
+            nodes: Vec::new(),
+            version: "unknown".to_owned(),
+            programs: BTreeMap::new(),
+            image: BTreeMap::new(),
+        }
+    }
+}
+
+impl SystemFacts {
+    /// The nodes and the image, which are known before the system starts.
+    pub fn of_cluster(run: &RunContext, cluster: &Cluster) -> SystemFacts {
+        let mut facts = SystemFacts::default();
+        facts.identify_image(run, cluster);
+        facts.nodes = run.layout.describe(&run.cell, cluster);
+        facts
+    }
+
     /// Records the image of a cluster of containers, for the result's environment.
-    pub(super) fn identify_image(&mut self, cluster: &Cluster) {
+    fn identify_image(&mut self, run: &RunContext, cluster: &Cluster) {
         let Some(image) = cluster.image() else { return };
         let user = if image.user.is_empty() {
             "root"
         } else {
             &image.user
         };
-        let runtime = match backend::client_uses_host(&self.cell.system, cluster) {
+        let runtime = match backend::client_uses_host(&run.cell.system, cluster) {
             true => "host",
             false => "image",
         };
@@ -59,7 +91,7 @@ impl Run {
         self.image = facts
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
-        for role in self
+        for role in run
             .cell
             .system
             .roles()
@@ -75,69 +107,67 @@ impl Run {
         self.programs.insert("container image".to_owned(), digest);
     }
 
-    /// Notes the settings of the image that the start script bypasses.
-    async fn note_unused_settings(&mut self, cluster: &Cluster) {
-        let settings = cluster.image().map(entrypoint_settings).unwrap_or_default();
-        let first = self
-            .layout
-            .servers
-            .first()
-            .and_then(|name| cluster.node(name));
-        let Some(node) = first.filter(|_| !settings.is_empty()) else {
-            return;
-        };
-        let used = node.run(ShellCommand {
-            script: format!("test -e {}", ContainerLauncher::ENTRYPOINT_MARKER),
-            env: Vec::new(),
-            timeout: WITHIN,
-        });
-        if !used.await.is_ok_and(|output| output.succeeded()) {
-            let note = format!(
-                "the start script bypasses the image's {}; to start the image as the engine does, use `exec entrypoint ARGS`",
-                settings.join(", ")
-            );
-            self.events.emit(CellEvent::Warning(note.clone()));
-            self.notes.push(note);
-        }
-    }
-
-    pub(super) async fn identify(&mut self, cluster: &Cluster) {
-        self.note_unused_settings(cluster).await;
+    /// Reads the version and the digests on the first server.
+    pub async fn identify(&mut self, run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
+        note_unused_settings(run, cluster, journal).await;
         let exe = deploy::executable_on(cluster).unwrap_or_default();
-        let line = self
-            .cell
-            .system
-            .version_line(&self.cell.system_params, &exe);
+        let line = run.cell.system.version_line(&run.cell.system_params, &exe);
         let line = line.ok().flatten().unwrap_or_else(|| ":".to_owned());
-        let said = format!("(\n{line}\n)\necho '{THEN}'{DIGESTS}");
-        let said = self.said(cluster, &said).await;
+        let script = format!("(\n{line}\n)\necho '{THEN}'{DIGESTS}");
+        let said = run_on_first_server(run, cluster, &script).await;
         let (version, programs) = said.split_once(THEN).unwrap_or((&said, ""));
         if let Some(version) = systems::look::version_in(version) {
             self.version = version;
         }
         self.programs.extend(digests_in(programs));
     }
+}
 
-    /// What a line of shell prints on the first server; nothing if it takes too long.
-    async fn said(&self, cluster: &Cluster, line: &str) -> String {
-        let first = self.layout.servers.first();
-        let Some(node) = first.and_then(|name| cluster.node(name)) else {
-            return String::new();
-        };
-        let secrets = self.cell.system.secrets();
-        let said = async {
-            let mut said = Vec::new();
-            let program = deploy::shell(deploy::VERSION, line, secrets);
-            if let Ok(mut program) = node.spawn(&program).await {
-                while let Some(bytes) = program.stdout.read().await {
-                    said.extend_from_slice(&bytes);
-                }
-            }
-            String::from_utf8_lossy(&said).into_owned()
-        };
-        let said = tokio::time::timeout(WITHIN, said).await;
-        said.unwrap_or_default()
+/// Notes the settings of the image that the start script bypasses.
+async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut Journal) {
+    let settings = cluster.image().map(entrypoint_settings).unwrap_or_default();
+    let first = run
+        .layout
+        .servers
+        .first()
+        .and_then(|name| cluster.node(name));
+    let Some(node) = first.filter(|_| !settings.is_empty()) else {
+        return;
+    };
+    let used = node.run(ShellCommand {
+        script: format!("test -e {}", ContainerLauncher::ENTRYPOINT_MARKER),
+        env: Vec::new(),
+        timeout: WITHIN,
+    });
+    if !used.await.is_ok_and(|output| output.succeeded()) {
+        let note = format!(
+            "the start script bypasses the image's {}; to start the image as the engine does, use `exec entrypoint ARGS`",
+            settings.join(", ")
+        );
+        run.events.emit(CellEvent::Warning(note.clone()));
+        journal.notes.push(note);
     }
+}
+
+/// What a line of shell prints on the first server; nothing if it takes too long.
+async fn run_on_first_server(run: &RunContext, cluster: &Cluster, line: &str) -> String {
+    let first = run.layout.servers.first();
+    let Some(node) = first.and_then(|name| cluster.node(name)) else {
+        return String::new();
+    };
+    let secrets = run.cell.system.secrets();
+    let said = async {
+        let mut said = Vec::new();
+        let program = deploy::shell(deploy::VERSION, line, secrets);
+        if let Ok(mut program) = node.spawn(&program).await {
+            while let Some(bytes) = program.stdout.read().await {
+                said.extend_from_slice(&bytes);
+            }
+        }
+        String::from_utf8_lossy(&said).into_owned()
+    };
+    let said = tokio::time::timeout(WITHIN, said).await;
+    said.unwrap_or_default()
 }
 
 /// The settings of an image that take effect only through `entrypoint`.

@@ -22,9 +22,8 @@ use tokio::sync::mpsc;
 use super::deploy::{self, Layout};
 use super::error::StageError;
 use super::exits::observed;
-use super::live_system::LiveSystem;
-use crate::suite::VAULT;
-use expected::Excuse;
+use crate::suite::{Cell, VAULT};
+use expected::{Excuse, ExpectedErrors};
 
 /// How long reading one log may take.
 const READ_WITHIN: Duration = Duration::from_secs(20);
@@ -67,9 +66,10 @@ impl Patterns {
 /// Which log could not be read, and why. The others were looked through.
 pub async fn look(
     cluster: &Cluster,
+    cell: &Cell,
     layout: &Layout,
     header: &Header,
-    system: &LiveSystem,
+    expected_errors: &ExpectedErrors,
     sink: &mpsc::UnboundedSender<Event>,
 ) -> Result<(), StageError> {
     let mut trouble = Ok(());
@@ -82,8 +82,8 @@ pub async fn look(
     for (node, patterns) in servers.map(|node| (node, &of_servers)).chain(resource) {
         let files = node.find(".log").await.map_err(StageError::node(node))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
-            let expected = system.expected_errors.ranges(node.name(), &file);
-            let definition = system.definition(node.name());
+            let expected = expected_errors.ranges(node.name(), &file);
+            let definition = cell.definition(node.name());
             let read = tokio::time::timeout(
                 READ_WITHIN,
                 read(node, &file, patterns, definition, &expected),

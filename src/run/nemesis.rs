@@ -91,10 +91,7 @@ impl NemesisTask {
         let cell = setup.cell;
         let faults = cell.faults.clone();
         let plan = Plan::new(cell.roster(), setup.seed, faults, cell.max_harmed)?;
-        let file = File::create(setup.ledger).map_err(|error| StageError::File {
-            path: setup.ledger.display().to_string(),
-            error,
-        })?;
+        let file = File::create(setup.ledger).map_err(StageError::file(setup.ledger))?;
         let clock: nemeses::Clock = Arc::new({
             let clock = setup.clock;
             move || clock.now()

@@ -25,6 +25,7 @@ use super::error::StageError;
 use super::exits::Exits;
 use crate::suite::Cell;
 pub use log::ObservedLog;
+pub(super) use merge::merge_observed;
 use source::Source;
 
 const POLL: Duration = Duration::from_millis(20);

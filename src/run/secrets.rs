@@ -4,53 +4,58 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
 use cluster::Backend;
+use report::result::FaultOutcome;
 
-use super::Run;
+use super::context::RunContext;
+use super::journal::Journal;
 
 /// Signs that a service runs as another user, who must be able to reach its node's directory.
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 
-impl Run {
-    /// Fetches the secrets. Until they are masked, only this user can open the run's directory.
-    pub(super) async fn fetch_secrets(&self) -> Result<(), String> {
-        let systems = [&self.cell.system, &self.cell.resource];
-        let mut has_secrets = false;
-        for system in systems {
-            has_secrets |= !system
-                .ask_secrets()
-                .await
-                .map_err(|error| error.to_string())?
-                .is_empty();
-        }
-        let has_other_users = self.cell.backend == Backend::Local
-            && nix::unistd::geteuid().is_root()
-            && systems.iter().any(|system| system.mentions(USER_CHANGES));
-        if has_secrets && !has_other_users {
-            // Some file systems have no modes.
-            let _ = fs::set_permissions(&self.dir, Permissions::from_mode(0o700));
-        }
-        Ok(())
+/// Fetches the secrets. Until they are masked, only this user can open the run's directory.
+pub(super) async fn fetch(run: &RunContext) -> Result<(), String> {
+    let systems = [&run.cell.system, &run.cell.resource];
+    let mut has_secrets = false;
+    for system in systems {
+        has_secrets |= !system
+            .ask_secrets()
+            .await
+            .map_err(|error| error.to_string())?
+            .is_empty();
     }
+    let has_other_users = run.cell.backend == Backend::Local
+        && nix::unistd::geteuid().is_root()
+        && systems.iter().any(|system| system.mentions(USER_CHANGES));
+    if has_secrets && !has_other_users {
+        // Some file systems have no modes.
+        let _ = fs::set_permissions(&run.dir, Permissions::from_mode(0o700));
+    }
+    Ok(())
+}
 
-    /// Masks the secrets in all files and messages so far, from which everything else is derived.
-    /// If that succeeds, the directory gets its `permissions` back.
-    pub(super) fn hide_secrets(&mut self, mut permissions: Option<Permissions>) {
-        let cell = self.cell.clone();
-        for secrets in [cell.system.secrets(), cell.resource.secrets()] {
-            let errors = self
-                .stages
-                .iter_mut()
-                .filter_map(|stage| stage.error.as_mut());
-            let evidence = self.faults.iter_mut().map(|fault| &mut fault.evidence);
-            for message in errors.chain(&mut self.notes).chain(evidence) {
-                *message = secrets.hide(std::mem::take(message));
-            }
-            if let Err((file, error)) = secrets.hide_in(&self.dir) {
-                let why = format!("cannot redact {file}, which may contain secrets: {error}");
-                self.failed("secrets", why);
-                permissions = None;
-            }
+/// Masks the secrets in all files and messages so far, from which everything else is derived.
+/// If that succeeds, the directory gets its `permissions` back.
+pub(super) fn redact(
+    run: &RunContext,
+    journal: &mut Journal,
+    faults: &mut [FaultOutcome],
+    mut permissions: Option<Permissions>,
+) {
+    let cell = &run.cell;
+    for secrets in [cell.system.secrets(), cell.resource.secrets()] {
+        let errors = journal
+            .stages
+            .iter_mut()
+            .filter_map(|stage| stage.error.as_mut());
+        let evidence = faults.iter_mut().map(|fault| &mut fault.evidence);
+        for message in errors.chain(&mut journal.notes).chain(evidence) {
+            *message = secrets.hide(std::mem::take(message));
         }
-        let _ = permissions.map(|permissions| fs::set_permissions(&self.dir, permissions));
+        if let Err((file, error)) = secrets.hide_in(&run.dir) {
+            let why = format!("cannot redact {file}, which may contain secrets: {error}");
+            journal.record_failure("secrets", why);
+            permissions = None;
+        }
     }
+    let _ = permissions.map(|permissions| fs::set_permissions(&run.dir, permissions));
 }

@@ -11,135 +11,131 @@ use super::ObservedLog;
 use super::departures::{self, Actor};
 use super::grants::{inherit_from_grants, mark_ungranted};
 use super::line::{Function, Grant, Operation};
-use crate::run::Run;
+use crate::run::context::RunContext;
 use crate::run::error::StageError;
-use crate::suite::Expect;
+use crate::suite::{Cell, Expect};
 
 /// A successor may report its grant this long before the release that allowed it is reported.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
 
-impl Run {
-    /// Replaces the history with one that includes the observed operations.
-    pub(in crate::run) fn merge_observed(&mut self, log: &ObservedLog) -> Result<(), StageError> {
-        let path = self.history_path();
-        let failed = |error| StageError::File {
-            path: path.display().to_string(),
-            error,
-        };
-        let recorded = history::read_path(&path)
-            .map_err(|error| failed(io::Error::other(error)))?
-            .history;
-        let mut state = log.state();
-        self.notes.append(&mut state.notes);
-        let mut operations = std::mem::take(&mut state.operations);
-        let source = self.cell.system.events();
-        let sources = source.map(|source| self.cell.nodes_on(&source.on));
-        mark_ungranted(
-            &mut operations,
-            source.is_some_and(|source| source.follow.is_some()),
-        );
-        let inherited = inherit_from_grants(&mut operations);
-        let mut actors = state.nodes.clone();
-        actors.retain(|node| operations.iter().any(|op| op.by == *node));
-        let mut header = recorded.header.clone();
-        let clients: Map<String, Value> = (0..)
-            .zip(&actors)
-            .map(|(thread, node): (u32, _)| (thread.to_string(), json!(node)))
-            .collect();
+/// Replaces the history with one that includes the observed operations.
+pub(in crate::run) fn merge_observed(
+    run: &mut RunContext,
+    log: &ObservedLog,
+    is_truncated: bool,
+    notes: &mut Vec<String>,
+) -> Result<(), StageError> {
+    let (path, cell) = (run.history_path(), &mut run.cell);
+    let failed = StageError::file(&path);
+    let recorded = history::read_path(&path)
+        .map_err(|error| failed(io::Error::other(error)))?
+        .history;
+    let mut state = log.state();
+    notes.append(&mut state.notes);
+    let mut operations = std::mem::take(&mut state.operations);
+    let source = cell.system.events();
+    let sources = source.map(|source| cell.nodes_on(&source.on));
+    mark_ungranted(
+        &mut operations,
+        source.is_some_and(|source| source.follow.is_some()),
+    );
+    let inherited = inherit_from_grants(&mut operations);
+    let mut actors = state.nodes.clone();
+    actors.retain(|node| operations.iter().any(|op| op.by == *node));
+    let mut header = recorded.header.clone();
+    let clients: Map<String, Value> = (0..)
+        .zip(&actors)
+        .map(|(thread, node): (u32, _)| (thread.to_string(), json!(node)))
+        .collect();
+    header
+        .params
+        .insert("threads".to_owned(), actors.len().into());
+    header.params.insert("clients".to_owned(), clients.into());
+    header
+        .params
+        .insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
+    if log.sources > 1 {
+        // Logs commonly have millisecond timestamps.
         header
             .params
-            .insert("threads".to_owned(), actors.len().into());
-        header.params.insert("clients".to_owned(), clients.into());
-        header
-            .params
-            .insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
-        if log.sources > 1 {
-            // Logs commonly have millisecond timestamps.
-            header
-                .params
-                .entry("clock_error_ms")
-                .or_insert((1 + state.clock_error_ns.div_ceil(1_000_000)).into());
-        }
-        self.select_checkers(&operations, &mut header);
-        let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
-        let mut events: Vec<Event> = recorded
-            .events()
-            .filter(|event| !is_end(event))
-            .map(EventRef::to_event)
-            .collect();
-        let observed = to_events(&operations, &actors, state.zero_ns);
-        let actors: Vec<Actor<'_>> = actors.iter().map(|node| self.actor(node)).collect();
-        let losses = departures::losses(&mut events, &observed, &actors);
-        events.extend(observed.into_iter().chain(losses));
-        events.sort_by_key(|event| event.time);
-        // Without its end marker, a history that may lack events cannot pass.
-        if state.error.is_none() && inherited.is_ok() && !self.torn {
-            events.push(Event::end(events.last().map_or(0, |event| event.time)));
-        }
-        let write = || {
-            let partial = path.with_extension("partial");
-            let mut writer = HistoryWriter::new(File::create(&partial)?, &header)?;
-            events
-                .iter()
-                .try_for_each(|event| writer.append(event).map(drop))?;
-            writer.sync()?;
-            std::fs::rename(partial, &path)
-        };
-        write().map_err(failed)?;
-        inherited.map_err(StageError::Events)
+            .entry("clock_error_ms")
+            .or_insert((1 + state.clock_error_ns.div_ceil(1_000_000)).into());
     }
+    select_checkers(cell, &operations, &mut header);
+    let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
+    let mut events: Vec<Event> = recorded
+        .events()
+        .filter(|event| !is_end(event))
+        .map(EventRef::to_event)
+        .collect();
+    let observed = to_events(&operations, &actors, state.zero_ns);
+    let actors: Vec<Actor<'_>> = actors.iter().map(|node| actor(cell, node)).collect();
+    let losses = departures::losses(&mut events, &observed, &actors);
+    events.extend(observed.into_iter().chain(losses));
+    events.sort_by_key(|event| event.time);
+    // Without its end marker, a history that may lack events cannot pass.
+    if state.error.is_none() && inherited.is_ok() && !is_truncated {
+        events.push(Event::end(events.last().map_or(0, |event| event.time)));
+    }
+    let write = || {
+        let partial = path.with_extension("partial");
+        let mut writer = HistoryWriter::new(File::create(&partial)?, &header)?;
+        events
+            .iter()
+            .try_for_each(|event| writer.append(event).map(drop))?;
+        writer.sync()?;
+        std::fs::rename(partial, &path)
+    };
+    write().map_err(failed)?;
+    inherited.map_err(StageError::Events)
+}
 
-    /// A node, with the services that may be its holder.
-    fn actor<'a>(&'a self, node: &'a str) -> Actor<'a> {
-        let system = &self.cell.system;
-        let mut services: BTreeSet<&str> = system.services_on(node).map(|(name, _)| name).collect();
-        let named = system.events().and_then(|events| {
-            let has_source = self
-                .cell
-                .nodes_on(&events.on)
-                .iter()
-                .any(|name| name == node);
-            let followed = events.follow.as_deref().filter(|_| has_source);
-            events
-                .service
-                .as_deref()
-                .or(followed.and_then(|file| file.strip_suffix(".log")))
-        });
-        if let Some(holder) = named.filter(|name| services.contains(name)) {
-            services = BTreeSet::from([holder]);
-        }
-        Actor { node, services }
+/// A node, with the services that may be its holder.
+fn actor<'a>(cell: &'a Cell, node: &'a str) -> Actor<'a> {
+    let system = &cell.system;
+    let mut services: BTreeSet<&str> = system.services_on(node).map(|(name, _)| name).collect();
+    let named = system.events().and_then(|events| {
+        let has_source = cell.nodes_on(&events.on).iter().any(|name| name == node);
+        let followed = events.follow.as_deref().filter(|_| has_source);
+        events
+            .service
+            .as_deref()
+            .or(followed.and_then(|file| file.strip_suffix(".log")))
+    });
+    if let Some(holder) = named.filter(|name| services.contains(name)) {
+        services = BTreeSet::from([holder]);
     }
+    Actor { node, services }
+}
 
-    /// Drops the default checkers for operations that the application does not report.
-    fn select_checkers(&mut self, operations: &[Operation], header: &mut Header) {
-        let has = |f| operations.iter().any(|op| op.f == f);
-        // Without `ttl_ms`, an expired lease would count as still held.
-        let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
-        let applicable = [
-            ("stale-writes", has(Function::Put) || has(Function::Act)),
-            ("mutual-exclusion", has_leases),
-            ("job-once", has(Function::Run)),
-        ];
-        let cell = &mut self.cell;
-        for (checker, _) in applicable.into_iter().filter(|(_, applies)| !applies) {
-            let is_expected = cell
-                .expect
-                .iter()
-                .flat_map(Expect::violations)
-                .any(|name| name == checker);
-            if !is_expected && (cell.asserts_all || !cell.is_asserted(checker)) {
-                cell.asserts.retain(|name| name != checker);
-                header.checkers.retain(|name| name != checker);
-            } else if checker == "stale-writes"
-                && let Some(Value::Array(required)) = header.params.get_mut("required")
-            {
-                // Grants alone would satisfy the checker.
-                required.push("put".into());
-            }
+/// Drops the default checkers for operations that the application does not report.
+fn select_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Header) {
+    let has = |f| operations.iter().any(|op| op.f == f);
+    // Without `ttl_ms`, an expired lease would count as still held.
+    let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
+    let applicable = [
+        ("stale-writes", has(Function::Put) || has(Function::Act)),
+        ("mutual-exclusion", has_leases),
+        ("job-once", has(Function::Run)),
+    ];
+
+    for (checker, _) in applicable.into_iter().filter(|(_, applies)| !applies) {
+        let is_expected = cell
+            .expect
+            .iter()
+            .flat_map(Expect::violations)
+            .any(|name| name == checker);
+        if !is_expected && (cell.asserts_all || !cell.is_asserted(checker)) {
+            cell.asserts.retain(|name| name != checker);
+            header.checkers.retain(|name| name != checker);
+        } else if checker == "stale-writes"
+            && let Some(Value::Array(required)) = header.params.get_mut("required")
+        {
+            // Grants alone would satisfy the checker.
+            required.push("put".into());
         }
-        header.asserts = Some(cell.asserts.clone());
     }
+    header.asserts = Some(cell.asserts.clone());
 }
 
 /// The events in time order. Those before `zero_ns` keep their order, at time 0.

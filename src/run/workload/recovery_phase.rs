@@ -27,7 +27,7 @@ const PROLONGED_MAX: u64 = 3;
 
 /// The nemesis of a run, before and while it heals.
 #[derive(Default)]
-pub(super) struct RecoveryPhase {
+pub struct RecoveryPhase {
     pub nemesis: Option<NemesisTask>,
     /// A task of its own, so that healing goes on if the workload is cancelled.
     healing: Option<JoinHandle<NemesisReport>>,

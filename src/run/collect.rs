@@ -1,0 +1,129 @@
+//! The stage that stops the sources of events, scans the logs and closes the history.
+
+use report::result::FaultOutcome;
+
+use super::context::RunContext;
+use super::drive::DriveStats;
+use super::host::HostHealth;
+use super::journal::{Abort, Journal, failure_of};
+use super::logs;
+use super::observed::merge_observed;
+use super::recorder::Recorder;
+use super::recording::Recording;
+use super::workload::Healed;
+
+/// The results of a recording, other than the history file.
+#[derive(Default)]
+pub(super) struct Collected {
+    pub faults: Vec<FaultOutcome>,
+    pub host_health: Option<HostHealth>,
+    /// Whether the end of the history could not be written.
+    pub is_truncated: bool,
+}
+
+/// Ends a recording. The error is the first of: a write or protocol error, a failure to merge
+/// observed operations, and an unplanned exit of the protected resource.
+pub(super) async fn collect(
+    run: &mut RunContext,
+    recording: Recording<'_>,
+    healed: Healed,
+    journal: &mut Journal,
+) -> (Collected, Result<(), Abort>) {
+    let Recording {
+        mut application,
+        header,
+        shared,
+        host_monitor,
+        mut driver,
+    } = recording;
+    if let Some(application) = &mut application {
+        let stopped = driver
+            .idle(application.stop(&run.cell, journal.interrupted))
+            .await;
+        journal.record_result("events", &stopped);
+    }
+    shared.system.stop_watching();
+    journal.announce("logs");
+    let logs = driver
+        .idle(logs::look(
+            shared.cluster,
+            &run.cell,
+            &run.layout,
+            &header,
+            &shared.system.expected_errors,
+            &shared.sink,
+        ))
+        .await;
+    journal.record_result("logs", &logs);
+    let host_health = driver.idle(host_monitor.finish()).await;
+    for event in healed.events.deferred {
+        driver.record_outside(event);
+    }
+    let (recorder, stats) = driver.finish();
+    let resource = shared
+        .exits
+        .check_resource(healed.events.killed_resources)
+        .map_err(failure_of("drive"));
+    let closed = close_history(run, recorder, &stats, host_health.disk_was_full, journal);
+    let is_truncated = matches!(closed, Err(CloseError::Truncated(_)));
+    let merged = shared.application.map_or(Ok(()), |log| {
+        merge_observed(run, &log, is_truncated, &mut journal.notes)
+    });
+    let collected = Collected {
+        faults: healed.outcomes,
+        host_health: Some(host_health),
+        is_truncated,
+    };
+    let result = closed
+        .map_err(Abort::from)
+        .and(merged.map_err(failure_of("record")))
+        .and(resource);
+    (collected, result)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CloseError {
+    #[error("history.jsonl: {0}; the history so far is kept")]
+    Truncated(std::io::Error),
+    #[error("writes to {} failed temporarily: {}", .0.display(), .1)]
+    Writes(std::path::PathBuf, String),
+    #[error("client protocol error: {0}{1}")]
+    Protocol(String, &'static str),
+}
+
+impl From<CloseError> for Abort {
+    fn from(error: CloseError) -> Abort {
+        let stage = match error {
+            CloseError::Protocol(..) => "drive",
+            _ => "record",
+        };
+        Abort::Failed(stage, error.to_string())
+    }
+}
+
+fn close_history(
+    run: &RunContext,
+    recorder: Recorder,
+    stats: &DriveStats,
+    disk_was_full: bool,
+    journal: &mut Journal,
+) -> Result<(), CloseError> {
+    if stats.late > 0 {
+        journal.notes.push(format!(
+            "{} responses arrived after `op-timeout`; they are recorded in the history",
+            stats.late
+        ));
+    }
+    let write_error = recorder.trouble().map(ToString::to_string);
+    recorder.finish().map_err(CloseError::Truncated)?;
+    // The history is complete, but the servers wrote to the same disk.
+    let full = disk_was_full.then(|| "the disk was full".to_owned());
+    if let Some(error) = write_error.or(full) {
+        return Err(CloseError::Writes(run.dir.clone(), error));
+    }
+    match &stats.protocol_errors[..] {
+        [] => Ok(()),
+        [only] => Err(CloseError::Protocol(only.clone(), "")),
+        [first, ..] => Err(CloseError::Protocol(first.clone(), " (and others)")),
+    }
+}

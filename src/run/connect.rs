@@ -1,0 +1,94 @@
+//! The stage that starts a client process on each client node.
+
+use std::collections::BTreeMap;
+
+use cluster::{Cluster, ServiceSpec};
+use systems::protocol::Hello;
+use tokio::sync::mpsc;
+
+use super::clients::{self, Clients};
+use super::context::RunContext;
+use super::deploy;
+use super::error::StageError;
+use super::journal::{Abort, Journal, failure_of};
+use super::system::RunningSystem;
+
+/// Starts the clients and completes their handshakes.
+pub(super) async fn connect_clients(
+    run: &RunContext,
+    cluster: &Cluster,
+    system: &RunningSystem,
+    journal: &mut Journal,
+) -> Result<Clients, Abort> {
+    journal.announce("clients");
+    let started = start_clients(run, cluster, &system.client_script, &system.hello).await;
+    let clients = started.map_err(failure_of("clients"))?;
+    journal.record_success("clients");
+    Ok(clients)
+}
+
+async fn start_clients(
+    run: &RunContext,
+    cluster: &Cluster,
+    client: &str,
+    hello: &Hello,
+) -> Result<Clients, StageError> {
+    let (to_driver, incoming) = mpsc::channel(256);
+    let functions = run.cell.workload.functions(&run.cell.workload_params);
+    let functions: Vec<&str> = functions.into_iter().map(|(name, _)| name).collect();
+    let spec = client_spec(run, cluster, client)?;
+    let (mut links, mut launchers) = (Vec::new(), BTreeMap::new());
+    for (index, name) in run.layout.clients.iter().enumerate() {
+        let node = cluster.node(name);
+        let node = node.ok_or_else(|| StageError::NoNode(name.clone()))?;
+        let hello = Hello {
+            seed: run.stream_seed(name),
+            ..hello.clone()
+        };
+        let mut launcher = clients::ClientLauncher::new(
+            spec.clone(),
+            hello,
+            functions.clone(),
+            index,
+            to_driver.clone(),
+        );
+        match launcher.start(node).await {
+            Ok(link) => {
+                links.push(link);
+                launchers.insert(name.clone(), launcher.into());
+            }
+            Err(error) => {
+                return Err(deploy::client_failed(node, clients::CLIENT_SERVICE, error).await);
+            }
+        }
+    }
+    Ok(Clients {
+        links,
+        incoming,
+        launchers,
+    })
+}
+
+/// The service of a client node: the system's client, behind a lock holder if the workload has a
+/// protected resource.
+fn client_spec(
+    run: &RunContext,
+    cluster: &Cluster,
+    client: &str,
+) -> Result<ServiceSpec, StageError> {
+    let secrets = run.cell.system.secrets();
+    let mut spec = deploy::shell(clients::CLIENT_SERVICE, client, secrets);
+    if !run.layout.vault {
+        return Ok(spec);
+    }
+    let (resource, params) = (&run.cell.resource, &run.cell.resource_params);
+    spec.env.extend_from_slice(resource.secrets().env());
+    let dir = run.dir.join(run.cell.resource_dir());
+    let resource = deploy::client(resource, params, &dir, cluster)?;
+    let exe = deploy::executable_on(cluster)?;
+    let argv = [&exe, "holder", "--client", client, "--resource", &resource];
+    Ok(ServiceSpec {
+        argv: argv.map(str::to_owned).to_vec(),
+        ..spec
+    })
+}

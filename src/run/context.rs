@@ -1,0 +1,86 @@
+//! The inputs of a run, which all of its stages read.
+
+use std::path::PathBuf;
+
+use random::Seed;
+use tokio::sync::watch;
+
+use super::deploy::Layout;
+use crate::events::CellEvents;
+use crate::suite::Cell;
+
+/// The arguments of a run.
+pub struct RunSpec {
+    pub cell: Cell,
+    /// The directory for the run's files. It must exist when the run starts.
+    pub dir: PathBuf,
+    pub seed: u64,
+    /// Whether to keep the nodes' data directories as well as their logs.
+    pub keep_data: bool,
+    /// The plan's mutation score as a sentence, if it has been measured.
+    pub mutation_score: Option<String>,
+    /// Becomes true when the run must stop early.
+    pub cancel: watch::Receiver<bool>,
+    pub events: CellEvents,
+}
+
+/// A [`RunSpec`] with the cell instantiated for one cluster.
+pub(super) struct RunContext {
+    /// The cell as the suite defines it, before random faults are drawn.
+    pub suite_cell: Cell,
+    /// The cell with its plan drawn. Stages adapt it to the system's version, the granted lease and
+    /// the observed operations.
+    pub cell: Cell,
+    pub layout: Layout,
+    pub dir: PathBuf,
+    pub seed: u64,
+    pub keep_data: bool,
+    pub cancel: watch::Receiver<bool>,
+    pub events: CellEvents,
+}
+
+impl RunContext {
+    pub fn new(spec: RunSpec) -> RunContext {
+        let cell = spec.cell.instance();
+        RunContext {
+            layout: Layout::new(&spec.cell),
+            suite_cell: cell.clone(),
+            cell,
+            dir: spec.dir,
+            seed: spec.seed,
+            keep_data: spec.keep_data,
+            cancel: spec.cancel,
+            events: spec.events,
+        }
+    }
+
+    pub fn history_path(&self) -> PathBuf {
+        self.dir.join("history.jsonl")
+    }
+
+    /// The seed of the random stream with this name.
+    pub fn stream_seed(&self, name: &str) -> u64 {
+        Seed::new(self.seed).part(name).number()
+    }
+
+    pub fn generator_setup(&self) -> workloads::Setup {
+        let placement = self.cell.workload.placement(&self.cell.workload_params);
+        workloads::Setup {
+            servers: self.layout.servers.clone(),
+            threads: placement.threads(),
+            seed: self.stream_seed("workload"),
+        }
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        *self.cancel.borrow()
+    }
+
+    /// Waits until the run is cancelled. Never returns if the sender is dropped first.
+    pub async fn cancelled(&self) {
+        let mut cancel = self.cancel.clone();
+        if cancel.wait_for(|&cancelled| cancelled).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The stage that creates the history and starts everything that records events in it.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use cluster::Cluster;
+use history::clock::Clock;
+use history::{Event, Header};
+use report::results;
+use tokio::sync::mpsc;
+
+use super::clients::Clients;
+use super::context::RunContext;
+use super::deploy::{self, Observers};
+use super::drive::{self, Driver};
+use super::exits::Exits;
+use super::header::history_header;
+use super::host::Watch;
+use super::journal::{Abort, Journal, failure_of};
+use super::live_system::LiveSystem;
+use super::locks::LockInterceptor;
+use super::observed::{Application, ObservedLog};
+use super::recorder::Recorder;
+use super::state::RunState;
+use super::testbed::Testbed;
+
+/// An open history, with the sources of its events.
+pub(super) struct Recording<'a> {
+    pub driver: Driver,
+    pub host_monitor: Watch,
+    pub shared: Shared<'a>,
+    pub header: Header,
+    pub application: Option<Application>,
+}
+
+/// The state that the workload, the nemesis and the observers share.
+pub(super) struct Shared<'a> {
+    pub cluster: &'a Cluster,
+    pub exits: &'a Exits,
+    pub programs: deploy::Programs,
+    pub clock: Clock,
+    pub state: RunState,
+    pub application: Option<ObservedLog>,
+    pub system: Arc<LiveSystem>,
+    pub sink: mpsc::UnboundedSender<Event>,
+    /// The number of successful operations, for the progress display.
+    pub ok: Arc<AtomicU64>,
+}
+
+impl<'a> Recording<'a> {
+    /// Starts the `[events]` sources, the history's clock, the observers and the host monitor.
+    pub async fn start(
+        run: &RunContext,
+        testbed: &'a Testbed,
+        observers: &Observers,
+        clients: Clients,
+        journal: &mut Journal,
+    ) -> Result<Recording<'a>, Abort> {
+        let Testbed {
+            cluster,
+            exits,
+            facts,
+        } = testbed;
+        let application = tokio::select! {
+            started = Application::start(&run.cell, cluster, exits) => started.map_err(failure_of("events"))?,
+            () = run.cancelled() => return Err(Abort::Interrupted),
+        };
+        let clock = Clock::start();
+        journal.clock_zero = Some(results::wall_clock());
+        let placement = run.cell.workload.placement(&run.cell.workload_params);
+        let renews = clients.links.last().and_then(|link| link.hello.renews);
+        let header = history_header(run, placement, &facts.version, renews);
+        let (sink, outside) = mpsc::unbounded_channel::<Event>();
+        let mut recorder = Recorder::create(&run.history_path(), &header, clock)
+            .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
+        if run.cell.has_vault() {
+            recorder.state.track_locks(&header);
+        }
+        let system = LiveSystem::new(
+            &run.cell,
+            cluster,
+            observers,
+            exits,
+            clients.launchers,
+            clock,
+            sink.clone(),
+        )
+        .await;
+        let shared = Shared {
+            cluster,
+            exits,
+            programs: deploy::running(&run.cell, &run.layout),
+            application: application
+                .as_ref()
+                .map(|application| application.log.clone()),
+            clock,
+            state: recorder.state.clone(),
+            system: Arc::new(system.map_err(failure_of("drive"))?),
+            sink,
+            ok: Arc::default(),
+        };
+        if let Some(log) = &shared.application {
+            log.begin(clock, shared.state.clone(), shared.ok.clone());
+        }
+        exits.report_to(shared.sink.clone(), shared.programs.clone());
+        let host_monitor = Watch::start(
+            cluster,
+            &[&run.layout.servers[..], &run.layout.roles].concat(),
+            &run.dir,
+            clock,
+            shared.sink.clone(),
+        );
+        let driver = Driver::new(drive::Setup {
+            clock,
+            recorder,
+            clients: clients.links,
+            incoming: clients.incoming,
+            outside,
+            threads: placement.threads(),
+            servers: run.layout.servers.clone(),
+            op_timeout: run.cell.op_timeout,
+            interceptor: run
+                .cell
+                .has_vault()
+                .then(|| LockInterceptor::boxed(&header, shared.state.holders.clone())),
+            ok: shared.ok.clone(),
+        });
+        Ok(Recording {
+            driver,
+            host_monitor,
+            shared,
+            header,
+            application,
+        })
+    }
+}

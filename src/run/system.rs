@@ -1,0 +1,126 @@
+//! The stage that starts the system under test on the cluster and waits until it is ready.
+
+use std::time::Duration;
+
+use cluster::Cluster;
+use cluster::actions::Action;
+use systems::protocol::{Hello, PROTOCOL, VaultAddr};
+use tokio::sync::oneshot;
+
+use super::context::RunContext;
+use super::deploy::{self, Observers};
+use super::error::StageError;
+use super::journal::{Abort, Journal, failure_of};
+use super::testbed::Testbed;
+use super::{attached, exits, ports};
+use crate::preflight::actions::prepare;
+use crate::suite::VAULT;
+
+/// A system that is ready for clients.
+pub(super) struct RunningSystem {
+    pub observers: Observers,
+    pub hello: Hello,
+    /// Receives the name of the first node whose agent is lost.
+    pub lost_node: oneshot::Receiver<String>,
+    /// The shell script that starts the system's client.
+    pub client_script: String,
+}
+
+/// Starts the system, or attaches to it, and adds its version to the facts of the testbed.
+pub(super) async fn start(
+    run: &mut RunContext,
+    testbed: &mut Testbed,
+    journal: &mut Journal,
+) -> Result<RunningSystem, Abort> {
+    let Testbed {
+        cluster,
+        exits,
+        facts,
+    } = testbed;
+    let (cell, layout) = (&run.cell, &run.layout);
+    journal.announce("system");
+    ports::ensure_free(cell, layout, cluster)
+        .await
+        .map_err(failure_of("system"))?;
+    let failure = failure_of::<StageError>("system");
+    // Prepare for every possible fault: random faults may be drawn again for the granted lease.
+    let actions = run.suite_cell.actions().into_iter();
+    let actions: Vec<Action> = actions.map(|(_, action)| action).collect();
+    prepare_nodes(run, cluster, &actions)
+        .await
+        .map_err(&failure)?;
+    let dir = run.dir.join(cell.system_dir());
+    let client =
+        deploy::client(&cell.system, &cell.system_params, &dir, cluster).map_err(&failure)?;
+    let lost_node = exits::watch_losses(cluster);
+    let hello = attached::attach(cell, cluster, &client, hello(run, cluster), journal);
+    let hello = hello.await.map_err(&failure)?;
+    let within = Duration::from_nanos(cell.start_within);
+    let started = deploy::start(cell, layout, cluster, exits, &client, &hello, within);
+    let observers = tokio::select! {
+        started = started => started.map_err(&failure)?,
+        () = run.cancelled() => return Err(Abort::Interrupted),
+    };
+    let actions: Vec<Action> = actions.iter().filter_map(Action::at_readiness).collect();
+    prepare_nodes(run, cluster, &actions)
+        .await
+        .map_err(&failure)?;
+    match &cell.attach {
+        Some(attach) => attached::identify(cell, attach, cluster, facts, journal).await,
+        None => facts.identify(run, cluster, journal).await,
+    }
+    if cell.is_fixed_in(&facts.version) {
+        run.cell.expect = None;
+        journal.notes.push(format!(
+            "no violation is expected: version {} has the fix",
+            facts.version
+        ));
+    }
+    journal.record_success("system");
+    Ok(RunningSystem {
+        observers,
+        hello,
+        lost_node,
+        client_script: client,
+    })
+}
+
+/// Prepares the system's nodes for the actions, and the resource too if a fault targets it.
+async fn prepare_nodes(
+    run: &RunContext,
+    cluster: &Cluster,
+    actions: &[Action],
+) -> Result<(), StageError> {
+    let targets_resource = run
+        .cell
+        .faults
+        .iter()
+        .any(|fault| fault.target().contains(VAULT));
+    let servers = run.layout.system_nodes().map(String::as_str);
+    for node in servers
+        .chain(targets_resource.then_some(VAULT))
+        .filter_map(|name| cluster.node(name))
+    {
+        let data_dir = run.cell.definition(node.name()).data_dir();
+        for action in actions {
+            prepare(node, action, data_dir)
+                .await
+                .map_err(StageError::node(node))?;
+        }
+    }
+    Ok(())
+}
+
+/// The handshake request for clients.
+fn hello(run: &RunContext, cluster: &Cluster) -> Hello {
+    let vault = run.layout.vault_addr(&run.cell, cluster);
+    Hello {
+        protocol: PROTOCOL,
+        system: run.cell.system.name().to_owned(),
+        nodes: run.layout.client_view(&run.cell, cluster),
+        workload: run.cell.workload.name().to_owned(),
+        seed: 0,
+        params: run.cell.workload.header_params(&run.cell.workload_params),
+        vault: vault.map(|addr| VaultAddr { addr }),
+    }
+}

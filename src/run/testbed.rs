@@ -1,0 +1,143 @@
+//! The first and the last stage that need nodes: creates the cluster of a run, and destroys it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cluster::{Backend, Cluster, ClusterSpec};
+use systems::System;
+
+use super::context::RunContext;
+use super::error::StageError;
+use super::exits::{Exits, watch_exits};
+use super::identify::SystemFacts;
+use super::journal::{Abort, Journal, failure_of};
+use super::{attached, deploy, secrets};
+use crate::suite::Cell;
+
+const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
+const MACHINES_WITHIN: Duration = Duration::from_secs(300);
+/// The time limit for copying logs from remote hosts.
+const FETCH_WITHIN: Duration = Duration::from_secs(120);
+const TEARDOWN_WITHIN: Duration = Duration::from_secs(20);
+
+/// The nodes of a run, with or without a system running on them.
+pub(super) struct Testbed {
+    pub exits: Exits,
+    pub cluster: Cluster,
+    pub facts: SystemFacts,
+}
+
+impl Testbed {
+    /// Fetches the secrets, copies the system's files and creates the cluster.
+    pub async fn create(run: &RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
+        secrets::fetch(run).await.map_err(failure_of("system"))?;
+        attached::check_health(&run.cell)
+            .await
+            .map_err(failure_of("system"))?;
+        let shared = copy_systems(run).map_err(failure_of("system"))?;
+        journal.announce("cluster");
+        let spec = ClusterSpec {
+            nodes: run.layout.names(),
+            seed: run.stream_seed("switch"),
+            dir: run.dir.join("nodes"),
+            exe: None,
+            backend: run.cell.backend.clone(),
+            shared,
+        };
+        let within = match run.cell.backend {
+            // Hosts first receive a copy of this executable, and VMs must boot.
+            Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
+            _ => CLUSTER_WITHIN,
+        };
+        let needs = crate::backend::needs(&run.suite_cell);
+        let created = async {
+            match run.cell.attach {
+                Some(_) => {
+                    cluster::create_attached(&spec, &needs.isolated, &run.cell.attached_nodes())
+                        .await
+                }
+                None => cluster::create_with(&spec, &needs).await,
+            }
+        };
+        let created = tokio::time::timeout(within, created).await;
+        let timed_out = |_| Abort::Failed("cluster", format!("startup timed out after {within:?}"));
+        let cluster = created.map_err(timed_out)?.map_err(failure_of("cluster"))?;
+        journal.record_success("cluster");
+        let facts = SystemFacts::of_cluster(run, &cluster);
+        deploy::locate(&run.cell, &run.dir, &cluster);
+        Ok(Testbed {
+            exits: watch_exits(&cluster),
+            cluster,
+            facts,
+        })
+    }
+
+    /// Stops the supervisor, records `abort`, restores attached services, fetches the logs and
+    /// destroys the cluster.
+    pub async fn destroy(
+        self,
+        run: &RunContext,
+        journal: &mut Journal,
+        abort: Option<Abort>,
+    ) -> SystemFacts {
+        let Testbed {
+            facts,
+            cluster,
+            exits,
+        } = self;
+        journal.notes.extend(exits.supervisor().restart_loops());
+        exits.supervisor().shut_down();
+        if let Some(abort) = abort {
+            journal.record_abort(abort);
+        }
+        attached::detach(run, &cluster, journal).await;
+        let kept = if run.keep_data { "" } else { ".log" };
+        match tokio::time::timeout(FETCH_WITHIN, cluster.fetch(kept)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => journal.record_failure("logs", error.to_string()),
+            Err(_) => {
+                journal.record_failure("logs", format!("copying timed out after {FETCH_WITHIN:?}"))
+            }
+        }
+        journal.restart_clock();
+        journal.announce("teardown");
+        match tokio::time::timeout(TEARDOWN_WITHIN, cluster.destroy()).await {
+            Ok(Ok(())) => journal.record_success("teardown"),
+            Ok(Err(error)) => journal.record_failure("teardown", error.to_string()),
+            Err(_) => {
+                journal.record_failure("teardown", format!("timed out after {TEARDOWN_WITHIN:?}"))
+            }
+        }
+        if !run.keep_data {
+            run.layout.drop_data(&run.dir.join("nodes"));
+        }
+        // A replay finds built-in systems by name, and needs no copy of them.
+        for (_, dir) in system_copies(&run.cell).filter(|(system, _)| system.is_built_in()) {
+            let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
+            let _ = std::fs::remove_dir_all(run.dir.join(top));
+        }
+        facts
+    }
+}
+
+/// The system and the resource, if there is one, each with the directory of its copy.
+fn system_copies(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
+    let resource = cell
+        .has_vault()
+        .then(|| (&*cell.resource, cell.resource_dir()));
+    [(&*cell.system, cell.system_dir())]
+        .into_iter()
+        .chain(resource)
+}
+
+/// Copies the directories of the system and the resource into the run directory, for the nodes.
+fn copy_systems(run: &RunContext) -> Result<Vec<PathBuf>, StageError> {
+    if let Some(source) = run.cell.system.directory() {
+        let path = run.dir.join(report::published::SYSTEM_SOURCE);
+        std::fs::write(&path, source.as_os_str().as_encoded_bytes())
+            .map_err(StageError::file(&path))?;
+    }
+    system_copies(&run.cell)
+        .map(|(system, dir)| deploy::copy(system, &run.dir.join(dir)))
+        .collect()
+}
