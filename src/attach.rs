@@ -8,42 +8,20 @@ pub mod health;
 pub mod inspect;
 mod safety;
 mod service;
+pub mod target;
 
-use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cluster::{Backend, Machine, Role};
 use params::SpecError;
 use report::result::Exit;
-use report::results::short_id;
 
 use self::file::AttachFile;
-use self::health::HealthCheck;
+
 pub use self::service::{Service, quote};
 use crate::suite::{self, Cell, Suite};
 use crate::{machines, output};
-
-/// The running cluster that the cells of a suite share.
-pub struct Attach {
-    /// The services of each server node.
-    pub services: BTreeMap<String, Vec<Service>>,
-    /// Each run's prefix starts with this.
-    pub key_prefix: String,
-    /// A script that prints the running version.
-    pub version: Option<String>,
-    pub health: HealthCheck,
-    /// Why no further cell may run.
-    pub halted: OnceLock<String>,
-}
-
-impl Attach {
-    /// A key prefix that no other run has.
-    pub fn fresh_prefix(&self) -> String {
-        format!("{}{}{}/", self.key_prefix, short_id(), short_id())
-    }
-}
 
 impl Cell {
     /// Whether the services of a node were running before the cell began.
@@ -68,7 +46,7 @@ impl Cell {
 /// The exit code, after the reasons have been printed.
 pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<(), Exit> {
     let invalid = |error: SpecError| {
-        output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+        suite::print_error(&error);
         Exit::Usage
     };
     let file = AttachFile::load(path).map_err(invalid)?;
@@ -119,14 +97,6 @@ fn with_roles(mut servers: Vec<Machine>, listed: &[Machine]) -> Vec<Machine> {
         .collect();
     servers.extend(clients);
     servers
-}
-
-/// The host of each node of a cell, servers first.
-fn hosts_of(cell: &Cell) -> &[Machine] {
-    match &cell.backend {
-        Backend::Machines(hosts) => hosts,
-        _ => &[],
-    }
 }
 
 /// Prints what a suite would do to the cluster.

@@ -92,6 +92,14 @@ pub fn isolated(cell: &Cell) -> Vec<String> {
     sharing.map(|(name, _)| name.to_owned()).collect()
 }
 
+/// The host of each node of a cell, servers first.
+pub fn hosts_of(cell: &Cell) -> &[Machine] {
+    match &cell.backend {
+        Backend::Machines(hosts) => hosts,
+        _ => &[],
+    }
+}
+
 /// Two nodes that have one machine, and its name.
 pub fn shared<'a>(
     assigned: &'a [Machine],

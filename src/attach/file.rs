@@ -14,7 +14,8 @@ use toml::Spanned;
 
 use super::health::HealthCheck;
 use super::service::{RawService, Service};
-use super::{Attach, hosts_of};
+use super::target::Attach;
+use crate::machines::hosts_of;
 use crate::suite::Cell;
 
 type Services = BTreeMap<Spanned<String>, RawService>;

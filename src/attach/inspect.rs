@@ -11,10 +11,12 @@ use nemeses::Effect;
 use report::result::Exit;
 use systems::protocol::{DELETE_PREFIX, Hello, KEY_PREFIX, NodeAddr, PROTOCOL};
 
-use super::{Attach, Service, hosts_of};
+use super::service::Service;
+use super::target::Attach;
+use crate::machines::hosts_of;
 use crate::output;
-use crate::run::clients::greet;
-use crate::run::deploy::{self, HELLO_WITHIN, Layout};
+use crate::run::clients::{HELLO_WITHIN, greet};
+use crate::run::deploy::{self, Layout};
 use crate::suite::{Cell, Suite};
 
 const COMMAND_WITHIN: Duration = Duration::from_secs(20);

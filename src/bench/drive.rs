@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use workloads::Setup;
 use workloads::generator::Generator;
 
-use super::BenchError;
+use super::error::BenchError;
 use crate::output;
 use crate::run::clients;
 use crate::run::drive::{self, Driver};

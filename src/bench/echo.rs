@@ -6,7 +6,7 @@ use report::result::Exit;
 use serde_json::Value;
 use systems::protocol::{ClientHello, Reply, Request};
 
-use super::BenchError;
+use super::error::BenchError;
 
 /// Answers until its input ends.
 pub fn run() -> Exit {

@@ -2,7 +2,7 @@
 
 use cluster::bench::{self, Effort};
 
-use super::BenchError;
+use super::error::BenchError;
 use crate::output;
 
 /// Measures and prints.

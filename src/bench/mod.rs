@@ -3,30 +3,14 @@
 mod drive;
 pub mod echo;
 mod emulation;
+mod error;
 pub mod startup;
 
 use report::result::Exit;
 
 use crate::cli::{BenchArgs, BenchWhat};
 use crate::output;
-use crate::run::error::StageError;
-
-/// Why nothing was measured.
-#[derive(Debug, thiserror::Error)]
-pub enum BenchError {
-    #[error(transparent)]
-    Cluster(#[from] cluster::Error),
-    #[error(transparent)]
-    Stage(#[from] StageError),
-    #[error(transparent)]
-    Io(#[from] std::io::Error),
-    /// The client program and the harness misunderstood each other.
-    #[error("echo client: {0}")]
-    Client(String),
-    /// `schism run` refused the arguments.
-    #[error("{0}")]
-    Usage(String),
-}
+use error::BenchError;
 
 /// Measures what was asked for and prints it.
 pub async fn bench(args: BenchArgs) -> Exit {

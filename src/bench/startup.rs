@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use report::result::RunResult;
 use report::results::wall_clock;
 
-use super::BenchError;
+use super::error::BenchError;
 use crate::output;
 
 const SUITE: &str = r#"

@@ -5,12 +5,10 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::Group;
+use super::group::Group;
 use super::references::REFERENCE_MARK;
+use super::text::WORD;
 
-/// A host name, an address or any other word.
-pub(super) static WORD: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"[\w.-]+").expect("a valid pattern"));
 static HOST_NAME: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?-u)^[[:alnum:]][\w.-]*$").expect("a valid pattern"));
 static BEFORE_HOST: LazyLock<Regex> = LazyLock::new(|| {

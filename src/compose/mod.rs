@@ -3,79 +3,33 @@
 //! `service.rs` reads the services, `select.rs` groups them into servers and roles, `hosts.rs` renames
 //! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
 
+mod error;
 mod group;
 mod hosts;
 mod product;
+mod project;
 mod references;
 mod render;
 mod script;
 mod select;
 mod service;
+mod text;
 mod variables;
 mod yaml;
 
 use std::path::Path;
 
 use params::SpecError;
-use systems::init::{Files, Language};
+use systems::init::Language;
 
+use error::{ComposeError, FLATTEN};
 use group::Group;
+use project::{Omissions, Project};
+use render::Conversion;
 use service::Service;
+use text::read_text;
 use variables::Variables;
 pub use variables::value_in_files;
-
-/// The remedy for features that span several files.
-const FLATTEN: &str =
-    "convert the output of `docker compose config --no-interpolate --no-env-resolution` instead";
-
-/// The result of a conversion.
-pub struct Conversion {
-    /// The built-in system that the image was recognized as.
-    pub product: Option<&'static str>,
-    /// The system's directory. Its `suite.toml` has no name yet.
-    pub files: Files,
-    /// The nodes, and everything that was not carried over.
-    pub summary: String,
-}
-
-/// An error on a line of the Compose file; line 0 is the whole file.
-#[derive(Debug)]
-struct ComposeError {
-    line: usize,
-    message: String,
-}
-
-impl ComposeError {
-    fn new(line: usize, message: impl Into<String>) -> ComposeError {
-        ComposeError {
-            line,
-            message: message.into(),
-        }
-    }
-}
-
-/// What was not carried over, each with the services or files that it concerns.
-#[derive(Default)]
-struct Omissions(Vec<(String, Vec<String>)>);
-
-impl Omissions {
-    fn add(&mut self, place: &str, what: impl Into<String>) {
-        let (place, what) = (place.to_owned(), what.into());
-        match self.0.iter_mut().find(|(other, _)| *other == what) {
-            Some((_, places)) if places.contains(&place) => {}
-            Some((_, places)) => places.push(place),
-            None => self.0.push((what, vec![place])),
-        }
-    }
-}
-
-/// The state of one conversion.
-struct Project<'a> {
-    dir: &'a Path,
-    name: String,
-    variables: Variables,
-    omissions: Omissions,
-}
 
 /// Converts a file. `wanted` names the services that become servers, and `language` asks for a
 /// client scaffold even if there is a built-in client.
@@ -200,39 +154,4 @@ impl Project<'_> {
             }
         }
     }
-}
-
-/// Reads UTF-8, or UTF-16 as PowerShell writes it, without byte order mark and carriage returns.
-fn read_text(path: &Path) -> Result<String, SpecError> {
-    let bytes = std::fs::read(path).map_err(|error| SpecError::unreadable(path, &error))?;
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(
-            &bytes
-                .as_chunks()
-                .0
-                .iter()
-                .copied()
-                .map(unit)
-                .collect::<Vec<_>>(),
-        )
-        .ok()
-    };
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => str::from_utf8(&bytes).ok().map(str::to_owned),
-    };
-    let text = text.filter(|text| !text.contains(['\0', references::REFERENCE_MARK]));
-    let text = text.ok_or_else(|| {
-        SpecError::at(
-            &path.display().to_string(),
-            "",
-            0..0,
-            "expected text in UTF-8 or UTF-16",
-        )
-    })?;
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .replace("\r\n", "\n")
-        .replace('\r', "\n"))
 }

@@ -2,8 +2,8 @@
 
 use regex::Regex;
 
-use super::Omissions;
-use super::service::Service;
+use super::project::Omissions;
+use super::service::{Service, repository};
 
 /// A built-in system. Its patterns match the settings of a service, in any case.
 #[derive(Debug)]
@@ -76,14 +76,6 @@ const PRODUCTS: &[Product] = &[
     Product::new("keepalived", &["keepalived"], 8000)
         .expects("a virtual address, and a service on each node that answers with its name"),
 ];
-
-/// An image's name without its tag and digest.
-pub(super) fn repository(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or(image);
-    name.rsplit_once(':')
-        .filter(|(_, tag)| !tag.contains('/'))
-        .map_or(name, |(name, _)| name)
-}
 
 /// The first group of a pattern in a service's settings, in any case.
 fn setting(service: &Service, pattern: &str) -> Option<String> {

@@ -8,16 +8,27 @@ use systems::secrets::LEAST_BYTES;
 use toml::{Table, Value};
 
 use super::group::{self, Group};
-use super::hosts::{Hosts, WORD};
+use super::hosts::Hosts;
 use super::product::Product;
+use super::project::Omissions;
 use super::references::{REFERENCE_MARK, References, is_credential};
 use super::script::Scripts;
 use super::service::Service;
-use super::{Conversion, Omissions};
+use super::text::WORD;
 use crate::preflight::clients::indispensable;
 
 /// The first of these that a built-in client supports is the workload of the suite.
 const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
+
+/// The result of a conversion.
+pub struct Conversion {
+    /// The built-in system that the image was recognized as.
+    pub product: Option<&'static str>,
+    /// The system's directory. Its `suite.toml` has no name yet.
+    pub files: Files,
+    /// A list of the nodes, and of everything that was not converted.
+    pub summary: String,
+}
 
 /// The part of a system that belongs to its client.
 struct Client {

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Captures;
 
-use super::Group;
-use super::hosts::WORD;
+use super::group::Group;
 use super::references::{REFERENCE_MARK, SPLIT};
 use super::service::Service;
+use super::text::WORD;
 
 /// The script writes to absolute paths, which on other backends are the host's.
 const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this system needs its image: use the docker or podman backend' >&2; exit 1; }\n";

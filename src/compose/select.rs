@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::hosts::WORD;
-use super::product::{Product, repository};
-use super::service::Service;
+use super::error::{ComposeError, FLATTEN};
+use super::group::Group;
+use super::product::Product;
+use super::project::Project;
+use super::service::{Service, origin};
+use super::text::WORD;
 use super::yaml::Node;
-use super::{ComposeError, FLATTEN, Group, Project};
 
 /// Words in the names of services that do a job and exit, or would fail over behind the client.
 const HELPER_WORDS: &[&str] = &[
@@ -93,24 +95,6 @@ fn services(root: &Node) -> Result<&[Entry], ComposeError> {
         Some((name, node)) => Err(node.error(format!("service `{name}` needs `image` or `build`"))),
         None => Ok(all),
     }
-}
-
-/// The image's repository, or the build context with its Dockerfile.
-pub(super) fn origin(service: &Node) -> Option<String> {
-    let built = || {
-        let build = service.get("build")?;
-        let context = build
-            .text()
-            .ok()
-            .or(build.text_of("context"))
-            .unwrap_or(".");
-        let variant = ["dockerfile", "target"].map(|key| build.text_of(key).unwrap_or_default());
-        Some(format!("{context} {}", variant.join(" ")))
-    };
-    let image = service.text_of("image").filter(|image| !image.is_empty());
-    image
-        .map(|image| repository(image).to_owned())
-        .or_else(built)
 }
 
 fn named<'a>(all: &'a [Entry], wanted: &[String]) -> Result<Vec<&'a Entry>, ComposeError> {

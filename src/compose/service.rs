@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::hosts::WORD;
+use super::error::{ComposeError, FLATTEN};
+use super::project::Project;
 use super::references::{REFERENCE_MARK, SPLIT, is_credential};
+use super::text::{WORD, read_text};
 use super::variables::is_shell_name;
 use super::yaml::{Node, Value};
-use super::{ComposeError, Project};
 
 const MOUNT_BYTES_MAX: u64 = 256 << 10;
 const TMPFS: &str =
@@ -160,7 +161,7 @@ impl Project<'_> {
         let mut service = Service {
             name: name.to_owned(),
             node: String::new(),
-            origin: super::select::origin(node).unwrap_or_default(),
+            origin: origin(node).unwrap_or_default(),
             depends_on: names(node, "depends_on"),
             qualified_names: self.qualified(&aliases, node),
             plain_argv: argv
@@ -268,7 +269,7 @@ impl Project<'_> {
         let mut environment = BTreeMap::new();
         for file in node.items_of("env_file") {
             if let Some(format) = file.get("format") {
-                return Err(format.error(format!("`format` is not supported: {}", super::FLATTEN)));
+                return Err(format.error(format!("`format` is not supported: {FLATTEN}")));
             }
             let path = self.dir.join(file.get("path").unwrap_or(file).text()?);
             if path.exists() || file.text_of("required") != Some("false") {
@@ -357,7 +358,7 @@ impl Project<'_> {
         let is_small = path
             .metadata()
             .is_ok_and(|file| file.is_file() && file.len() <= MOUNT_BYTES_MAX);
-        match is_small.then(|| super::read_text(&path)) {
+        match is_small.then(|| read_text(&path)) {
             Some(Ok(text)) if text.contains("PRIVATE KEY-----") => {
                 Err("it is a private key; add it under `[secrets]`")
             }
@@ -438,4 +439,30 @@ fn replicas(service: &Node) -> Result<usize, ComposeError> {
         .ok()
         .filter(|number| (1..=REPLICAS_MAX).contains(number));
     number.ok_or_else(|| count.error(format!("expected 1 to {REPLICAS_MAX} replicas")))
+}
+
+/// The image's repository, or the build context with its Dockerfile.
+pub(super) fn origin(service: &Node) -> Option<String> {
+    let built = || {
+        let build = service.get("build")?;
+        let context = build
+            .text()
+            .ok()
+            .or(build.text_of("context"))
+            .unwrap_or(".");
+        let variant = ["dockerfile", "target"].map(|key| build.text_of(key).unwrap_or_default());
+        Some(format!("{context} {}", variant.join(" ")))
+    };
+    let image = service.text_of("image").filter(|image| !image.is_empty());
+    image
+        .map(|image| repository(image).to_owned())
+        .or_else(built)
+}
+
+/// An image's name without its tag and digest.
+pub(super) fn repository(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    name.rsplit_once(':')
+        .filter(|(_, tag)| !tag.contains('/'))
+        .map_or(name, |(name, _)| name)
 }

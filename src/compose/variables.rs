@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use super::error::FLATTEN;
 use super::references::{Reference, References};
+use super::text::read_text;
 
 const NESTING_MAX: usize = 32;
 /// These describe the conversion, not a later run.
@@ -181,7 +183,7 @@ impl Variables {
 
     /// The entries of an environment file, which may refer to earlier ones.
     fn read_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
-        let text = super::read_text(path).map_err(|error| error.in_words())?;
+        let text = read_text(path).map_err(|error| error.in_words())?;
         let (outer, mut entries) = (self.from_files.clone(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
@@ -225,8 +227,7 @@ impl Variables {
             }
         }
         Err(format!(
-            "the quote does not end on this line: close it, or {}",
-            super::FLATTEN
+            "the quote does not end on this line: close it, or {FLATTEN}"
         ))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
-use super::ComposeError;
+use super::error::{ComposeError, FLATTEN};
 
 const DEPTH_MAX: usize = 64;
 /// Nested aliases can expand exponentially.
@@ -84,7 +84,7 @@ pub(super) fn parse(
         .node(0)?
         .filter(|node| !matches!(node.value, Value::Null))
     {
-        return Err(second.error(format!("expected one YAML document: {}", super::FLATTEN)));
+        return Err(second.error(format!("expected one YAML document: {FLATTEN}")));
     }
     expand_values(&mut root, expand)?;
     Ok(root)

@@ -15,7 +15,8 @@ use super::error::StageError;
 use super::identify::SystemFacts;
 use super::journal::Journal;
 use super::{clients, deploy, observe};
-use crate::attach::{Attach, Service, inspect, quote};
+use crate::attach::target::Attach;
+use crate::attach::{Service, inspect, quote};
 use crate::suite::Cell;
 
 const CHECK_EVERY: Duration = Duration::from_millis(200);

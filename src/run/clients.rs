@@ -18,6 +18,8 @@ pub use launcher::ClientLauncher;
 
 /// The name under which a client program is known to its node's agent.
 pub const CLIENT_SERVICE: &str = "client";
+/// The handshake timeout. It is long because some clients must start a JVM first.
+pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
 
 /// The launcher of each client node.
 pub type Launchers = BTreeMap<String, tokio::sync::Mutex<ClientLauncher>>;

@@ -15,4 +15,4 @@ pub use programs::{
     running, service_names, shell,
 };
 pub use readiness::{Observers, has_leader, settle};
-pub use startup::{HELLO_WITHIN, start};
+pub use startup::start;

@@ -25,10 +25,10 @@ use super::error::StageError;
 use super::exits::Exits;
 use crate::suite::Cell;
 pub use log::ObservedLog;
+use log::POLL;
 pub(super) use merge::merge_observed;
 use source::Source;
 
-const POLL: Duration = Duration::from_millis(20);
 const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
 
 /// The running event sources of a cluster.

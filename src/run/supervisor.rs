@@ -11,7 +11,7 @@ use systems::System;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::deploy;
+use super::deploy::{log_of, shell};
 use crash_loops::{ExitLog, ExpectedExit};
 
 /// The pause between two attempts of a hook.
@@ -131,7 +131,7 @@ impl Supervisor {
             *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
         }
         let looping = counts.iter().filter(|(_, count)| **count >= LOOP_EXITS);
-        looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", deploy::log_of(service))).collect()
+        looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", log_of(service))).collect()
     }
 
     /// Starts a service; its hook runs in the background.
@@ -207,7 +207,7 @@ impl Supervisor {
         let policy = self.state().policies.get(key).cloned();
         let policy = policy
             .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
-        let spec = deploy::shell(&policy.name, &policy.script, policy.system.secrets());
+        let spec = shell(&policy.name, &policy.script, policy.system.secrets());
         self.state().started.insert(key.clone(), Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));

@@ -12,6 +12,7 @@ use workloads::Workload;
 
 use super::Expect;
 use super::schedule::Schedule;
+use crate::attach::target::Attach;
 
 /// One test, with everything explicit.
 #[derive(Clone)]
@@ -41,7 +42,7 @@ pub struct Cell {
     /// The `image` that the suite names.
     pub image: Option<String>,
     /// The running services to test, if schism does not start the system.
-    pub attach: Option<Arc<crate::attach::Attach>>,
+    pub attach: Option<Arc<Attach>>,
     /// How long the system may take to start, in nanoseconds.
     pub start_within: u64,
     /// How long operations are generated, in nanoseconds.

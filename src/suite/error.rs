@@ -1,5 +1,7 @@
 //! Renders a spec error with the offending source line.
 
+use std::io::IsTerminal;
+
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 use params::SpecError;
 
@@ -27,4 +29,9 @@ pub fn render(error: &SpecError, styled: bool) -> String {
         Renderer::plain()
     };
     renderer.render(&[group]).to_string()
+}
+
+/// Prints the error to standard error, styled if that is a terminal.
+pub fn print_error(error: &SpecError) {
+    crate::output::remark(render(error, std::io::stderr().is_terminal()));
 }

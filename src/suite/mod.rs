@@ -38,7 +38,7 @@ use report::night::identity::Identity;
 
 pub use cell::{Cell, VAULT};
 use context::Context;
-pub use error::render;
+pub use error::{print_error, render};
 use origin::Origin;
 pub use origin::Setting;
 pub use policy::Expect;

@@ -9,8 +9,9 @@ use systems::protocol::Hello;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{ClientConnection, ClientError, ClientLink, FromClient, check_can, greet};
-use crate::run::deploy::HELLO_WITHIN;
+use super::{
+    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN, check_can, greet,
+};
 
 /// How long a restart waits for the last output of the previous process.
 const OUTPUT_WITHIN: Duration = Duration::from_secs(2);

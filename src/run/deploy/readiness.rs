@@ -7,6 +7,7 @@ use std::time::Duration;
 use cluster::{Cluster, Node};
 
 use super::diagnostics::none_ended;
+use super::layout::Layout;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::{LeaderBoard, Observer};
@@ -88,7 +89,7 @@ pub async fn settle(
 ) -> Result<(), StageError> {
     let mut why = "no leader is known".to_owned();
     let whole = async {
-        let absent = [down, &super::Layout::new(cell).spares].concat();
+        let absent = [down, &Layout::new(cell).spares].concat();
         while let Some(pending) = exits.supervisor().pending(&absent) {
             why = pending;
             tokio::time::sleep(POLL).await;

@@ -12,14 +12,12 @@ use super::diagnostics::{client_failed, last_words, none_ended};
 use super::layout::{Layout, server};
 use super::programs::shell;
 use super::readiness::{Observers, POLL, has_leader, wait_for_port, wait_ready};
+use crate::run::clients::HELLO_WITHIN;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::{OBSERVER, Observer};
 use crate::run::supervisor::RETRY_AFTER;
 use crate::suite::{Cell, VAULT};
-
-/// Some client programs load a virtual machine first.
-pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
 
 /// Starts the system on all servers, and what a lock protects, and waits until all are ready.
 ///

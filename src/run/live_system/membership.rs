@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{LiveSystem, text};
 use crate::preflight::actions::prepare;
+use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
 use crate::run::logs::expected::Excuse;
 
@@ -63,10 +64,7 @@ impl LiveSystem {
             .next()
             .filter(|_| !observers.contains_key(name))
         {
-            let starting = first
-                .lock()
-                .await
-                .start_on(node.clone(), deploy::HELLO_WITHIN);
+            let starting = first.lock().await.start_on(node.clone(), HELLO_WITHIN);
             self.watch(name, Arc::new(starting.await.map_err(text)?.into()))
                 .await;
         }

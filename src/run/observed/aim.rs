@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::line::{Function, Operation};
-use super::{ObservedLog, POLL};
+use super::log::{ObservedLog, POLL};
 
 const MS: i64 = 1_000_000;
 /// The bounds on the time in which a pause looks for the window.

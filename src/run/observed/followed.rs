@@ -8,7 +8,7 @@ use systems::lines::LINE_BYTES_MAX;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{ObservedLog, POLL};
+use super::log::{ObservedLog, POLL};
 
 /// A file that may not exist yet.
 pub(super) struct FollowedFile {

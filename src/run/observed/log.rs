@@ -11,12 +11,12 @@ use nemeses::TriggerEvent;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::POLL;
 use super::aim::Aim;
 use super::line::{Function, Operation};
 use crate::run::error::StageError;
 use crate::run::state::RunState;
 
+pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long a fault waits for the holder to show that it is working.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(3);
 

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::followed::FollowedFile;
 use super::line::{self, Origin};
-use super::{ObservedLog, POLL};
+use super::log::{ObservedLog, POLL};
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
 use crate::run::error::StageError;
 use crate::run::exits::Exits;

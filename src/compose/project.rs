@@ -1,0 +1,28 @@
+//! The state of a conversion.
+
+use std::path::Path;
+
+use super::variables::Variables;
+
+/// The state of one conversion.
+pub(super) struct Project<'a> {
+    pub dir: &'a Path,
+    pub name: String,
+    pub variables: Variables,
+    pub omissions: Omissions,
+}
+
+/// The settings that were not converted, each with the services or files that have it.
+#[derive(Default)]
+pub(super) struct Omissions(pub Vec<(String, Vec<String>)>);
+
+impl Omissions {
+    pub fn add(&mut self, place: &str, what: impl Into<String>) {
+        let (place, what) = (place.to_owned(), what.into());
+        match self.0.iter_mut().find(|(other, _)| *other == what) {
+            Some((_, places)) if places.contains(&place) => {}
+            Some((_, places)) => places.push(place),
+            None => self.0.push((what, vec![place])),
+        }
+    }
+}
