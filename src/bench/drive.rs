@@ -29,7 +29,6 @@ const THREADS: usize = 1000;
 
 /// The result of one benchmark run.
 struct Measurement {
-    clients: usize,
     ops: u64,
     seconds: f64,
     controller_cpu: f64,
@@ -51,7 +50,7 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
     for clients in [1, 5] {
         let measured = one(clients, seconds).await?;
         table.push_record([
-            measured.clients.to_string(),
+            clients.to_string(),
             measured.ops.to_string(),
             format!("{:.0}", measured.ops as f64 / measured.seconds),
             format!("{:.2}", measured.controller_cpu / measured.seconds),
@@ -113,9 +112,7 @@ async fn one(clients: usize, seconds: u64) -> Result<Measurement, BenchError> {
     }
     let result = drive(dir.path(), links, incoming, seconds).await;
     cluster.destroy().await?;
-    let mut measured = result?;
-    measured.clients = clients;
-    Ok(measured)
+    result
 }
 
 async fn drive(
@@ -164,7 +161,6 @@ async fn drive(
     let file = std::fs::metadata(&path)?.len();
     let ops = driven.ok.max(1) as f64;
     Ok(Measurement {
-        clients: 0,
         ops: driven.ok,
         seconds: elapsed,
         controller_cpu: cpu_after - cpu_before,

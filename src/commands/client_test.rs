@@ -214,22 +214,14 @@ async fn test(
     let destroyed = cluster.destroy().await;
     drop(dir);
     let checks = tried?;
-    destroyed.map_err(|error| StageError::Node {
-        node: "cluster".to_owned(),
-        what: String::new(),
-        error,
-    })?;
+    destroyed.map_err(StageError::peer("cluster"))?;
     Ok(checks)
 }
 
 impl TestCluster<'_> {
     async fn start(cell: &Cell) -> Result<TestCluster<'_>, StageError> {
-        let failed = |error| StageError::File {
-            path: std::env::temp_dir().display().to_string(),
-            error,
-        };
         cell.system.ask_secrets().await?;
-        let dir = tempfile::tempdir().map_err(failed)?;
+        let dir = tempfile::tempdir().map_err(StageError::file(&std::env::temp_dir()))?;
         let layout = Layout::new(cell);
         let folder = deploy::copy(&cell.system, &dir.path().join(cell.system_dir()))?;
         let spec = ClusterSpec {
@@ -240,14 +232,10 @@ impl TestCluster<'_> {
             backend: cell.backend.clone(),
             shared: vec![folder],
         };
-        let unmade = |error| StageError::Node {
-            node: "cluster".to_owned(),
-            what: String::new(),
-            error,
-        };
+
         let cluster = cluster::create_with(&spec, &backend::needs(cell))
             .await
-            .map_err(unmade)?;
+            .map_err(StageError::peer("cluster"))?;
         deploy::locate(cell, dir.path(), &cluster);
         let client = deploy::client(
             &cell.system,
@@ -381,11 +369,7 @@ impl TestCluster<'_> {
         checks: &ClientChecks,
     ) -> Result<(), StageError> {
         let network = self.cluster.network();
-        let failed = |error| StageError::Node {
-            node: "network".to_owned(),
-            what: String::new(),
-            error,
-        };
+        let failed = &StageError::peer("network");
         let mut cut = network.clear_matrix();
         for server in &self.layout.servers {
             cut.set("c1", server, LinkPolicy::CUT).map_err(failed)?;

@@ -3,7 +3,6 @@
 
 mod places;
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::time::Duration;
 
@@ -98,7 +97,7 @@ async fn look_at_machines(file: &Path, as_json: bool) -> Exit {
     let machines = match machines::load(file) {
         Ok(machines) => machines,
         Err(error) => {
-            output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+            suite::print_error(&error);
             return Exit::Usage;
         }
     };

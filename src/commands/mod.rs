@@ -27,7 +27,6 @@ pub mod trends;
 pub mod up;
 pub mod verify;
 
-use std::io::IsTerminal;
 use std::path::Path;
 
 use report::result::Exit;
@@ -43,7 +42,7 @@ fn read_suite(spec: &Path) -> Result<Suite, Exit> {
 
 /// Prints an error with its place, and returns the exit code for it.
 fn spec_error(error: params::SpecError) -> Exit {
-    output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+    suite::print_error(&error);
     match error.selects_nothing {
         true => Exit::Nothing,
         false => Exit::Usage,

@@ -1,7 +1,6 @@
 //! Steps shared by the commands that run suites: resolve the arguments into cells that can run on
 //! this host, then run them with progress output and a summary.
 
-use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -227,7 +226,7 @@ fn put_on_machines(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
         };
         if listed.is_none() {
             listed = Some(machines::load(file).map_err(|error| {
-                output::remark(suite::render(&error, std::io::stderr().is_terminal()));
+                suite::print_error(&error);
                 Exit::Usage
             })?);
         }

@@ -47,8 +47,6 @@ const LATE_WITHIN: u64 = 2_000_000_000;
 /// Counts, protocol errors and the final state of a driver.
 #[derive(Debug, Default)]
 pub struct DriveStats {
-    /// Operations that were invoked.
-    pub invoked: u64,
     /// Operations that happened.
     pub ok: u64,
     /// Replies that came after their operation had timed out.
@@ -312,7 +310,7 @@ impl Driver {
         self.event.node = node.map(str::to_owned);
         self.event.error = None;
         let now = self.recorder.record(&mut self.event);
-        self.driven.invoked += 1;
+
         let link = &self.clients[client];
         let delivery = match &mut self.interceptor {
             Some(interceptor) if !link.is_dead => interceptor.invoked(link, &self.event),

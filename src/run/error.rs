@@ -117,9 +117,13 @@ impl StageError {
 
     /// What a node's agent said.
     pub fn node(node: &cluster::Node) -> impl Fn(cluster::Error) -> StageError {
-        let node = node.name().to_owned();
+        StageError::peer(node.name())
+    }
+
+    /// Converts an error of the node or cluster component with this name.
+    pub fn peer(name: &str) -> impl Fn(cluster::Error) -> StageError {
         move |error| StageError::Node {
-            node: node.clone(),
+            node: name.to_owned(),
             what: String::new(),
             error,
         }

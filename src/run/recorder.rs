@@ -75,11 +75,10 @@ impl Recorder {
     ///
     /// # Errors
     /// What the system said, now or, if it never recovered, earlier.
-    pub fn finish(mut self) -> io::Result<u64> {
+    pub fn finish(mut self) -> io::Result<()> {
         // Where it does not fit, the next flush tries again.
         let _ = self.writer.append(&Event::end(self.last));
-        self.writer.sync()?;
-        Ok(self.writer.count())
+        self.writer.sync()
     }
 
     fn note(&mut self, result: io::Result<()>) {

@@ -165,7 +165,7 @@ async fn a_client_that_keeps_the_protocol_has_no_faults() {
         }
     })
     .await;
-    assert_eq!((driven.invoked, driven.ok, driven.late), (3, 3, 0));
+    assert_eq!((history.ops().count(), driven.ok, driven.late), (3, 3, 0));
     assert_eq!(driven.protocol_errors, [""; 0]);
     assert_eq!(completions(&history), [OK, OK, OK]);
     assert!(history.ops().all(|op| op.output().is_some()));
@@ -387,8 +387,8 @@ async fn only_a_verified_pause_continues_from_the_barrier() {
                 fake.answer(id).await;
             }
         });
-        let (driven, _) = bench.finish();
-        assert_eq!((driven.invoked, driven.ok), (1, 1));
+        let (driven, history) = bench.finish();
+        assert_eq!((history.ops().count(), driven.ok), (1, 1));
     }
 }
 

@@ -19,7 +19,7 @@ use crate::suite::{Cell, Expect};
 const RELEASE_DELAY_NS: i64 = 250_000_000;
 
 /// Replaces the history with one that includes the observed operations.
-pub(in crate::run) fn merge_observed(
+pub fn merge_observed(
     run: &mut RunContext,
     log: &ObservedLog,
     is_truncated: bool,
