@@ -24,7 +24,7 @@ use crate::suite::{self, Cell, Suite};
 use crate::{machines, output};
 
 impl Cell {
-    /// Whether the services of a node were running before the cell began.
+    /// Whether the node's services were already running before the cell began.
     pub fn is_attached(&self, node: &str) -> bool {
         self.attach
             .as_ref()
@@ -40,7 +40,8 @@ impl Cell {
     }
 }
 
-/// Points the cells at the cluster in the attach file, and inspects it without changing it.
+/// Points the cells at the cluster in the attach file, and inspects that cluster without changing
+/// it.
 ///
 /// # Errors
 /// The exit code, after the reasons have been printed.
@@ -51,7 +52,7 @@ pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<
     };
     let file = AttachFile::load(path).map_err(invalid)?;
     let listed = machines::load(machines).map_err(invalid)?;
-    let hosts = with_roles(file.servers(&listed).map_err(invalid)?, &listed);
+    let hosts = servers_and_client_hosts(file.servers(&listed).map_err(invalid)?, &listed);
     let mut is_refused = false;
     for cell in &mut suite.cells {
         let mut refusals = safety::refusals(cell, &file).map_err(invalid)?;
@@ -81,11 +82,11 @@ pub async fn prepare(suite: &mut Suite, path: &Path, machines: &Path) -> Result<
             .warnings
             .push("`follow-up` is off with `--attach`".to_owned());
     }
-    inspect::suite(suite, &attach).await
+    inspect::check_cluster(suite, &attach).await
 }
 
 /// The servers, and the other hosts restricted to the client role.
-fn with_roles(mut servers: Vec<Machine>, listed: &[Machine]) -> Vec<Machine> {
+fn servers_and_client_hosts(mut servers: Vec<Machine>, listed: &[Machine]) -> Vec<Machine> {
     let others = listed.iter().filter(|host| {
         !servers.contains(host) && (host.roles.is_empty() || host.roles.contains(&Role::Client))
     });
@@ -120,7 +121,7 @@ pub fn dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
     }
     for cell in &suite.cells {
         let seed = cell.seed.unwrap_or(seed);
-        let drawn = match cell.drawn(seed) {
+        let drawn = match cell.with_drawn_plan(seed) {
             Ok(drawn) => drawn,
             Err(error) => {
                 output::error(format_args!("{}: {error}", cell.id));

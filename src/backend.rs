@@ -8,22 +8,22 @@ use std::path::PathBuf;
 use cluster::{Backend, Engine, GuestImage};
 use systems::System;
 
-pub use self::needs::needs;
-pub use self::probe::{client_line, client_uses_host, look};
+pub use self::needs::node_needs;
+pub use self::probe::{client_line, client_uses_host, probe_system};
 use crate::suite::Cell;
 
-/// Namespaces of this machine.
+/// Namespaces on this host.
 pub const LOCAL: &str = "local";
-/// Machines that exist.
+/// Existing hosts, reached over SSH.
 pub const SSH: &str = "ssh";
-/// Virtual machines on this machine.
+/// Virtual machines on this host.
 pub const VM: &str = "vm";
-/// All backends by name. The others are the commands of container engines.
+/// The names of all backends. `docker` and `podman` are also the engines' commands.
 pub const BACKENDS: &[&str] = &[LOCAL, "docker", "podman", VM, SSH];
 
-/// The backend of this name, where it is one; `image` in place of the system's own, for containers
-/// and virtual machines. Which machines there are no suite says, but whoever runs it.
-pub fn backend(name: &str, image: Option<&str>, system: &System) -> Option<Backend> {
+/// Looks up a backend by name. `image` overrides the system's default container or VM image. The
+/// SSH backend gets its hosts later, from `--machines`.
+pub fn by_name(name: &str, image: Option<&str>, system: &System) -> Option<Backend> {
     let name = BACKENDS.iter().find(|known| **known == name)?;
     match *name {
         LOCAL => return Some(Backend::Local),
@@ -43,7 +43,7 @@ pub fn backend(name: &str, image: Option<&str>, system: &System) -> Option<Backe
     }))
 }
 
-/// The backend for an image where none is named: the path of a directory is a VM image.
+/// The backend that an image implies: `vm` for a directory path, otherwise `docker`.
 pub fn for_image(image: &str) -> &'static str {
     if image.starts_with(['/', '.']) {
         VM
@@ -57,17 +57,17 @@ pub fn uses_image(name: &str) -> bool {
     name != LOCAL && name != SSH
 }
 
-/// What the names of images of ours begin with.
-pub const IMAGES: &str = "schism/";
+/// The name prefix of the images that schism builds.
+pub const IMAGE_PREFIX: &str = "schism/";
 
-/// The image that `schism image build` makes for a system.
+/// The name of the image that `schism image build` builds for a system.
 pub fn image_of(system: &System) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     let name: String = system.name().chars().map(plain).collect();
-    format!("{IMAGES}{}", name.to_ascii_lowercase())
+    format!("{IMAGE_PREFIX}{}", name.to_ascii_lowercase())
 }
 
-/// Where `schism image build` puts the disk and the kernel of a system's virtual machines.
+/// The directory in which `schism image build` stores the disk and kernel of a system's VMs.
 pub fn guest_image_of(system: &System) -> GuestImage {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let home = || std::env::home_dir().unwrap_or_default().join(".cache");
@@ -77,8 +77,8 @@ pub fn guest_image_of(system: &System) -> GuestImage {
     }
 }
 
-/// Its name.
-pub fn name(backend: &Backend) -> &str {
+/// The name of a backend, as in `--backend`.
+pub fn name_of(backend: &Backend) -> &str {
     match backend {
         Backend::Local => LOCAL,
         Backend::Containers(engine) => &engine.command,
@@ -87,11 +87,11 @@ pub fn name(backend: &Backend) -> &str {
     }
 }
 
-/// Finds what the nodes of some cells are started from.
+/// Checks that the container and VM images of the cells exist.
 ///
 /// # Errors
-/// What is missing, and how to get it.
-pub async fn have_images(cells: &[Cell]) -> Result<(), cluster::Error> {
+/// The missing image, and how to get it.
+pub async fn check_images_exist(cells: &[Cell]) -> Result<(), cluster::Error> {
     let mut backends = Vec::new();
     for cell in cells {
         let images = cell

@@ -24,31 +24,31 @@ use crate::power::{MutationScore, MutationScores};
 use crate::run::{self, RunSpec};
 use crate::suite::{Cell, Suite};
 
-/// How a suite is to be run.
+/// The options of a suite run.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Where results go.
+    /// The results directory.
     pub results: PathBuf,
-    /// How many cells may run at once, if not as the suite says.
+    /// Overrides the suite's `jobs`.
     pub jobs: Option<usize>,
     /// The seed of every cell that has none of its own.
     pub seed: Option<u64>,
-    /// Whether the systems' data is kept with the logs.
+    /// Whether to keep the nodes' data directories as well as their logs.
     pub keep_data: bool,
-    /// The part of the suite that runs here, if not all of it.
+    /// The shard to run; `None` for all cells.
     pub shard: Option<Shard>,
-    /// How often each cell runs.
+    /// The number of runs of each cell.
     pub repeat: usize,
-    /// How long it may take in all, in nanoseconds, if not as the suite says.
+    /// Overrides the suite's `deadline`, in nanoseconds.
     pub deadline: Option<u64>,
-    /// How long it may take to follow up new violations, in nanoseconds, if not as the suite says.
+    /// Overrides the suite's `follow-up`, in nanoseconds.
     pub follow_up: Option<u64>,
 }
 
-/// Runs the cells of a suite. `interrupt` carries the exit code of the signal that came.
+/// Runs the cells of a suite. `interrupt` receives the exit code for a termination signal.
 ///
 /// # Errors
-/// If the results cannot be written: the folder and what the system said. No event is emitted then.
+/// If the results directory cannot be written. No event is emitted in that case.
 pub async fn run(
     suite: &Suite,
     options: &Options,
@@ -59,12 +59,12 @@ pub async fn run(
     let is_on_machines =
         |cell: &Cell| matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
     let jobs = match suite.cells.iter().any(is_on_machines) {
-        // They are there once, or need this machine for themselves.
+        // Each cell needs exclusive use of the SSH hosts, or of this host for its VMs.
         true => 1,
         false => options.jobs.unwrap_or(suite.jobs).max(1),
     };
     let within = Duration::from_nanos(options.deadline.unwrap_or(suite.deadline));
-    let planned = planned(suite, options, within);
+    let planned = suite_plan(suite, options, within);
     let identity = Identity {
         repeat: options.repeat,
         ..suite.identity.clone()
@@ -89,7 +89,7 @@ pub async fn run(
         deadline: Instant::now() + within,
         events: events.clone(),
     };
-    let jobs_of = Jobs {
+    let job_factory = JobFactory {
         options,
         dir: &batch.dir,
         power: MutationScores::of_suite(&options.results, &suite.name),
@@ -97,18 +97,18 @@ pub async fn run(
         events,
     };
     let rounds = (1..=options.repeat).flat_map(|round| own.iter().map(move |cell| (round, *cell)));
-    let first = rounds.map(|(round, cell)| jobs_of.job(cell, round, options.repeat, None));
+    let first = rounds.map(|(round, cell)| job_factory.job(cell, round, options.repeat, None));
     let runs = runner.run(first.collect()).await;
     let name = batch.dir.file_name().unwrap_or_default();
     let name = name.to_string_lossy().into_owned();
     let mut night = Night::of(name, planned, runs, Vec::new());
     for round in options.repeat + 1..=CONTROL_RUNS {
-        let missed = missed(&night, &own, &jobs_of, round);
+        let missed = control_reruns(&night, &own, &job_factory, round);
         night.extend(runner.run(missed).await);
     }
     let follow_up = options.follow_up.unwrap_or(suite.follow_up);
-    let again = again(&night, &own, &jobs_of, follow_up);
-    night.extend(runner.run(again).await);
+    let reruns = violation_reruns(&night, &own, &job_factory, follow_up);
+    night.extend(runner.run(reruns).await);
     night.require_runs(options.repeat);
     // A violation outranks an interruption, which outranks everything else.
     let exit = match (night.exit(), *interrupt.borrow()) {
@@ -116,13 +116,13 @@ pub async fn run(
         (exit, _) => exit,
     };
     let dir = batch.dir;
-    let ended = Arc::new(SuiteOutcome { dir, night, exit });
-    events.emit(Event::SuiteEnded(ended.clone()));
-    Ok(ended)
+    let outcome = Arc::new(SuiteOutcome { dir, night, exit });
+    events.emit(Event::SuiteEnded(outcome.clone()));
+    Ok(outcome)
 }
 
-/// What is to run, and until when.
-fn planned(suite: &Suite, options: &Options, within: Duration) -> SuitePlan {
+/// The planned cells and the deadline of a suite run.
+fn suite_plan(suite: &Suite, options: &Options, within: Duration) -> SuitePlan {
     let cells = suite.cells.iter().map(|cell| cell.id.clone());
     let planned = SuitePlan::now(&suite.name, cells.collect(), options.shard);
     let within = TimeDelta::from_std(within).ok();
@@ -133,57 +133,56 @@ fn planned(suite: &Suite, options: &Options, within: Duration) -> SuitePlan {
     }
 }
 
-/// A negative control has so many runs to show its violation: a race may need some.
+/// The number of runs in which an expected violation must occur once; a race may need several.
 const CONTROL_RUNS: usize = 3;
 
-/// The negative controls that did not show their violation, once more.
-fn missed(
+/// Jobs that rerun the cells whose expected violation did not occur.
+fn control_reruns(
     night: &Night,
     cells: &[&Cell],
-    jobs_of: &Jobs<'_>,
+    job_factory: &JobFactory<'_>,
     round: usize,
 ) -> Vec<(String, RunSpec)> {
-    if *jobs_of.cancel.borrow() {
+    if *job_factory.cancel.borrow() {
         return Vec::new();
     }
     let missed = (night.runs.iter()).filter(|run| run.result.missed_its_violation());
     let cells = missed.filter_map(|run| cells.iter().find(|cell| cell.id == run.result.cell));
     cells
-        .map(|cell| jobs_of.job(cell, round, CONTROL_RUNS, None))
+        .map(|cell| job_factory.job(cell, round, CONTROL_RUNS, None))
         .collect()
 }
 
-/// What showed a new violation is run again so many times at most.
-const AGAIN_MAX: u64 = 9;
+/// The maximum number of reruns of a plan that showed a new violation.
+const RERUNS_MAX: u64 = 9;
 
-/// The plans that showed a new violation once more, as often as there is time for in half of what
-/// there is to follow it up. The rest is for making them smaller.
-fn again(
+/// Jobs that rerun the plans with new violations, as often as fits in half of `follow_up`. The
+/// other half is for shrinking.
+fn violation_reruns(
     night: &Night,
     cells: &[&Cell],
-    jobs_of: &Jobs<'_>,
+    job_factory: &JobFactory<'_>,
     follow_up: u64,
 ) -> Vec<(String, RunSpec)> {
-    if follow_up == 0 || *jobs_of.cancel.borrow() {
+    if follow_up == 0 || *job_factory.cancel.borrow() {
         return Vec::new();
     }
-    let new = new_violations(jobs_of.dir, &night.runs);
+    let new = new_violations(job_factory.dir, &night.runs);
     let each_ms = follow_up / 2_000_000 / (new.len() as u64).max(1);
     let jobs = new.iter().flat_map(|run| {
-        let times = (each_ms / run.result.duration_ms.max(1)).min(AGAIN_MAX) as usize;
+        let times = (each_ms / run.result.duration_ms.max(1)).min(RERUNS_MAX) as usize;
         let cell = cells.iter().find(|cell| cell.id == run.result.cell);
         let first = 2 + night.attempts_of(&run.result.cell).count();
         let last = first + times - 1;
         let seed = Some(run.result.seed);
         cell.into_iter().flat_map(move |cell| {
-            (first..=last).map(move |round| jobs_of.job(cell, round, last, seed))
+            (first..=last).map(move |round| job_factory.job(cell, round, last, seed))
         })
     });
     jobs.collect()
 }
 
-/// The runs of a night that show a violation which no other night of the suite has shown, one of
-/// each cell.
+/// The runs with a violation that no other run of the suite has shown, at most one per cell.
 pub fn new_violations<'r>(dir: &Path, runs: &'r [Run]) -> Vec<&'r Run> {
     let suite = dir.parent().unwrap_or(dir);
     let trends = Trends::read(suite, NIGHTS_SHOWN);
@@ -198,7 +197,7 @@ pub fn new_violations<'r>(dir: &Path, runs: &'r [Run]) -> Vec<&'r Run> {
     new
 }
 
-/// Where runs take place: so many at once, until somebody or the deadline ends them.
+/// Executes runs in parallel, and cancels them on a signal or at the deadline.
 struct Runner {
     /// How many runs may be active at once.
     jobs: usize,
@@ -209,31 +208,31 @@ struct Runner {
 }
 
 impl Runner {
-    /// Runs them all; those that left a result are returned with their places in the night.
+    /// Runs all jobs, and returns each result with its directory in the suite run.
     async fn run(&mut self, jobs: Vec<(String, RunSpec)>) -> Vec<Run> {
         let mut tasks = JoinSet::new();
-        let mut begun = HashMap::new();
+        let mut started = HashMap::new();
         let mut waiting = jobs.into_iter();
         let mut runs = Vec::new();
         loop {
             // Cells start in the suite's order, so a deadline always cuts off the last ones.
             for (place, job) in waiting.by_ref().take(self.jobs - tasks.len()) {
                 let events = job.events.clone();
-                begun.insert(tasks.spawn(run_job(job)).id(), (place, events));
+                started.insert(tasks.spawn(run_job(job)).id(), (place, events));
             }
             tokio::select! {
                 joined = tasks.join_next_with_id() => match joined {
                     None => return runs,
                     Some(Ok((task, result))) => runs.extend(result.map(|result| Run {
-                        dir: begun[&task].0.clone(),
+                        dir: started[&task].0.clone(),
                         result: Arc::unwrap_or_clone(result),
                     })),
                     Some(Err(error)) => {
                         let why = format!("the run panicked: {error}");
-                        begun[&error.id()].1.emit(CellEvent::Trouble(why));
+                        started[&error.id()].1.emit(CellEvent::NoResult(why));
                     }
                 },
-                // If its sender is gone, no signal can come any more.
+                // This fails once the sender is dropped, after which no signal can arrive.
                 Ok(()) = self.interrupt.changed() => {
                     self.events.emit(Event::Interrupted);
                     let _ = self.cancel.send(true);
@@ -247,8 +246,8 @@ impl Runner {
     }
 }
 
-/// What all jobs of a night have in common.
-struct Jobs<'n> {
+/// The settings that all jobs of a suite run share.
+struct JobFactory<'n> {
     options: &'n Options,
     dir: &'n Path,
     power: MutationScores,
@@ -256,8 +255,8 @@ struct Jobs<'n> {
     events: &'n Events,
 }
 
-impl Jobs<'_> {
-    /// One run of a cell with its place in the night.
+impl JobFactory<'_> {
+    /// One run of a cell, with its directory relative to the suite run.
     fn job(
         &self,
         cell: &Cell,
@@ -265,7 +264,7 @@ impl Jobs<'_> {
         rounds: usize,
         seed: Option<u64>,
     ) -> (String, RunSpec) {
-        let place = place(&cell.id, round);
+        let relative_dir = place(&cell.id, round);
         let name = match rounds {
             1 => cell.id.clone(),
             _ => format!("{} ({round} of {rounds})", cell.id),
@@ -273,14 +272,14 @@ impl Jobs<'_> {
         let seed = seed.or(cell.seed).or(self.options.seed);
         let job = RunSpec {
             cell: cell.clone(),
-            dir: self.dir.join(&place),
+            dir: self.dir.join(&relative_dir),
             seed: seed.unwrap_or_else(crate::suite::fresh_seed),
             keep_data: self.options.keep_data,
             mutation_score: self.power.of_cell(cell).map(MutationScore::sentence),
             cancel: self.cancel.clone(),
             events: self.events.of_cell(&name),
         };
-        (place, job)
+        (relative_dir, job)
     }
 }
 
@@ -294,7 +293,7 @@ async fn run_job(spec: RunSpec) -> Option<Arc<RunResult>> {
         time_limit: spec.cell.time_limit,
     });
     if let Err(error) = run::make_dir(&spec.dir) {
-        events.emit(CellEvent::Trouble(error.to_string()));
+        events.emit(CellEvent::NoResult(error.to_string()));
         return None;
     }
     let result = Arc::new(run::run(spec).await);

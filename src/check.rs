@@ -16,16 +16,15 @@ use history::{Header, History};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
-/// What one checker may use up.
+/// The resource limits of one checker.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Time.
     pub time: Duration,
-    /// Memory, in bytes.
+    /// The memory limit.
     pub bytes: u64,
 }
 
-/// How much longer than its time a checker may take to notice that it is over.
+/// How long a checker may take to notice that its time limit has passed.
 const GRACE: Duration = Duration::from_secs(1);
 
 impl Default for Limits {
@@ -37,7 +36,7 @@ impl Default for Limits {
     }
 }
 
-/// A name that no checker has.
+/// An unknown checker name.
 #[derive(Debug, thiserror::Error)]
 #[error("unknown checker `{name}`; {hint}")]
 pub struct UnknownChecker {
@@ -45,10 +44,10 @@ pub struct UnknownChecker {
     hint: String,
 }
 
-/// Looks names up; aliases are accepted.
+/// Looks up checkers by name or alias.
 ///
 /// # Errors
-/// The first name that no checker has, with a suggestion.
+/// The first unknown name, with a suggestion.
 pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
     let find = |name: &String| {
         checkers::find(name).ok_or_else(|| {
@@ -70,14 +69,14 @@ pub fn select_built_in(
     names: &[String],
     header: &Header,
 ) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
-    let custom = custom::recorded(header);
+    let custom = custom::from_header(header);
     let names = names.iter().filter(|name| !custom.contains_key(*name));
     select(&names.cloned().collect::<Vec<_>>())
 }
 
 /// Judges a stored run again, from fresh results of its checkers.
-pub fn judge_again(history: &History, properties: Vec<Property>, run: &RunResult) -> Judgement {
-    let custom = custom::recorded(&history.header);
+pub fn rejudge(history: &History, properties: Vec<Property>, run: &RunResult) -> Judgement {
+    let custom = custom::from_header(&history.header);
     let expect = run
         .expect
         .as_deref()
@@ -94,7 +93,7 @@ pub fn judge_again(history: &History, properties: Vec<Property>, run: &RunResult
 
 /// Runs one checker. In the history of a run, each kind of violation is a result of its own, so
 /// that a known one cannot hide another.
-fn results(
+fn run_checker(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
     history: &History,
@@ -138,7 +137,7 @@ pub async fn run(
     asserts: &[String],
 ) -> Vec<Property> {
     let clock = Clock::start();
-    let given_up = tokio::time::Instant::now() + limits.time + GRACE;
+    let deadline = tokio::time::Instant::now() + limits.time + GRACE;
     let mut running = Vec::new();
     for &checker in selected {
         let budget = Arc::new(Budget::new(u64::MAX, limits.bytes));
@@ -146,7 +145,7 @@ pub async fn run(
         let (own, requested) = (budget.clone(), selected.to_vec());
         let task = tokio::task::spawn_blocking(move || {
             let begin = clock.now();
-            let checked = results(checker, &requested, &history, &own);
+            let checked = run_checker(checker, &requested, &history, &own);
             (checked, clock.now() - begin)
         });
         let watchdog = tokio::spawn(async move {
@@ -157,11 +156,10 @@ pub async fn run(
     }
     let mut properties = Vec::new();
     for (checker, task, watchdog) in running {
-        let (checked, took) = match tokio::time::timeout_at(given_up, task).await {
+        let (checked, took) = match tokio::time::timeout_at(deadline, task).await {
             Ok(Ok(done)) => done,
             Ok(Err(error)) => (vec![Checked::unknown(Reason::Bug(error.to_string()))], 0),
-            // Nobody waits for its thread, which ends when it looks at its budget, or with the
-            // program.
+            // The thread is abandoned. It exits at its next budget check, or with the process.
             Err(_) => {
                 let why = "time limit reached; no violation found so far".to_owned();
                 (vec![Checked::unknown(Reason::Budget(why))], clock.now())
@@ -175,13 +173,13 @@ pub async fn run(
         properties.extend(
             checked
                 .into_iter()
-                .map(|checked| property(checker.name(), asserted, checked, took, history)),
+                .map(|checked| to_property(checker.name(), asserted, checked, took, history)),
         );
     }
     properties
 }
 
-fn property(
+fn to_property(
     name: &str,
     asserted: bool,
     checked: Checked,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-/// Facts about this machine and this program, by name, for `result.json`.
+/// Properties of this host and this executable, by name, for `result.json`.
 pub fn describe() -> BTreeMap<String, String> {
     let mut facts = BTreeMap::new();
     let mut put = |name: &str, value: Option<String>| {
@@ -84,7 +84,7 @@ fn user() -> Option<String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_kernel_and_the_version_are_known() {
+    fn environment_has_the_kernel_and_the_version() {
         let facts = super::describe();
         assert!(facts.contains_key("kernel"));
         assert_eq!(facts["schism"], env!("CARGO_PKG_VERSION"));

@@ -2,7 +2,7 @@
 //!
 //! Runs emit events and [`Reporter`]s consume them, without backpressure: each reporter has its own
 //! thread, so a slow, stuck or crashed one cannot affect a run. All reporters see the same order. A
-//! cell's last event is [`CellEvent::Finished`] or [`CellEvent::Trouble`]; a suite's is
+//! cell's last event is [`CellEvent::Finished`] or [`CellEvent::NoResult`]; a suite's is
 //! [`Event::SuiteEnded`].
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,105 +13,94 @@ use report::night::Night;
 use report::result::{Exit, RunResult};
 use tokio::task::JoinHandle;
 
-/// Something that happened.
+/// A progress event of a suite run.
 #[derive(Debug)]
 pub enum Event {
-    /// A suite began.
     SuiteBegan {
-        /// Its name.
         name: String,
-        /// What it is for.
         about: String,
-        /// How many cells it has.
         cells: usize,
-        /// How many of them may run at once.
+        /// The maximum number of cells that run at once.
         jobs: usize,
-        /// Where its results go.
+        /// The results directory of this suite run.
         dir: PathBuf,
-        /// What a user should know before it runs.
         warnings: Vec<String>,
     },
-    /// Something happened to a cell.
     Cell {
         /// The id of the cell, with the number of the run if there are several.
         id: Arc<str>,
-        /// What happened.
         what: CellEvent,
     },
-    /// Somebody asked the suite to end early.
+    /// A signal requested a shutdown.
     Interrupted,
-    /// Its time is over, and some of it is not.
+    /// The suite's deadline passed while cells were unfinished.
     DeadlineReached,
-    /// The suite is over.
     SuiteEnded(Arc<SuiteOutcome>),
 }
 
 /// The results and exit code of a finished suite run.
 #[derive(Debug)]
 pub struct SuiteOutcome {
-    /// Where its results are.
+    /// The results directory of this suite run.
     pub dir: PathBuf,
-    /// What was planned, and what its cells left.
+    /// The planned cells and their results.
     pub night: Night,
-    /// The exit code that follows.
     pub exit: Exit,
 }
 
-/// What happens to a cell.
+/// A progress event of one cell.
 #[derive(Debug)]
 pub enum CellEvent {
-    /// Its turn came.
     Began {
-        /// How long its clients are driven, ns.
+        /// The duration of the workload, in nanoseconds.
         time_limit: u64,
     },
-    /// Its time limit was derived again, in nanoseconds.
+    /// The time limit was derived again, in nanoseconds.
     TimeLimit(u64),
-    /// It runs differently from what the user may expect.
+    /// The cell runs differently from what the user may expect.
     Warning(String),
-    /// A stage of it begins.
+    /// The named stage begins.
     Stage(&'static str),
-    /// Its clients are driven.
+    /// The workload is running.
     Driving {
-        /// Since when, ns.
+        /// Nanoseconds since the workload began.
         elapsed: u64,
-        /// Operations that happened.
+        /// The number of successful operations.
         ok: u64,
     },
     /// A fault begins or ends.
     Fault {
-        /// Its number in the plan.
+        /// The fault's number in the plan.
         id: u64,
-        /// What is done to whom, while it lasts: `freeze c1`.
+        /// The fault and its target, such as `freeze c1`; `None` when it ends.
         what: Option<String>,
     },
-    /// It is over.
     Finished(Arc<RunResult>),
-    /// It is over, and there is no result: why.
-    Trouble(String),
+    /// The run ended without a result, for this reason.
+    NoResult(String),
 }
 
-/// Whoever shows or writes what happens. It is handed every event, and answers nothing.
+/// A consumer that displays or stores events.
 pub trait Reporter: Send + 'static {
-    /// Takes notice of an event.
-    fn on(&mut self, event: &Event);
+    /// Handles one event.
+    fn on_event(&mut self, event: &Event);
 }
 
-/// Where events are emitted.
+/// Broadcasts events to the reporters.
 #[derive(Clone, Default)]
 pub struct Events {
     reporters: Arc<Mutex<Vec<mpsc::Sender<Arc<Event>>>>>,
 }
 
 impl Events {
-    /// Adds a reporter, which sees what is emitted from now on. Its task ends when the suite has
-    /// ended and all is shown, or when the reporter panics.
+    /// Adds a reporter for all later events. Its task ends after the suite's last event, or when
+    /// the reporter panics.
     pub fn report_to(&self, mut reporter: impl Reporter) -> JoinHandle<()> {
         let (sink, stream) = mpsc::channel::<Arc<Event>>();
         self.lock().push(sink);
         tokio::task::spawn_blocking(move || {
             for event in stream {
-                let shown = catch_unwind(AssertUnwindSafe(|| reporter.on(&event)));
+                let shown = catch_unwind(AssertUnwindSafe(|| reporter.on_event(&event)));
                 if shown.is_err() || matches!(*event, Event::SuiteEnded(_)) {
                     return;
                 }
@@ -119,15 +108,15 @@ impl Events {
         })
     }
 
-    /// Tells every reporter. It never waits, and it is no matter if one is gone.
+    /// Sends an event to every reporter without blocking. Reporters that have stopped are removed.
     pub fn emit(&self, event: Event) {
         let event = Arc::new(event);
-        // The lock makes the order the same for all of them.
+        // The lock gives all reporters the same order.
         self.lock()
             .retain(|reporter| reporter.send(event.clone()).is_ok());
     }
 
-    /// The events of one cell.
+    /// The emitter for one cell.
     pub fn of_cell(&self, id: &str) -> CellEvents {
         CellEvents {
             events: self.clone(),
@@ -142,7 +131,7 @@ impl Events {
     }
 }
 
-/// Where the events of one cell are emitted.
+/// Emits the events of one cell.
 #[derive(Clone)]
 pub struct CellEvents {
     events: Events,
@@ -150,7 +139,7 @@ pub struct CellEvents {
 }
 
 impl CellEvents {
-    /// Tells every reporter.
+    /// Sends an event to every reporter.
     pub fn emit(&self, what: CellEvent) {
         self.events.emit(Event::Cell {
             id: self.id.clone(),
@@ -168,7 +157,7 @@ mod tests {
     struct Collector(Arc<Mutex<Vec<String>>>);
 
     impl Reporter for Collector {
-        fn on(&mut self, event: &Event) {
+        fn on_event(&mut self, event: &Event) {
             let seen = match event {
                 Event::Cell { id, what } => format!("{id} {what:?}"),
                 other => format!("{other:?}"),
@@ -180,12 +169,12 @@ mod tests {
     struct Broken;
 
     impl Reporter for Broken {
-        fn on(&mut self, _event: &Event) {
+        fn on_event(&mut self, _event: &Event) {
             panic!("a reporter that breaks");
         }
     }
 
-    fn ended() -> Event {
+    fn suite_ended_event() -> Event {
         let planned = SuitePlan::now("s", Vec::new(), None);
         Event::SuiteEnded(Arc::new(SuiteOutcome {
             dir: PathBuf::new(),
@@ -195,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-    async fn all_reporters_see_one_order_and_a_broken_one_disturbs_nobody() {
+    async fn reporters_see_the_same_order_even_if_one_panics() {
         let events = Events::default();
         let seen = [Arc::default(), Arc::default()];
         let tasks = [
@@ -215,7 +204,7 @@ mod tests {
         for cell in cells {
             cell.await.unwrap();
         }
-        events.emit(ended());
+        events.emit(suite_ended_event());
         for task in tasks {
             task.await.unwrap();
         }

@@ -5,10 +5,10 @@ use report::result::Exit;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// Carries the exit code of the signal that came.
+/// Receives the exit code for a termination signal.
 pub type Interrupt = watch::Receiver<Option<Exit>>;
 
-/// Listens from now on.
+/// Installs the signal handlers.
 pub fn listen() -> Interrupt {
     let (sink, interrupt) = watch::channel(None);
     let (Ok(mut int), Ok(mut term)) = (

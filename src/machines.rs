@@ -20,10 +20,10 @@ struct MachinesFile {
     machine: Vec<Machine>,
 }
 
-/// Reads a list of machines.
+/// Reads a `--machines` file.
 ///
 /// # Errors
-/// What is wrong with it, and where.
+/// The error in the file, with its location.
 pub fn load(path: &Path) -> Result<Vec<Machine>, SpecError> {
     let name = path.display().to_string();
     let source = std::fs::read_to_string(path);
@@ -33,17 +33,17 @@ pub fn load(path: &Path) -> Result<Vec<Machine>, SpecError> {
     Ok(listed.machine)
 }
 
-/// Gives each node a machine, in the order of the nodes. Servers have theirs for themselves as long
-/// as there are enough for the others, which else share.
+/// Assigns a host to each node, in the order of the nodes. Each server gets its own host; the other
+/// nodes share the least loaded hosts, preferring those without a server.
 ///
 /// # Errors
-/// There are too few, in words.
+/// If there are too few hosts for a role.
 pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, String> {
     let may_be = |at: usize, role| {
         let roles = &machines[at].roles;
         roles.is_empty() || roles.contains(&role)
     };
-    // How many servers and other nodes each has.
+    // The numbers of servers and of other nodes on each host.
     let mut has = vec![(0, 0); machines.len()];
     let mut assigned = Vec::new();
     let (servers, all) = (roster.servers.len(), 0..machines.len());
@@ -51,7 +51,7 @@ pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, Str
         let free = all
             .clone()
             .filter(|&at| may_be(at, Role::Server) && has[at].0 == 0);
-        // One that can be nothing else is taken first.
+        // Prefer hosts that can only be servers.
         let Some(at) = free.min_by_key(|&at| may_be(at, Role::Client)) else {
             let able = all.filter(|&at| may_be(at, Role::Server)).count();
             return Err(format!(
@@ -74,7 +74,7 @@ pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, Str
 
 /// The nodes that get their own network namespace: those that share a host, if the cell has network
 /// faults or role nodes, whose ports could collide.
-pub fn isolated(cell: &Cell) -> Vec<String> {
+pub fn isolated_nodes(cell: &Cell) -> Vec<String> {
     let Backend::Machines(assigned) = &cell.backend else {
         return Vec::new();
     };
@@ -100,8 +100,8 @@ pub fn hosts_of(cell: &Cell) -> &[Machine] {
     }
 }
 
-/// Two nodes that have one machine, and its name.
-pub fn shared<'a>(
+/// The first two nodes that share a host, and that host's name.
+pub fn find_shared_host<'a>(
     assigned: &'a [Machine],
     names: &[&'a str],
 ) -> Option<(&'a str, &'a str, &'a str)> {
@@ -115,7 +115,7 @@ pub fn shared<'a>(
 mod tests {
     use super::*;
 
-    fn listed(text: &str) -> Vec<Machine> {
+    fn parse_machines(text: &str) -> Vec<Machine> {
         toml::from_str::<MachinesFile>(text).unwrap().machine
     }
 
@@ -128,25 +128,28 @@ mod tests {
         }
     }
 
-    fn hosts(text: &str, clients: usize) -> Result<Vec<String>, String> {
-        let assigned = assign(&listed(text), &roster(clients))?;
+    fn assigned_hosts(text: &str, clients: usize) -> Result<Vec<String>, String> {
+        let assigned = assign(&parse_machines(text), &roster(clients))?;
         Ok(assigned.into_iter().map(|machine| machine.host).collect())
     }
 
     #[test]
-    fn servers_do_not_share_while_clients_can() {
+    fn servers_get_their_own_hosts_and_clients_share() {
         let three = "[[machine]]\nhost = 'a'\n[[machine]]\nhost = 'b'\n[[machine]]\nhost = 'c'\n";
-        assert_eq!(hosts(three, 2).unwrap(), ["a", "b", "c", "c", "c"]);
+        assert_eq!(assigned_hosts(three, 2).unwrap(), ["a", "b", "c", "c", "c"]);
         let kept = format!("{three}roles = ['server']\n");
-        assert_eq!(hosts(&kept, 2).unwrap(), ["c", "a", "b", "b", "b"]);
+        assert_eq!(assigned_hosts(&kept, 2).unwrap(), ["c", "a", "b", "b", "b"]);
         assert!(
-            hosts("[[machine]]\nhost = 'a'", 1)
+            assigned_hosts("[[machine]]\nhost = 'a'", 1)
                 .unwrap_err()
                 .contains("2 servers")
         );
-        let machines = assign(&listed(three), &roster(1)).unwrap();
+        let machines = assign(&parse_machines(three), &roster(1)).unwrap();
         let names = ["n1", "n2", "c1", "vault"];
-        assert_eq!(shared(&machines, &names), Some(("c1", "vault", "c")));
-        assert_eq!(shared(&machines[..3], &names), None);
+        assert_eq!(
+            find_shared_host(&machines, &names),
+            Some(("c1", "vault", "c"))
+        );
+        assert_eq!(find_shared_host(&machines[..3], &names), None);
     }
 }

@@ -3,7 +3,7 @@
 //! The same binary runs inside a cluster as the sandbox, agent, client and built-in coordination
 //! service. Start reading in `batch.rs` (a suite) and `run/` (a single run).
 
-// Both panic where the reader has gone; `output` does not.
+// The print macros panic on a broken pipe; `output` does not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod attach;
@@ -38,7 +38,7 @@ use cli::{Cli, Command, ConclaveCommand};
 use report::result::Exit;
 
 fn main() -> ExitCode {
-    // Before anything else, and before there are threads: this process may be a part of a cluster.
+    // This process may be a sandbox or an agent, which must be dispatched before any thread exists.
     if let Some(code) = cluster::dispatch() {
         return code;
     }
@@ -46,7 +46,7 @@ fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            // Help and version are no errors: clap prints them to stdout.
+            // `--help` and `--version` are not errors: clap prints them to stdout.
             let code = if error.use_stderr() {
                 Exit::Usage as u8
             } else {
@@ -90,8 +90,8 @@ fn main() -> ExitCode {
         Command::Clean(args) => with_runtime(commands::clean::clean(args)),
         Command::Client(args) => commands::client::client(&args),
         Command::Holder(args) => commands::client::holder(args),
-        Command::Conclave(ConclaveCommand::Serve(args)) => served(conclave::serve(args)),
-        Command::Conclave(ConclaveCommand::Vault(args)) => served(conclave::vault(args)),
+        Command::Conclave(ConclaveCommand::Serve(args)) => server_exit_code(conclave::serve(args)),
+        Command::Conclave(ConclaveCommand::Vault(args)) => server_exit_code(conclave::vault(args)),
         Command::EchoClient => bench::echo::run(),
         Command::Completions { shell } => completion::register(shell),
     };
@@ -109,7 +109,7 @@ fn block_on<T>(command: impl Future<Output = T>) -> Option<T> {
     {
         Ok(runtime) => {
             let exit = runtime.block_on(command);
-            // What is left (a client's writer that waits for ever) must not hold up the end.
+            // Leftover tasks, such as a writer blocked on a client, must not delay the exit.
             runtime.shutdown_background();
             Some(exit)
         }
@@ -120,7 +120,7 @@ fn block_on<T>(command: impl Future<Output = T>) -> Option<T> {
     }
 }
 
-fn served(result: Result<(), conclave::Error>) -> Exit {
+fn server_exit_code(result: Result<(), conclave::Error>) -> Exit {
     match result {
         Ok(()) => Exit::Passed,
         Err(error) => {

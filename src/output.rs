@@ -11,14 +11,14 @@ use std::sync::LazyLock;
 use regex::Regex;
 use report::printable;
 
-/// Prints a line to standard output. Colours are left out where they are not wanted.
+/// Prints a line to standard output. Colours are stripped unless the terminal supports them.
 pub fn line(text: impl Display) {
     print(format_args!("{text}\n"));
 }
 
-/// Prints to standard output as it is, without an end of the line.
+/// Prints to standard output without appending a newline.
 pub fn print(text: impl Display) {
-    write_to_stdout(without_commands(&text.to_string()));
+    write_to_stdout(escape_workflow_commands(&text.to_string()));
 }
 
 /// Prints a line of data or a GitHub Actions workflow command. No other output can form one.
@@ -26,9 +26,9 @@ pub fn verbatim(line: &str) {
     write_to_stdout(format_args!("{line}\n"));
 }
 
-/// The text with a backslash in everything that GitHub Actions would obey: `::` at the start of a
-/// line, and `##[` anywhere. Messages quote checkers, logs and clients.
-fn without_commands(text: &str) -> Cow<'_, str> {
+/// Escapes GitHub Actions workflow commands: `::` at the start of a line, and `##[` anywhere.
+/// Messages may quote checkers, logs and clients.
+fn escape_workflow_commands(text: &str) -> Cow<'_, str> {
     static COMMAND: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(?mR)^((?:\s|\x1b\[[0-9;]*m)*:):").expect("a valid pattern"));
     let text = match text.contains("::") {
@@ -53,18 +53,18 @@ fn write_to_stdout(text: impl Display) {
     }
 }
 
-/// Prints what went wrong to standard error. It may repeat what stands in a file.
+/// Prints an error to standard error. Control characters are escaped, because it may quote a file.
 pub fn error(text: impl Display) {
     remark(printable(&format!("error: {text}")));
 }
 
-/// Prints a line for people to standard error, where no data is.
+/// Prints a line for the user to standard error, which keeps standard output for data.
 pub fn remark(text: impl Display) {
-    // There is nobody left to complain to.
+    // A failure to write to standard error cannot be reported.
     let _ = writeln!(
         anstream::stderr(),
         "{}",
-        without_commands(&text.to_string())
+        escape_workflow_commands(&text.to_string())
     );
 }
 
@@ -88,6 +88,6 @@ mod tests {
     fn no_line_begins_with_a_workflow_command() {
         let text = "::error::a\nb::c\n \x1b[1m::stop-commands::d\r::e";
         let expected = ":\\:error::a\nb::c\n \x1b[1m:\\:stop-commands::d\r:\\:e";
-        assert_eq!(super::without_commands(text), expected);
+        assert_eq!(super::escape_workflow_commands(text), expected);
     }
 }

@@ -27,26 +27,26 @@ pub struct MutationScores(BTreeMap<String, MutationScore>);
 /// The seeded bugs that a plan detects and misses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MutationScore {
-    /// The cell, as it was called then.
+    /// The id of the cell when it was measured.
     pub cell: String,
-    /// Each mistake that was tried.
+    /// The detection statistics of each seeded bug.
     pub mistakes: BTreeMap<String, DetectionStats>,
 }
 
 /// How often a plan detects one seeded bug.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetectionStats {
-    /// How many runs there were in which the harness did its work.
+    /// The number of runs that neither failed in the harness nor were interrupted.
     pub runs: u64,
-    /// In how many an asserted property was violated.
+    /// The number of runs that violated an asserted property.
     pub found: u64,
-    /// The soonest that everything had happened which shows it, in ms since the run began.
+    /// The earliest time at which a counterexample was complete, in ms since the run began.
     pub after_ms: Option<u64>,
 }
 
-/// The suite in which each cell is run with each mistake. Left out are negative controls, and
-/// workloads that conclave does not serve.
-pub fn with_mistakes(suite: &Suite) -> Suite {
+/// The suite that runs each cell with each seeded bug. It omits cells with `expect`, and observed
+/// workloads.
+pub fn with_seeded_bugs(suite: &Suite) -> Suite {
     let cells = suite.cells.iter().filter(|cell| cell.expect.is_none());
     Suite {
         identity: Default::default(),
@@ -56,35 +56,35 @@ pub fn with_mistakes(suite: &Suite) -> Suite {
         jobs: suite.jobs,
         deadline: suite.deadline,
         follow_up: 0,
-        cells: cells.flat_map(mistaken).collect(),
+        cells: cells.flat_map(mutants_of).collect(),
         without: BTreeMap::new(),
         warnings: Vec::new(),
     }
 }
 
-/// A cell with each mistake that it could show.
-fn mistaken(cell: &Cell) -> Vec<Cell> {
+/// One variant of a cell for each seeded bug that it could detect.
+fn mutants_of(cell: &Cell) -> Vec<Cell> {
     let Some(system) = systems::find("conclave").filter(|_| !cell.is_observed()) else {
         return Vec::new();
     };
     let given: Vec<(String, Value)> = if cell.system.name() == system.name() {
-        owned(&cell.system_params)
+        to_pairs(&cell.system_params)
     } else {
         Vec::new()
     };
     let mut cells = Vec::new();
     for switch in conclave::faults::SWITCHES {
-        let mut mistaken = Cell {
+        let mut mutant = Cell {
             id: format!("{}/{}", cell.id, switch.flag),
             suite: format!("{}-power", cell.suite),
             system: system.clone(),
-            // What is planted is to be found, known or not.
+            // A seeded bug counts as detected even if its violation is listed in `known`.
             known: Vec::new(),
             ..cell.clone()
         };
         if switch.vault {
-            // The vault checks no tokens: that is what a holder is left with who trusts nobody
-            // else.
+            // These bugs disable a check of the resource, so they apply only to cells that enable
+            // one.
             let name = switch.flag.trim_start_matches("no-").to_owned();
             let checks = cell.resource_params.iter().any(|(_, on)| on == true);
             let unchecked = cell.resource.params([(name, false.into())]);
@@ -97,68 +97,71 @@ fn mistaken(cell: &Cell) -> Vec<Cell> {
             let Ok(system_params) = system.params(given.clone()) else {
                 continue;
             };
-            mistaken.resource_params = params;
-            mistaken.system_params = system_params;
+            mutant.resource_params = params;
+            mutant.system_params = system_params;
         } else {
             let switched = (switch.flag.to_owned(), true.into());
             let given = given.iter().cloned().chain([switched]);
             let Ok(params) = system.params(given) else {
                 continue;
             };
-            mistaken.system_params = params;
+            mutant.system_params = params;
         }
-        cells.push(mistaken);
+        cells.push(mutant);
     }
     cells
 }
 
-fn owned(params: &Params) -> Vec<(String, Value)> {
+fn to_pairs(params: &Params) -> Vec<(String, Value)> {
     let all = params.iter();
     all.map(|(name, value)| (name.to_owned(), value.clone()))
         .collect()
 }
 
-/// What makes two plans the same, whatever they are called, whichever seed they have and whatever
-/// they test: the mistakes are conclave's.
-fn digest(cell: &Cell) -> String {
-    let mut planted = cell.clone();
+/// The digest of a cell's plan, independent of its name, seed and system: the seeded bugs are
+/// always conclave's.
+fn plan_digest(cell: &Cell) -> String {
+    let mut on_conclave = cell.clone();
     if let Some(own) = systems::find("conclave")
         && own.name() != cell.system.name()
         && let Ok(params) = own.params([])
     {
-        (planted.system, planted.system_params) = (own, params);
+        (on_conclave.system, on_conclave.system_params) = (own, params);
     }
-    planted.digest()
+    on_conclave.digest()
 }
 
-/// What the runs of [`with_mistakes`] say of a cell; `None` if nothing was tried.
-fn of_cell(cell: &Cell, ended: &SuiteOutcome) -> Option<MutationScore> {
+/// A cell's score from the runs of [`with_seeded_bugs`]; `None` if it had no runs.
+fn score_from_runs(cell: &Cell, ended: &SuiteOutcome) -> Option<MutationScore> {
     let mut mistakes: BTreeMap<String, DetectionStats> = BTreeMap::new();
     for Run { dir, result } in ended.night.runs.iter().chain(&ended.night.attempts) {
-        let mistake = result.cell.strip_prefix(&cell.id);
-        let Some(mistake) = mistake.and_then(|rest| rest.strip_prefix('/')) else {
+        let bug = result.cell.strip_prefix(&cell.id);
+        let Some(bug) = bug.and_then(|rest| rest.strip_prefix('/')) else {
             continue;
         };
-        let tried = mistakes.entry(mistake.to_owned()).or_default();
+        let stats = mistakes.entry(bug.to_owned()).or_default();
         if matches!(
             result.outcome,
             Outcome::HarnessFailed | Outcome::Interrupted
         ) {
             continue;
         }
-        tried.runs += 1;
+        stats.runs += 1;
         if result.outcome == Outcome::Violation {
-            tried.found += 1;
-            let soonest = [tried.after_ms, shown_after_ms(&ended.dir.join(dir), result)];
-            tried.after_ms = soonest.into_iter().flatten().min();
+            stats.found += 1;
+            let soonest = [
+                stats.after_ms,
+                violation_time_ms(&ended.dir.join(dir), result),
+            ];
+            stats.after_ms = soonest.into_iter().flatten().min();
         }
     }
     let cell = cell.id.clone();
     (!mistakes.is_empty()).then_some(MutationScore { cell, mistakes })
 }
 
-/// When the last event had happened that a violation needs.
-pub fn shown_after_ms(dir: &Path, run: &RunResult) -> Option<u64> {
+/// The time in ms of the last event of a run's earliest counterexample.
+pub fn violation_time_ms(dir: &Path, run: &RunResult) -> Option<u64> {
     let history = history::read_path(&dir.join("history.jsonl")).ok()?.history;
     let asserted = run.properties.iter().filter(|property| property.asserted);
     let shown = asserted.filter_map(|property| property.checked.counterexample.as_ref());
@@ -170,53 +173,54 @@ pub fn shown_after_ms(dir: &Path, run: &RunResult) -> Option<u64> {
 }
 
 impl MutationScores {
-    /// What was found out before about the suite of this name.
+    /// Reads the stored scores of a suite.
     pub fn of_suite(results: &Path, suite: &str) -> MutationScores {
         let text = std::fs::read(results.join(suite).join(FILE));
-        // It is derived data: what cannot be read is not known.
+        // The scores are derived data, so an unreadable file counts as empty.
         text.ok()
             .and_then(|text| serde_json::from_slice(&text).ok())
             .unwrap_or_default()
     }
 
-    /// Adds what the runs of [`with_mistakes`] say.
-    pub fn learn(&mut self, suite: &Suite, ended: &SuiteOutcome) -> Vec<MutationScore> {
-        let mut learnt = Vec::new();
+    /// Adds and returns the scores from the runs of [`with_seeded_bugs`].
+    pub fn update(&mut self, suite: &Suite, ended: &SuiteOutcome) -> Vec<MutationScore> {
+        let mut scores = Vec::new();
         for cell in &suite.cells {
-            if let Some(power) = of_cell(cell, ended) {
-                self.0.insert(digest(cell), power.clone());
-                learnt.push(power);
+            if let Some(power) = score_from_runs(cell, ended) {
+                self.0.insert(plan_digest(cell), power.clone());
+                scores.push(power);
             }
         }
-        learnt
+        scores
     }
 
-    /// Keeps it beside the results of the suite.
+    /// Stores the scores in the suite's results directory.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn write(&self, results: &Path, suite: &str) -> Result<(), results::Error> {
         let text = serde_json::to_vec_pretty(self).unwrap_or_default();
         write_whole(&results.join(suite).join(FILE), &text)
     }
 
-    /// What is known of a cell's plan.
+    /// The stored score of a cell's plan.
     pub fn of_cell(&self, cell: &Cell) -> Option<&MutationScore> {
-        self.0.get(&digest(cell))
+        self.0.get(&plan_digest(cell))
     }
 }
 
 impl MutationScore {
-    /// The mistakes that were found at least once, or those that never were.
-    pub fn names(&self, found: bool) -> Vec<&str> {
-        let tried = self.mistakes.iter().filter(|(_, tried)| tried.runs > 0);
-        let those = tried.filter(|(_, tried)| (tried.found > 0) == found);
+    /// The names of the bugs that were detected at least once, or with `found` false, never.
+    pub fn bug_names(&self, found: bool) -> Vec<&str> {
+        let stats = self.mistakes.iter().filter(|(_, stats)| stats.runs > 0);
+        let those = stats.filter(|(_, stats)| (stats.found > 0) == found);
         those.map(|(name, _)| name.as_str()).collect()
     }
 
-    /// `this plan detects 9 of 12 seeded bugs; missed: dup-ids, forget-vote, watch-gap`.
+    /// The score as a sentence: `this plan detects 9 of 12 seeded bugs; missed: dup-ids,
+    /// forget-vote, watch-gap`.
     pub fn sentence(&self) -> String {
-        let (found, missed) = (self.names(true), self.names(false));
+        let (found, missed) = (self.bug_names(true), self.bug_names(false));
         let (some, all) = (found.len(), found.len() + missed.len());
         let not = match missed.as_slice() {
             [] => String::new(),
@@ -249,9 +253,9 @@ mod tests {
     "#;
 
     #[test]
-    fn every_mistake_is_tried_with_the_same_plan() {
+    fn every_seeded_bug_runs_with_the_same_plan() {
         let suite = crate::suite::parse("s.toml", SUITE).unwrap();
-        let all = with_mistakes(&suite);
+        let all = with_seeded_bugs(&suite);
         let of = |cell: &str| all.cells.iter().filter(|c| c.id.starts_with(cell)).count();
         let switches = conclave::faults::SWITCHES;
         let of_nodes = switches.iter().filter(|switch| !switch.vault).count();
@@ -259,13 +263,13 @@ mod tests {
             (of("fenced/"), of("control/"), of("ids/")),
             (switches.len(), 0, of_nodes)
         );
-        let mistaken = all
+        let mutant = all
             .cells
             .iter()
             .find(|cell| cell.id == "fenced/dup-ids")
             .unwrap();
-        assert!(mistaken.system_params.bool("dup-ids"));
-        assert_eq!(mistaken.asserts, suite.cells[0].asserts);
+        assert!(mutant.system_params.bool("dup-ids"));
+        assert_eq!(mutant.asserts, suite.cells[0].asserts);
         let unfenced = all
             .cells
             .iter()
@@ -275,35 +279,38 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_known_again_whatever_it_is_called() {
+    fn plan_digest_ignores_the_id_and_the_system() {
         let suite = crate::suite::parse("s.toml", SUITE).unwrap();
         let cell = &suite.cells[0];
         let other = |change: &dyn Fn(&mut Cell)| {
             let mut other = cell.clone();
             change(&mut other);
-            digest(&other)
+            plan_digest(&other)
         };
-        assert_eq!(other(&|cell| cell.id = "x".to_owned()), digest(cell));
-        assert_ne!(other(&|cell| cell.time_limit += 1_000_000), digest(cell));
+        assert_eq!(other(&|cell| cell.id = "x".to_owned()), plan_digest(cell));
+        assert_ne!(
+            other(&|cell| cell.time_limit += 1_000_000),
+            plan_digest(cell)
+        );
         let on_etcd = |cell: &mut Cell| {
             cell.system = systems::find("etcd").unwrap();
             cell.system_params = cell.system.params([]).unwrap();
         };
-        assert_eq!(other(&on_etcd), digest(cell));
+        assert_eq!(other(&on_etcd), plan_digest(cell));
     }
 
     #[test]
-    fn the_sentence_counts_what_was_tried() {
-        let tried = |runs, found| DetectionStats {
+    fn score_sentence_counts_only_bugs_with_runs() {
+        let stats = |runs, found| DetectionStats {
             runs,
             found,
             after_ms: None,
         };
-        let mistakes = [("a", tried(2, 1)), ("b", tried(2, 0)), ("c", tried(0, 0))];
+        let mistakes = [("a", stats(2, 1)), ("b", stats(2, 0)), ("c", stats(0, 0))];
         let power = MutationScore {
             cell: "x".to_owned(),
             mistakes: mistakes
-                .map(|(name, tried)| (name.to_owned(), tried))
+                .map(|(name, stats)| (name.to_owned(), stats))
                 .into(),
         };
         assert_eq!(

@@ -17,9 +17,9 @@ use crate::run::own_executable;
 use crate::suite::{Cell, Suite};
 use crate::{backend, machines};
 
-/// What faults lack on a machine of which this was found out. Whether its clock may be set is tried
-/// only where it is a node's own.
-pub fn of(found: &[cluster::Capability]) -> Capabilities {
+/// The fault capabilities of a host with these probe results. Setting the system clock is probed
+/// only on a node's dedicated host.
+pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
     let mut can = Capabilities::all();
     if found.iter().all(|one| one.name != MACHINE_CLOCK) {
         let reason = "the nodes share this host's clock, which is never set";
@@ -47,25 +47,26 @@ pub fn of(found: &[cluster::Capability]) -> Capabilities {
     can
 }
 
-/// The parameters of a fault of which none was given.
-pub fn defaults(fault: &dyn Fault) -> Params {
+/// The default parameters of a fault.
+pub fn default_params(fault: &dyn Fault) -> Params {
     Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
 }
 
-/// What the nodes of a suite cannot do of what its faults need. What this machine can do is tried
-/// only if one of them needs what not every machine can do.
-pub async fn refuse(suite: &Suite) -> Vec<String> {
-    let mut refusals: Vec<String> = suite.cells.iter().flat_map(refuse_shared).collect();
-    refusals.extend(refuse_here(suite).await);
-    refusals.extend(refuse_there(suite).await);
+/// One message for each fault of a suite that its nodes cannot inject. Hosts are probed only if a
+/// fault needs an optional capability.
+pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
+    let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_refusals).collect();
+    refusals.extend(local_refusals(suite).await);
+    refusals.extend(ssh_refusals(suite).await);
     if refusals.is_empty() {
-        refusals = actions::refuse(suite).await;
+        refusals = actions::unsupported_actions(suite).await;
     }
     refusals
 }
 
-/// What machines cannot do. They are asked only if a fault needs what not every machine can do.
-async fn refuse_there(suite: &Suite) -> Vec<String> {
+/// The faults that the SSH hosts cannot inject. The hosts are probed only if a fault needs an
+/// optional capability.
+async fn ssh_refusals(suite: &Suite) -> Vec<String> {
     let needs_more = |cell: &Cell| {
         let agents = [Capability::Freeze, Capability::Kill, Capability::Restart];
         cell.possible_faults().any(|(fault, params)| {
@@ -84,17 +85,17 @@ async fn refuse_there(suite: &Suite) -> Vec<String> {
     }
     machines.sort_by(|a, b| a.name().cmp(b.name()));
     machines.dedup();
-    let looks = match cluster::look(&machines).await {
-        Ok(looks) => looks,
+    let probes = match cluster::look(&machines).await {
+        Ok(probes) => probes,
         Err(error) => return vec![error.to_string()],
     };
     let mut refusals: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (machine, found) in machines.iter().zip(looks) {
-        // One that cannot be used says so when its node is to be made.
+    for (machine, found) in machines.iter().zip(probes) {
+        // An unusable host is reported when its node is created.
         let Ok(found) = found else { continue };
         for cell in &suite.cells {
             if matches!(&cell.backend, Backend::Machines(all) if all.contains(machine)) {
-                for why in refused(cell, &on_host(cell, &found)) {
+                for why in cell_refusals(cell, &host_capabilities(cell, &found)) {
                     refusals.entry(why).or_default().push(machine.name());
                 }
             }
@@ -106,13 +107,13 @@ async fn refuse_there(suite: &Suite) -> Vec<String> {
         .collect()
 }
 
-/// What faults can do on an SSH host, given how the nodes of a cell share hosts.
-fn on_host(cell: &Cell, found: &[cluster::Capability]) -> Capabilities {
-    let mut can = of(found);
+/// The fault capabilities of an SSH host, given how the nodes of a cell share hosts.
+fn host_capabilities(cell: &Cell, found: &[cluster::Capability]) -> Capabilities {
+    let mut can = fault_capabilities(found);
     let lack = found
         .iter()
         .find(|one| one.name == NODE_NETWORKS && !one.works);
-    if let Some(lack) = lack.filter(|_| !machines::isolated(cell).is_empty()) {
+    if let Some(lack) = lack.filter(|_| !machines::isolated_nodes(cell).is_empty()) {
         let reason = format!("nodes that share a host need VXLAN: {}", lack.found);
         for lost in machines::LINK_CAPABILITIES {
             can = can.without(lost, &reason, lack.remedy.clone());
@@ -122,24 +123,24 @@ fn on_host(cell: &Cell, found: &[cluster::Capability]) -> Capabilities {
 }
 
 /// Refuses to set a system clock that several nodes share.
-fn refuse_shared(cell: &Cell) -> Vec<String> {
+fn shared_clock_refusals(cell: &Cell) -> Vec<String> {
     let assigned = match &cell.backend {
         Backend::Machines(assigned) => assigned,
-        Backend::Containers(_) => return refused(cell, &of(&[])),
+        Backend::Containers(_) => return cell_refusals(cell, &fault_capabilities(&[])),
         Backend::Local | Backend::Guests(_) => return Vec::new(),
     };
     let roster = cell.roster_with_spares();
     let names: Vec<&str> = roster.names().collect();
-    let Some((one, other, machine)) = machines::shared(assigned, &names) else {
+    let Some((one, other, machine)) = machines::find_shared_host(assigned, &names) else {
         return Vec::new();
     };
     let reason = format!("{one} and {other} share the host {machine}");
     let change = Some(format!("list {} hosts", names.len()).as_str().into());
     let capabilities = Capabilities::all().without(Capability::MachineClock, &reason, change);
-    refused(cell, &capabilities)
+    cell_refusals(cell, &capabilities)
 }
 
-async fn refuse_here(suite: &Suite) -> Vec<String> {
+async fn local_refusals(suite: &Suite) -> Vec<String> {
     let needs_clock = |cell: &Cell| {
         cell.possible_faults().any(|(fault, params)| {
             let needed = Capability::needed_for(fault.effect(&params));
@@ -152,16 +153,16 @@ async fn refuse_here(suite: &Suite) -> Vec<String> {
         return Vec::new();
     }
     let capabilities = match cluster::capabilities(None).await {
-        Ok(found) => of(&found),
+        Ok(found) => fault_capabilities(&found),
         Err(error) => return vec![format!("cannot probe this host's capabilities: {error}")],
     };
     cells()
-        .flat_map(|cell| refused(cell, &capabilities))
+        .flat_map(|cell| cell_refusals(cell, &capabilities))
         .collect()
 }
 
-/// The faults of a cell that need more than there is, each once.
-fn refused(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
+/// One message for each distinct fault of a cell that needs a missing capability.
+fn cell_refusals(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
     let refused: BTreeSet<String> = cell
         .possible_faults()
         .flat_map(|(fault, params)| nemeses::refuse(fault, &params, capabilities))
@@ -173,9 +174,9 @@ fn refused(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
 /// Problems with a suite's systems that prevent its cells from running.
 #[derive(Debug, Default)]
 pub struct SystemProblems {
-    /// Systems that are not installed here, by name, and what was tried.
+    /// The probe error of each system that is not installed, by name.
     pub missing: BTreeMap<String, String>,
-    /// What is wrong with others.
+    /// The other probe errors.
     pub refusals: Vec<String>,
     /// Functions that cells need and clients lack, and outdated declarations of functions.
     pub errors: Vec<SpecError>,
@@ -183,16 +184,18 @@ pub struct SystemProblems {
 
 impl SystemProblems {
     /// Whether a cell needs something that is not installed.
-    pub fn lacks(&self, cell: &Cell) -> bool {
-        let names = tested(cell).into_iter().map(|(system, _)| system.name());
+    pub fn is_uninstalled(&self, cell: &Cell) -> bool {
+        let names = configurations_of(cell)
+            .into_iter()
+            .map(|(system, _)| system.name());
         names
             .into_iter()
             .any(|name| self.missing.contains_key(name))
     }
 }
 
-/// The folders that a cell runs, with their parameters.
-fn tested(cell: &Cell) -> Vec<(&System, Params)> {
+/// The system and the custom resource of a cell, with each set of parameters that they run with.
+fn configurations_of(cell: &Cell) -> Vec<(&System, Params)> {
     let mut tested = vec![(&*cell.system, cell.system_params.clone())];
     if cell.has_vault() && !cell.resource.is_built_in() {
         tested.push((&cell.resource, cell.resource_params.clone()));
@@ -209,66 +212,69 @@ fn tested(cell: &Cell) -> Vec<(&System, Params)> {
     tested
 }
 
-/// Which systems of a suite cannot be tested here, or not so: their programs are missing, or their
-/// clients do not know what a cell needs.
-pub async fn try_systems(suite: &Suite) -> SystemProblems {
-    let mut unfit = SystemProblems::default();
+/// Probes the systems of a suite for missing programs, and for client functions that cells need.
+pub async fn probe_systems(suite: &Suite) -> SystemProblems {
+    let mut problems = SystemProblems::default();
     let exe = match own_executable() {
         Ok(exe) => exe,
         Err(error) => {
-            unfit.refusals.push(error.to_string());
-            return unfit;
+            problems.refusals.push(error.to_string());
+            return problems;
         }
     };
-    let mut looks: Vec<(&System, (Params, &Backend), Option<SystemInfo>)> = Vec::new();
+    let mut probes: Vec<(&System, (Params, &Backend), Option<SystemInfo>)> = Vec::new();
     for cell in &suite.cells {
-        // The clients of other hosts can be asked only once their nodes exist.
+        // Clients on other hosts can be probed only once their nodes exist.
         if matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_)) {
             let declared = cell.system.functions();
-            let lacks = declared.map(|can| clients::system_lacks(suite, cell, &can));
-            unfit.errors.extend(lacks.unwrap_or_default());
+            let lacks = declared.map(|can| clients::check_system_functions(suite, cell, &can));
+            problems.errors.extend(lacks.unwrap_or_default());
             continue;
         }
-        for (at, (system, params)) in tested(cell).into_iter().enumerate() {
+        for (at, (system, params)) in configurations_of(cell).into_iter().enumerate() {
             let same = |(other, with, _): &&(&System, (Params, &Backend), _)| {
                 other.name() == system.name() && with.0 == params && with.1 == &cell.backend
             };
-            let seen = if let Some((_, _, seen)) = looks.iter().find(same) {
-                seen.clone()
+            let info = if let Some((_, _, info)) = probes.iter().find(same) {
+                info.clone()
             } else {
                 let within = Duration::from_nanos(cell.start_within);
-                let seen = match backend::look(&cell.backend, system, &params, &exe, within).await {
-                    Ok(seen) => {
-                        unfit
+                let info = match backend::probe_system(&cell.backend, system, &params, &exe, within)
+                    .await
+                {
+                    Ok(info) => {
+                        problems
                             .errors
-                            .extend(system.check_functions(&seen.client).err());
-                        Some(seen)
+                            .extend(system.check_functions(&info.client).err());
+                        Some(info)
                     }
                     Err(error) => {
                         let why = system.secrets().hide(error.to_string());
                         let name = system.name().to_owned();
                         match error {
-                            LookError::Version { .. } => drop(unfit.missing.insert(name, why)),
-                            _ => unfit.refusals.push(format!("{name}: {why}")),
+                            LookError::Version { .. } => drop(problems.missing.insert(name, why)),
+                            _ => problems.refusals.push(format!("{name}: {why}")),
                         }
                         None
                     }
                 };
-                looks.push((system, (params, &cell.backend), seen.clone()));
-                seen
+                probes.push((system, (params, &cell.backend), info.clone()));
+                info
             };
-            let Some(seen) = seen else { continue };
-            let can = &seen.client.can;
+            let Some(info) = info else { continue };
+            let can = &info.client.can;
             if at == 0 {
-                unfit.errors.extend(clients::system_lacks(suite, cell, can));
-            } else if std::ptr::eq(system, &*cell.resource) {
-                unfit
+                problems
                     .errors
-                    .extend(clients::resource_lacks(suite, cell, can));
+                    .extend(clients::check_system_functions(suite, cell, can));
+            } else if std::ptr::eq(system, &*cell.resource) {
+                problems
+                    .errors
+                    .extend(clients::check_resource_functions(suite, cell, can));
             }
         }
     }
-    unfit
+    problems
 }
 
 #[cfg(test)]
@@ -277,7 +283,7 @@ mod tests {
 
     #[test]
     fn ssh_hosts_refuse_only_the_link_faults_that_need_the_switch() {
-        let host = of(&[cluster::Capability {
+        let host = fault_capabilities(&[cluster::Capability {
             name: SLOW_LINKS.to_owned(),
             works: true,
             optional: true,
@@ -302,12 +308,15 @@ mod tests {
                 refusals,
                 "{name}"
             );
-            assert_eq!(nemeses::refuse(fault, &params, &of(&[])), []);
+            assert_eq!(
+                nemeses::refuse(fault, &params, &fault_capabilities(&[])),
+                []
+            );
         }
     }
 
     #[test]
-    fn a_machine_that_cannot_move_clocks_refuses_the_fault_and_no_other() {
+    fn host_that_cannot_skew_clocks_refuses_only_clock_faults() {
         let found = |works| cluster::Capability {
             name: WALL_CLOCKS.to_owned(),
             works,
@@ -318,7 +327,11 @@ mod tests {
         };
         let refused = |works, name| {
             let fault = nemeses::find(name).unwrap();
-            let refused = nemeses::refuse(fault, &defaults(fault), &of(&[found(works)]));
+            let refused = nemeses::refuse(
+                fault,
+                &default_params(fault),
+                &fault_capabilities(&[found(works)]),
+            );
             refused.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(refused(true, "clock"), Vec::<String>::new());
@@ -327,7 +340,7 @@ mod tests {
             refused(false, "clock"),
             ["the fault `clock` cannot skew wall clocks here: ptrace of 2: EPERM; let it"]
         );
-        // Nobody has tried to set the clock of this machine.
+        // Setting this host's clock was not probed.
         let machine_clock = refused(true, "machine-clock");
         assert!(machine_clock[0].contains("which is never set; use `--backend vm`"));
     }

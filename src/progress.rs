@@ -15,27 +15,27 @@ use report::{Label, plural, terminal};
 use crate::events::{CellEvent, Event, Reporter};
 use crate::output;
 
-/// Whoever shows progress on the terminal.
+/// The reporter that shows progress on the terminal.
 pub struct Progress {
     bars: Option<MultiProgress>,
-    /// The cells that have begun and are not over. What is said of another cell is not shown.
+    /// The running cells. Events of other cells are not shown.
     running: HashMap<Arc<str>, CellProgress>,
     prints_summary: bool,
 }
 
 /// The progress of a running cell.
 struct CellProgress {
-    /// Its line, on a terminal.
+    /// The progress bar, on a terminal.
     bar: Option<ProgressBar>,
-    /// How long its clients are driven, ns.
+    /// The duration of the workload, in nanoseconds.
     time_limit: u64,
-    /// What is done to it now, by number.
+    /// The active faults, by number.
     faults: BTreeMap<u64, String>,
 }
 
 impl CellProgress {
-    /// `12/26 s · freeze c1 · 118 ok`.
-    fn driving(&self, elapsed: u64, ok: u64) -> String {
+    /// The status text during the workload: `12/26 s · freeze c1 · 118 ok`.
+    fn workload_status(&self, elapsed: u64, ok: u64) -> String {
         const SECOND: u64 = 1_000_000_000;
         let seconds = format!(
             "{}/{} s",
@@ -51,7 +51,7 @@ impl CellProgress {
 }
 
 impl Reporter for Progress {
-    fn on(&mut self, event: &Event) {
+    fn on_event(&mut self, event: &Event) {
         match event {
             Event::SuiteBegan {
                 name,
@@ -67,20 +67,20 @@ impl Reporter for Progress {
                     format!(", {about}")
                 };
                 let cells = plural(*cells as u64, "cell");
-                self.line(&format!(
+                self.print_line(&format!(
                     "suite {name}{about}: {cells}, {jobs} at once, results in {}",
-                    shown(dir)
+                    display_path(dir)
                 ));
                 for warning in warnings {
-                    self.line(&format!("warning: {warning}"));
+                    self.print_line(&format!("warning: {warning}"));
                 }
             }
-            Event::Cell { id, what } => self.cell(id, what),
+            Event::Cell { id, what } => self.on_cell_event(id, what),
             Event::Interrupted => {
-                self.line("interrupted: healing faults and writing partial results; interrupt again to exit immediately");
+                self.print_line("interrupted: healing faults and writing partial results; interrupt again to exit immediately");
             }
             Event::DeadlineReached => {
-                self.line("deadline reached: healing faults and writing partial results");
+                self.print_line("deadline reached: healing faults and writing partial results");
             }
             Event::SuiteEnded(ended) => {
                 for bar in self.running.drain().filter_map(|(_, cell)| cell.bar) {
@@ -95,7 +95,7 @@ impl Reporter for Progress {
 }
 
 impl Progress {
-    /// Bars if stderr is a terminal, lines if not.
+    /// Uses progress bars if stderr is a terminal, and plain lines otherwise.
     pub fn new() -> Progress {
         Progress {
             bars: std::io::stderr().is_terminal().then(MultiProgress::new),
@@ -104,7 +104,7 @@ impl Progress {
         }
     }
 
-    /// Without the final table and verdict, for a command that has its own.
+    /// Omits the final table and verdict, for a command that prints its own.
     pub fn without_summary() -> Progress {
         Progress {
             prints_summary: false,
@@ -112,11 +112,11 @@ impl Progress {
         }
     }
 
-    fn cell(&mut self, id: &Arc<str>, what: &CellEvent) {
+    fn on_cell_event(&mut self, id: &Arc<str>, what: &CellEvent) {
         match what {
             CellEvent::Began { time_limit } => {
                 let cell = CellProgress {
-                    bar: self.bars.as_ref().map(|bars| bar(bars, id)),
+                    bar: self.bars.as_ref().map(|bars| add_bar(bars, id)),
                     time_limit: *time_limit,
                     faults: BTreeMap::new(),
                 };
@@ -127,13 +127,13 @@ impl Progress {
                     cell.time_limit = *time_limit;
                 }
             }
-            CellEvent::Warning(text) => self.line(&format!("warning: {id}: {text}")),
+            CellEvent::Warning(text) => self.print_line(&format!("warning: {id}: {text}")),
             CellEvent::Stage(stage) => match self.running.get(id).map(|cell| &cell.bar) {
                 Some(Some(bar)) => bar.set_message(*stage),
-                // One line a step: only those that take time.
+                // Print a line only for the slow stages.
                 Some(None) => match *stage {
-                    "cluster" => self.line(&format!("{id}: starting")),
-                    "drive" => self.line(&format!("{id}: running workload")),
+                    "cluster" => self.print_line(&format!("{id}: starting")),
+                    "drive" => self.print_line(&format!("{id}: running workload")),
                     _ => {}
                 },
                 None => {}
@@ -142,7 +142,7 @@ impl Progress {
                 if let Some(cell) = self.running.get(id)
                     && let Some(bar) = &cell.bar
                 {
-                    bar.set_message(cell.driving(*elapsed, *ok));
+                    bar.set_message(cell.workload_status(*elapsed, *ok));
                 }
             }
             CellEvent::Fault { id: fault, what } => {
@@ -154,36 +154,36 @@ impl Progress {
                 }
             }
             CellEvent::Finished(result) => {
-                self.close(id);
-                self.line(&verdict_line(id, result));
-                for line in rest_of_errors(result) {
-                    self.line(&format!("    {line}"));
+                self.remove_cell(id);
+                self.print_line(&verdict_line(id, result));
+                for line in error_continuation_lines(result) {
+                    self.print_line(&format!("    {line}"));
                 }
             }
-            CellEvent::Trouble(why) => {
-                self.close(id);
-                self.line(&format!("{id}: {why}"));
+            CellEvent::NoResult(why) => {
+                self.remove_cell(id);
+                self.print_line(&format!("{id}: {why}"));
             }
         }
     }
 
-    /// Forgets a cell that is over.
-    fn close(&mut self, id: &str) {
+    /// Removes a finished cell and its progress bar.
+    fn remove_cell(&mut self, id: &str) {
         if let Some(bar) = self.running.remove(id).and_then(|cell| cell.bar) {
             bar.finish_and_clear();
         }
     }
 
-    fn line(&self, text: &str) {
+    fn print_line(&self, text: &str) {
         match &self.bars {
-            // A terminal that is gone is no reason to stop.
+            // Ignore failure: the terminal may be gone.
             Some(bars) => drop(bars.println(text)),
             None => output::remark(text),
         }
     }
 }
 
-fn bar(bars: &MultiProgress, id: &str) -> ProgressBar {
+fn add_bar(bars: &MultiProgress, id: &str) -> ProgressBar {
     let bar = bars.add(ProgressBar::new_spinner());
     let style = ProgressStyle::with_template("{spinner} {prefix}  {wide_msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
@@ -192,8 +192,8 @@ fn bar(bars: &MultiProgress, id: &str) -> ProgressBar {
     bar
 }
 
-/// What the sentence leaves out of why stages failed: it has room for their first lines only.
-fn rest_of_errors(result: &RunResult) -> impl Iterator<Item = &str> {
+/// The lines of stage errors after the first, which the result's sentence omits.
+fn error_continuation_lines(result: &RunResult) -> impl Iterator<Item = &str> {
     let errors = result
         .harness
         .iter()
@@ -210,11 +210,10 @@ fn verdict_line(id: &str, result: &RunResult) -> String {
     )
 }
 
-/// Prints the table of a night that lies in this folder; then all of it in one line, and where the
-/// report is.
+/// Prints the results table of a suite run, a one-line summary and the path of the report.
 pub fn print_night(dir: &Path, night: &Night, exit: Exit) {
     let runs = night.runs.iter();
-    let dirs: Vec<String> = runs.map(|run| shown(&dir.join(&run.dir))).collect();
+    let dirs: Vec<String> = runs.map(|run| display_path(&dir.join(&run.dir))).collect();
     let runs = night.runs.iter().map(|run| &run.result);
     let cells: Vec<report::Cell<'_>> = runs
         .zip(&dirs)
@@ -249,11 +248,11 @@ pub fn print_night(dir: &Path, night: &Night, exit: Exit) {
     }
     let runs: Vec<&RunResult> = night.runs.iter().map(|run| &run.result).collect();
     output::line(terminal::summary(&runs, absent.len(), exit));
-    output::line(shown(&dir.join("index.html")));
+    output::line(display_path(&dir.join("index.html")));
 }
 
-/// A path as a user types it: relative to where they are, if it lies below.
-fn shown(path: &Path) -> String {
+/// Formats a path relative to the current directory, if it is inside it.
+fn display_path(path: &Path) -> String {
     let here = std::env::current_dir().unwrap_or_default();
     path.strip_prefix(here)
         .unwrap_or(path)
@@ -268,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_that_is_over_does_not_come_back() {
+    fn events_of_a_finished_cell_are_ignored() {
         for bars in [
             Some(MultiProgress::with_draw_target(ProgressDrawTarget::hidden())),
             None,
@@ -279,27 +278,27 @@ mod tests {
             };
             let mut on = |what| {
                 let id = "group/cell".into();
-                progress.on(&Event::Cell { id, what });
+                progress.on_event(&Event::Cell { id, what });
                 progress.running.len()
             };
             assert_eq!(on(CellEvent::Began { time_limit: 1 }), 1);
             assert_eq!(on(CellEvent::Stage("drive")), 1);
-            assert_eq!(on(CellEvent::Trouble("no folder".to_owned())), 0);
+            assert_eq!(on(CellEvent::NoResult("no folder".to_owned())), 0);
             assert_eq!(on(CellEvent::Stage("teardown")), 0);
             assert_eq!(on(CellEvent::Driving { elapsed: 5, ok: 1 }), 0);
         }
     }
     #[test]
-    fn a_running_cell_says_how_far_it_is_and_what_is_done_to_it() {
+    fn status_shows_elapsed_time_active_faults_and_successes() {
         const SECOND: u64 = 1_000_000_000;
         let mut cell = CellProgress {
             bar: None,
             time_limit: 26 * SECOND,
             faults: BTreeMap::new(),
         };
-        assert_eq!(cell.driving(SECOND / 2, 0), "0/26 s · 0 ok");
+        assert_eq!(cell.workload_status(SECOND / 2, 0), "0/26 s · 0 ok");
         cell.faults.insert(1, "freeze c1".to_owned());
-        let line = cell.driving(12 * SECOND, 118);
+        let line = cell.workload_status(12 * SECOND, 118);
         assert_eq!(line, "12/26 s · freeze c1 · 118 ok");
     }
 }

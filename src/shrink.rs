@@ -13,51 +13,51 @@ use params::{Params, format_ns};
 
 use crate::suite::Cell;
 
-/// No run is shorter.
+/// The shortest time limit, and the unit to which limits are rounded.
 const SECOND: u64 = 1_000_000_000;
-/// The parameters of workloads that say how many clients there are.
+/// The workload parameters that set the number of clients.
 const CLIENTS: &[&str] = &["clients", "processes"];
 
 /// The outcome of running a candidate plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TrialOutcome {
-    /// It shows the violation, so many nanoseconds after its begin.
-    Shown(u64),
-    /// It does not, as far as was seen.
-    NotShown,
-    /// There is no time to try more.
-    Over,
+    /// The plan reproduced the violation, this many nanoseconds after the workload began.
+    Reproduced(u64),
+    /// The plan did not reproduce the violation in its runs.
+    NotReproduced,
+    /// The search is out of time, or was interrupted.
+    Stopped,
 }
 
-/// Makes a plan smaller that showed a violation after so many nanoseconds. What is tried is told in
-/// words.
-pub async fn smallest(
+/// Minimizes a plan whose violation occurred after `violation_ns`. `try_plan` receives each
+/// candidate with a description.
+pub async fn minimize(
     cell: Cell,
-    shown: u64,
-    mut shows: impl AsyncFnMut(&str, &Cell) -> TrialOutcome,
+    violation_ns: u64,
+    mut try_plan: impl AsyncFnMut(&str, &Cell) -> TrialOutcome,
 ) -> Cell {
-    let (mut best, mut shown) = (cell, shown);
-    let mut given_up = BTreeSet::new();
+    let (mut best, mut violation_ns) = (cell, violation_ns);
+    let mut rejected = BTreeSet::new();
     'smaller: loop {
-        for (what, cell) in smaller(&best, shown) {
-            if given_up.contains(&cell.digest()) {
+        for (what, cell) in reductions(&best, violation_ns) {
+            if rejected.contains(&cell.digest()) {
                 continue;
             }
-            match shows(&what, &cell).await {
-                TrialOutcome::Shown(after) => {
-                    (best, shown) = (cell, after);
+            match try_plan(&what, &cell).await {
+                TrialOutcome::Reproduced(after) => {
+                    (best, violation_ns) = (cell, after);
                     continue 'smaller;
                 }
-                TrialOutcome::NotShown => given_up.insert(cell.digest()),
-                TrialOutcome::Over => return best,
+                TrialOutcome::NotReproduced => rejected.insert(cell.digest()),
+                TrialOutcome::Stopped => return best,
             };
         }
         return best;
     }
 }
 
-/// `2 faults, 9 s, 3 clients`.
-pub fn size(cell: &Cell) -> String {
+/// Describes the size of a plan: `2 faults, 9s, 3 clients`.
+pub fn describe_size(cell: &Cell) -> String {
     let placement = cell.workload.placement(&cell.workload_params);
     format!(
         "{}, {}, {}",
@@ -67,14 +67,14 @@ pub fn size(cell: &Cell) -> String {
     )
 }
 
-/// Plans that are smaller than this one, each in one way.
-fn smaller(cell: &Cell, shown: u64) -> Vec<(String, Cell)> {
+/// The candidates that each reduce this plan in one way, with their descriptions.
+fn reductions(cell: &Cell, violation_ns: u64) -> Vec<(String, Cell)> {
     let mut all = Vec::new();
-    // What comes after the violation plays no part, but for what was under way.
-    let enough = (shown.div_ceil(SECOND) + 1) * SECOND;
+    // Events after the violation are irrelevant, except for operations in flight.
+    let enough = (violation_ns.div_ceil(SECOND) + 1) * SECOND;
     if enough < cell.time_limit {
         let what = format!("time limit {}", format_ns(enough));
-        all.push((what, ended(cell, enough)));
+        all.push((what, with_time_limit(cell, enough)));
     }
     let count = cell.faults.len();
     let sizes = std::iter::successors(Some(count), |size| Some(size / 2));
@@ -82,7 +82,10 @@ fn smaller(cell: &Cell, shown: u64) -> Vec<(String, Cell)> {
         for from in (0..count).step_by(size) {
             let to = count.min(from + size);
             let mut faults = cell.faults.clone();
-            let gone: Vec<String> = faults.drain(from..to).map(|fault| named(&fault)).collect();
+            let gone: Vec<String> = faults
+                .drain(from..to)
+                .map(|fault| describe_fault(&fault))
+                .collect();
             all.push((
                 format!("without {}", gone.join(", ")),
                 with_faults(cell, faults),
@@ -116,13 +119,13 @@ fn smaller(cell: &Cell, shown: u64) -> Vec<(String, Cell)> {
     all
 }
 
-/// `the freeze at 2s`.
-fn named(fault: &PlannedFault) -> String {
+/// Describes a fault: `the freeze at 2s`.
+fn describe_fault(fault: &PlannedFault) -> String {
     format!("the {} {}", fault.fault.name(), fault.start())
 }
 
-/// The plan with an earlier end, and without the faults that would come later.
-fn ended(cell: &Cell, time_limit: u64) -> Cell {
+/// The plan with a shorter time limit, and without the faults that would start after it.
+fn with_time_limit(cell: &Cell, time_limit: u64) -> Cell {
     let faults = cell.faults.iter().filter(|fault| fault.at_ns < time_limit);
     Cell {
         time_limit,
@@ -130,7 +133,7 @@ fn ended(cell: &Cell, time_limit: u64) -> Cell {
     }
 }
 
-/// The plan with these faults. Others need not be seen any more.
+/// The plan with these faults. Removed faults are no longer required.
 fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
     // A trigger cannot fire more often than the fault that it waits for.
     while let Some(orphan) = faults.iter().rposition(|fault| {
@@ -213,45 +216,47 @@ mod tests {
     }
 
     /// A violation that needs a holder frozen for 4 s, and two clients.
-    fn shown(cell: &Cell) -> TrialOutcome {
+    fn fake_trial(cell: &Cell) -> TrialOutcome {
         let long = cell
             .faults
             .iter()
             .find(|fault| fault.for_ns == Some(4 * SECOND));
         let clients = cell.workload_params.int("clients");
         match long.map(|fault| fault.at_ns + 3 * SECOND) {
-            Some(after) if after < cell.time_limit && clients > 1 => TrialOutcome::Shown(after),
-            _ => TrialOutcome::NotShown,
+            Some(after) if after < cell.time_limit && clients > 1 => {
+                TrialOutcome::Reproduced(after)
+            }
+            _ => TrialOutcome::NotReproduced,
         }
     }
 
     #[tokio::test]
-    async fn what_a_violation_does_not_need_goes() {
+    async fn faults_clients_and_time_that_are_not_needed_are_removed() {
         let mut tried = 0;
-        let found = smallest(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
+        let found = minimize(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
             tried += 1;
-            shown(cell)
+            fake_trial(cell)
         });
         let found = found.await;
-        assert_eq!(size(&found), "1 fault, 5s, 2 clients");
+        assert_eq!(describe_size(&found), "1 fault, 5s, 2 clients");
         assert_eq!(found.required(), ["freeze", "acquire"]);
         assert!(tried < 30, "{tried}");
-        // It is a plan like any other.
+        // The minimized plan round-trips like any other.
         let text = found.to_toml(1, &[]);
         let read = crate::suite::parse("plan.toml", &text).unwrap();
         assert_eq!(read.cells[0].digest(), found.digest());
     }
 
     #[tokio::test]
-    async fn when_time_is_over_the_smallest_so_far_is_left() {
+    async fn running_out_of_time_returns_the_smallest_plan_so_far() {
         let mut left = 2;
-        let found = smallest(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
+        let found = minimize(plan(), 23 * SECOND, async |_: &str, cell: &Cell| {
             left -= 1;
             match left {
-                0 => TrialOutcome::Over,
-                _ => shown(cell),
+                0 => TrialOutcome::Stopped,
+                _ => fake_trial(cell),
             }
         });
-        assert_eq!(size(&found.await), "4 faults, 24s, 5 clients");
+        assert_eq!(describe_size(&found.await), "4 faults, 24s, 5 clients");
     }
 }

@@ -11,11 +11,11 @@ use report::trends::{NIGHTS_SHOWN, Trends};
 use crate::events::{CellEvent, Event, Reporter};
 use crate::output;
 
-/// Whoever writes the summary when a suite is over.
+/// The reporter that writes the summary files when a suite ends.
 pub struct Summary;
 
 impl Reporter for Summary {
-    fn on(&mut self, event: &Event) {
+    fn on_event(&mut self, event: &Event) {
         if let Event::SuiteEnded(ended) = event
             && let Some(night) = Night::read(&ended.dir)
         {
@@ -24,7 +24,7 @@ impl Reporter for Summary {
     }
 }
 
-/// Writes the summary of a night into its folder, and updates `latest`.
+/// Writes the summary files of a suite run into its directory, and updates `latest`.
 pub fn write(dir: &Path, night: &Night, exit: Exit) {
     let put = |name: &str, content: Result<String, Error>| {
         let written = content.and_then(|text| write_whole(&dir.join(name), text.as_bytes()));
@@ -48,24 +48,24 @@ pub fn write(dir: &Path, night: &Night, exit: Exit) {
     }
 }
 
-/// Whoever tells GitHub which cells are red, as soon as it is known.
+/// The reporter that emits a GitHub Actions error for each failing cell, as soon as it fails.
 pub struct GithubErrors;
 
 impl GithubErrors {
-    /// Nobody where no workflow of GitHub's reads along.
-    pub fn if_wanted() -> Option<GithubErrors> {
+    /// The reporter, if this process runs in GitHub Actions.
+    pub fn if_in_github_actions() -> Option<GithubErrors> {
         std::env::var_os("GITHUB_ACTIONS").map(|_| GithubErrors)
     }
 
-    /// Tells of a run, if it is red.
-    pub fn tell(&self, run: &RunResult) {
+    /// Emits an error for a run that did not pass.
+    pub fn report_run(&self, run: &RunResult) {
         if Exit::of([run.counts_as()]) != Exit::Passed {
             output::verbatim(&github::error(&run.cell, &run.sentence));
         }
     }
 
-    /// Tells of the cells that are missing.
-    pub fn tell_absent(&self, night: &Night) {
+    /// Emits an error for each cell without a result.
+    pub fn report_absent_cells(&self, night: &Night) {
         for cell in night.absent() {
             output::verbatim(&github::error(cell, &night.why_absent(cell)));
         }
@@ -73,20 +73,20 @@ impl GithubErrors {
 }
 
 impl Reporter for GithubErrors {
-    fn on(&mut self, event: &Event) {
+    fn on_event(&mut self, event: &Event) {
         match event {
             Event::Cell { id, what } => match what {
-                // It is run again.
+                // The cell will be rerun.
                 CellEvent::Finished(run) if run.missed_its_violation() => {}
-                CellEvent::Finished(run) => self.tell(run),
-                CellEvent::Trouble(why) => output::verbatim(&github::error(id, why)),
+                CellEvent::Finished(run) => self.report_run(run),
+                CellEvent::NoResult(why) => output::verbatim(&github::error(id, why)),
                 _ => {}
             },
             Event::SuiteEnded(ended) => {
                 let runs = ended.night.runs.iter().map(|run| &run.result);
                 runs.filter(|run| run.missed_its_violation())
-                    .for_each(|run| self.tell(run));
-                self.tell_absent(&ended.night);
+                    .for_each(|run| self.report_run(run));
+                self.report_absent_cells(&ended.night);
             }
             _ => {}
         }

@@ -66,7 +66,7 @@ impl AttachFile {
         })
     }
 
-    pub(super) fn at(&self, span: Range<usize>, message: impl ToString) -> SpecError {
+    pub(super) fn error_at(&self, span: Range<usize>, message: impl ToString) -> SpecError {
         SpecError::at(
             &self.path.display().to_string(),
             &self.source,
@@ -80,7 +80,7 @@ impl AttachFile {
         let mut servers: Vec<Machine> = Vec::new();
         for name in &self.settings.hosts {
             let Some(host) = listed.iter().find(|host| host.name() == name.get_ref()) else {
-                return Err(self.at(
+                return Err(self.error_at(
                     name.span(),
                     params::Error::unknown(
                         "host",
@@ -90,10 +90,10 @@ impl AttachFile {
                 ));
             };
             if servers.contains(host) {
-                return Err(self.at(name.span(), "this host is listed twice"));
+                return Err(self.error_at(name.span(), "this host is listed twice"));
             }
             if !host.roles.is_empty() && !host.roles.contains(&Role::Server) {
-                return Err(self.at(
+                return Err(self.error_at(
                     name.span(),
                     "this host needs the role `server` in the machines file",
                 ));
@@ -106,32 +106,35 @@ impl AttachFile {
             .keys()
             .find(|name| !self.settings.hosts.contains(name))
         {
-            Some(name) => Err(self.at(name.span(), "this host is not in `hosts`")),
+            Some(name) => Err(self.error_at(name.span(), "this host is not in `hosts`")),
             None => Ok(servers),
         }
     }
 
-    /// The parameters with which the cluster runs.
+    /// The system parameters of the running cluster.
     pub(super) fn system_params(&self, system: &System) -> Result<Params, SpecError> {
         let (mut given, mut params) = (Vec::new(), system.defaults().clone());
         for (name, value) in &self.settings.system_params {
             given.push((name.get_ref().clone(), value.clone()));
             params = system
                 .params(given.clone())
-                .map_err(|error| self.at(name.span(), error))?;
+                .map_err(|error| self.error_at(name.span(), error))?;
         }
         Ok(params)
     }
 
-    /// The cluster, with the system and the servers of this cell.
+    /// Builds the [`Attach`] for the system and the servers of this cell.
     pub(super) fn resolve(&self, cell: &Cell) -> Result<Attach, SpecError> {
         let settings = &self.settings;
         let mut services = BTreeMap::new();
         for (node, host) in cell.roster().servers.into_iter().zip(hosts_of(cell)) {
-            services.insert(node.clone(), self.services(cell, &node, host.name())?);
+            services.insert(
+                node.clone(),
+                self.resolve_services(cell, &node, host.name())?,
+            );
         }
         if settings.health.get_ref().trim().is_empty() {
-            return Err(self.at(
+            return Err(self.error_at(
                 settings.health.span(),
                 "`health` must be a command that fails when the run has to stop",
             ));
@@ -146,15 +149,21 @@ impl AttachFile {
             health: HealthCheck {
                 script: settings.health.get_ref().clone(),
                 dir: Path::new(".").join(self.path.parent().unwrap_or(Path::new(""))),
-                every: self.duration(settings.health_every.as_ref(), 2)?,
-                timeout: self.duration(settings.health_timeout.as_ref(), 10)?,
+                every: self.parse_duration_or(settings.health_every.as_ref(), 2)?,
+                timeout: self.parse_duration_or(settings.health_timeout.as_ref(), 10)?,
             },
             halted: OnceLock::new(),
         })
     }
 
-    /// Every service of the system must be named, so that schism has none to start.
-    fn services(&self, cell: &Cell, node: &str, host: &str) -> Result<Vec<Service>, SpecError> {
+    /// Resolves the services of one node. The file must define all of them, because schism starts
+    /// none.
+    fn resolve_services(
+        &self,
+        cell: &Cell,
+        node: &str,
+        host: &str,
+    ) -> Result<Vec<Service>, SpecError> {
         let names: Vec<&str> = cell
             .system
             .services_on(node)
@@ -169,19 +178,20 @@ impl AttachFile {
         {
             let name = key.get_ref().as_str();
             if !names.contains(&name) {
-                return Err(self.at(
+                return Err(self.error_at(
                     key.span(),
                     params::Error::unknown("service", name, names.iter().copied()),
                 ));
             }
             services.insert(
                 name,
-                raw.resolve(name).map_err(|why| self.at(key.span(), why))?,
+                raw.resolve(name)
+                    .map_err(|why| self.error_at(key.span(), why))?,
             );
         }
         match names.iter().find(|name| !services.contains_key(*name)) {
             Some(name) => Err(self
-                .at(
+                .error_at(
                     0..0,
                     format!("the service `{name}` is not defined for {host}"),
                 )
@@ -192,7 +202,7 @@ impl AttachFile {
         }
     }
 
-    fn duration(
+    fn parse_duration_or(
         &self,
         text: Option<&Spanned<String>>,
         default_s: u64,
@@ -201,9 +211,9 @@ impl AttachFile {
             return Ok(Duration::from_secs(default_s));
         };
         match params::parse_duration(text.get_ref()) {
-            Ok(0) => Err(self.at(text.span(), "expected a duration above zero")),
+            Ok(0) => Err(self.error_at(text.span(), "expected a duration above zero")),
             Ok(ns) => Ok(Duration::from_nanos(ns)),
-            Err(error) => Err(self.at(text.span(), error)),
+            Err(error) => Err(self.error_at(text.span(), error)),
         }
     }
 }

@@ -18,9 +18,9 @@ pub struct HealthCheck {
 }
 
 /// Kills a command's process group, unless the command has exited.
-struct Running(tokio::process::Child);
+struct KillGroupOnDrop(tokio::process::Child);
 
-impl Drop for Running {
+impl Drop for KillGroupOnDrop {
     fn drop(&mut self) {
         if let Some(pid) = self.0.id() {
             let _ = killpg(Pid::from_raw(pid as i32), Signal::SIGKILL);
@@ -41,7 +41,7 @@ impl HealthCheck {
     }
 
     /// Repeats the command until it fails.
-    pub async fn failure(&self) -> String {
+    pub async fn wait_for_failure(&self) -> String {
         loop {
             sleep(self.every).await;
             if let Err(why) = self.check().await {
@@ -51,7 +51,7 @@ impl HealthCheck {
     }
 
     /// Repeats the command until it succeeds or the time is up.
-    pub async fn recovery(&self, within: Duration) -> Result<(), String> {
+    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), String> {
         let deadline = Instant::now() + within;
         loop {
             match self.check().await {
@@ -73,7 +73,7 @@ impl HealthCheck {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log.try_clone()?);
-        let status = Running(command.spawn()?).0.wait().await?;
+        let status = KillGroupOnDrop(command.spawn()?).0.wait().await?;
         if status.success() {
             return Ok(());
         }

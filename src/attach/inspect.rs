@@ -15,7 +15,7 @@ use super::service::Service;
 use super::target::Attach;
 use crate::machines::hosts_of;
 use crate::output;
-use crate::run::clients::{HELLO_WITHIN, greet};
+use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
 use crate::run::deploy::{self, Layout};
 use crate::suite::{Cell, Suite};
 
@@ -24,41 +24,41 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(20);
 /// An exit code and its reason.
 type InspectError = (Exit, String);
 
-fn environment(error: impl ToString) -> InspectError {
+fn harness_error(error: impl ToString) -> InspectError {
     (Exit::Harness, error.to_string())
 }
 
 /// Checks the hosts' markers, the services, the client and the health command.
-pub(super) async fn suite(suite: &Suite, attach: &Attach) -> Result<(), Exit> {
+pub(super) async fn check_cluster(suite: &Suite, attach: &Attach) -> Result<(), Exit> {
     // The largest cell uses every host that any cell does.
     let Some(cell) = suite.cells.iter().max_by_key(|cell| hosts_of(cell).len()) else {
         return Ok(());
     };
     let cell = &cell.instance();
     let inspected = async {
-        cell.system.ask_secrets().await.map_err(environment)?;
-        let dir = tempfile::tempdir().map_err(environment)?;
-        let folder =
-            deploy::copy(&cell.system, &dir.path().join(cell.system_dir())).map_err(environment)?;
+        cell.system.ask_secrets().await.map_err(harness_error)?;
+        let dir = tempfile::tempdir().map_err(harness_error)?;
+        let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))
+            .map_err(harness_error)?;
         let spec = ClusterSpec {
             nodes: Layout::new(cell).names(),
             seed: 0,
             dir: dir.path().join("nodes"),
             exe: None,
             backend: cell.backend.clone(),
-            shared: vec![folder.clone()],
+            shared: vec![system_dir.clone()],
         };
         let cluster = cluster::create_attached(&spec, &[], &cell.attached_nodes())
             .await
-            .map_err(environment)?;
-        deploy::locate(cell, dir.path(), &cluster);
+            .map_err(harness_error)?;
+        deploy::bind_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
-            check_client(cell, attach, &cluster, &folder).await?;
+            check_client(cell, attach, &cluster, &system_dir).await?;
             check_services(suite, cell, attach, &cluster).await
         };
         let checked = checked.await;
-        checked.and(cluster.destroy().await.map_err(environment))?;
-        attach.health.check().await.map_err(environment)
+        checked.and(cluster.destroy().await.map_err(harness_error))?;
+        attach.health.check().await.map_err(harness_error)
     };
     inspected.await.map_err(|(exit, why)| {
         output::error(cell.system.secrets().hide(why));
@@ -66,22 +66,27 @@ pub(super) async fn suite(suite: &Suite, attach: &Attach) -> Result<(), Exit> {
     })
 }
 
-/// Requires support for key prefixes. The client is not told where the servers are, because it
-/// might write during its handshake.
+/// Checks that the client supports key prefixes. It gets no real server addresses, because it might
+/// write during its handshake.
 async fn check_client(
     cell: &Cell,
     attach: &Attach,
     cluster: &Cluster,
-    folder: &Path,
+    system_dir: &Path,
 ) -> Result<(), InspectError> {
-    let nowhere = |id: String| NodeAddr {
+    let unreachable_addr = |id: String| NodeAddr {
         id,
         addr: "127.0.0.1:0".to_owned(),
     };
     let mut hello = Hello {
         protocol: PROTOCOL,
         system: cell.system.name().to_owned(),
-        nodes: cell.roster().servers.into_iter().map(nowhere).collect(),
+        nodes: cell
+            .roster()
+            .servers
+            .into_iter()
+            .map(unreachable_addr)
+            .collect(),
         workload: cell.workload.name().to_owned(),
         seed: 0,
         params: cell.workload.header_params(&cell.workload_params),
@@ -92,13 +97,13 @@ async fn check_client(
     hello
         .params
         .insert(KEY_PREFIX.to_owned(), attach.fresh_prefix().into());
-    let script =
-        deploy::client(&cell.system, &cell.system_params, folder, cluster).map_err(environment)?;
+    let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
+        .map_err(harness_error)?;
     let (node, spec) = (
         &cluster.nodes()[0],
-        deploy::shell("client", &script, cell.system.secrets()),
+        deploy::shell_service("client", &script, cell.system.secrets()),
     );
-    match greet(node, &spec, &hello, HELLO_WITHIN).await {
+    match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
         Ok(client)
             if client
                 .hello
@@ -115,8 +120,8 @@ async fn check_client(
                 cell.system.name()
             ),
         )),
-        Err(error) => Err(environment(
-            deploy::client_failed(node, &spec.name, error).await,
+        Err(error) => Err(harness_error(
+            deploy::client_error(node, &spec.name, error).await,
         )),
     }
 }
@@ -140,36 +145,36 @@ async fn check_services(
             Effect::Ended { .. } | Effect::Degraded { exits: [_, ..] }
         )
     });
-    let mut found = Vec::new();
+    let mut inspected = Vec::new();
     for (node, host) in cluster.nodes().iter().zip(hosts_of(cell)) {
         let Some(services) = attach.services.get(node.name()) else {
             continue;
         };
-        let place = format!("{}, on {}", node.name(), host.name());
+        let location = format!("{}, on {}", node.name(), host.name());
         let mut owned = BTreeSet::new();
         for service in services {
             let checked = check_service(node, service, stops).await;
-            let seen = checked.map_err(|(exit, why)| (exit, format!("{place}: {why}")))?;
-            let place = format!("{place}: {}", service.control().name);
+            let inspection = checked.map_err(|(exit, why)| (exit, format!("{location}: {why}")))?;
+            let location = format!("{location}: {}", service.control().name);
             output::remark(format_args!(
-                "{place} is process {} ({})",
-                seen.main.pid, seen.main.command
+                "{location} is process {} ({})",
+                inspection.main.pid, inspection.main.command
             ));
-            let ports = owned_ports(node, service, &seen).await;
-            let ports = ports.map_err(|why| environment(format!("{place}: {why}")))?;
+            let ports = owned_ports(node, service, &inspection).await;
+            let ports = ports.map_err(|why| harness_error(format!("{location}: {why}")))?;
             if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
                 output::remark(format_args!(
-                    "warning: {place} listens on no port of system.toml, so nothing shows that it \
+                    "warning: {location} listens on no port of system.toml, so nothing shows that it \
                      belongs to this cluster; list its port in `extra-ports`"
                 ));
             }
             owned.extend(ports);
-            found.push((place, node, seen));
+            inspected.push((location, node, inspection));
         }
-        check_port(node, cell.system.port_of(node.name()), &owned, &place).await?;
+        check_port(node, cell.system.port_of(node.name()), &owned, &location).await?;
     }
     if effects().any(|effect| !effect.hits_programs()) {
-        check_network(&found).map_err(|why| (Exit::Usage, why))?;
+        check_network(&inspected).map_err(|why| (Exit::Usage, why))?;
     }
     Ok(())
 }
@@ -178,11 +183,11 @@ async fn check_services(
 async fn owned_ports(
     node: &Node,
     service: &Service,
-    seen: &Inspection,
+    inspection: &Inspection,
 ) -> Result<BTreeSet<u16>, String> {
     let addresses = match &service.published_ports {
-        _ if seen.uses_host_network => seen.listening.clone(),
-        Some(script) => published_addresses(&run(node, script).await?),
+        _ if inspection.uses_host_network => inspection.listening.clone(),
+        Some(script) => published_addresses(&run_script(node, script).await?),
         None => BTreeSet::new(),
     };
     let reachable = addresses
@@ -209,16 +214,17 @@ fn published_addresses(output: &str) -> BTreeSet<SocketAddr> {
         .collect()
 }
 
-/// Requires that the tested port answers and belongs to the services that faults would hit.
+/// Checks that the tested port accepts connections, and belongs to the services that faults would
+/// hit.
 async fn check_port(
     node: &Node,
     port: u16,
     owned: &BTreeSet<u16>,
-    place: &str,
+    location: &str,
 ) -> Result<(), InspectError> {
     if port == 0 {
         output::remark(format_args!(
-            "warning: {place}: system.toml has no `port`, so nothing shows that clients reach these services"
+            "warning: {location}: system.toml has no `port`, so nothing shows that clients reach these services"
         ));
         return Ok(());
     }
@@ -226,7 +232,7 @@ async fn check_port(
     node.connect(address, COMMAND_WITHIN)
         .await
         .map_err(|error| {
-            environment(format!(
+            harness_error(format!(
                 "{error}; check `address` in the machines file and `port` in system.toml"
             ))
         })?;
@@ -242,7 +248,7 @@ async fn check_port(
     Err((
         Exit::Usage,
         format!(
-            "{place}: {address} belongs to another process than the attached services (their ports: {ports}), so \
+            "{location}: {address} belongs to another process than the attached services (their ports: {ports}), so \
              faults would hit the wrong one\nhint: name the service that listens there, or correct `port` in \
              system.toml; if a unit runs a container, use `container`"
         ),
@@ -255,13 +261,13 @@ async fn check_service(
     stops: bool,
 ) -> Result<Inspection, InspectError> {
     let name = service.control().name;
-    let seen = node.inspect(service.control()).await;
-    let seen = seen.map_err(|error| {
+    let inspection = node.inspect(service.control()).await;
+    let inspection = inspection.map_err(|error| {
         error
             .refusal()
-            .map_or_else(|| environment(&error), environment)
+            .map_or_else(|| harness_error(&error), harness_error)
     })?;
-    let log = run(node, &service.check_log).await;
+    let log = run_script(node, &service.check_log).await;
     log.map_err(|why| {
         (
             Exit::Usage,
@@ -271,33 +277,33 @@ async fn check_service(
     if let Some(script) = service.check_stop.as_ref().filter(|_| stops) {
         let remedy =
             "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
-        run(node, script).await.map_err(|why| {
+        run_script(node, script).await.map_err(|why| {
             (
                 Exit::Usage,
                 format!("{name} must not be stopped: {why}; {remedy}"),
             )
         })?;
     }
-    Ok(seen)
+    Ok(inspection)
 }
 
 /// Network faults are verified between the hosts' test addresses. Traffic that takes another path
 /// would be unaffected, and the run would pass without having been tested.
-fn check_network(found: &[(String, &Node, Inspection)]) -> Result<(), String> {
-    for (place, _, seen) in found {
-        if !seen.uses_host_network {
+fn check_network(inspected: &[(String, &Node, Inspection)]) -> Result<(), String> {
+    for (location, _, inspection) in inspected {
+        if !inspection.uses_host_network {
             return Err(format!(
-                "{place} has its own network namespace, which network faults do not reach: use the host's network, or remove those faults"
+                "{location} has its own network namespace, which network faults do not reach: use the host's network, or remove those faults"
             ));
         }
-        for peer in seen.peers.difference(&seen.host_addresses) {
-            let bypassed = found.iter().find(|(_, node, other)| {
+        for peer in inspection.peers.difference(&inspection.host_addresses) {
+            let bypassed = inspected.iter().find(|(_, node, other)| {
                 node.addr() != *peer && other.host_addresses.contains(peer)
             });
             if let Some((_, node, _)) = bypassed {
                 let (name, addr) = (node.name(), node.addr());
                 return Err(format!(
-                    "{place} is connected to {name} at {peer}, but network faults apply only to {addr}: set `address` in the machines file, or remove those faults"
+                    "{location} is connected to {name} at {peer}, but network faults apply only to {addr}: set `address` in the machines file, or remove those faults"
                 ));
             }
         }
@@ -306,7 +312,7 @@ fn check_network(found: &[(String, &Node, Inspection)]) -> Result<(), String> {
 }
 
 /// Runs a script on a node, and returns its standard output if it succeeds.
-pub async fn run(node: &Node, script: &str) -> Result<String, String> {
+pub async fn run_script(node: &Node, script: &str) -> Result<String, String> {
     let command = ShellCommand {
         script: script.to_owned(),
         env: Vec::new(),
@@ -323,7 +329,7 @@ pub async fn run(node: &Node, script: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn published_ports_are_those_of_the_host() {
+    fn published_addresses_are_parsed_from_the_host_side() {
         let output = "2379/tcp -> 0.0.0.0:12379\n2379/tcp -> :::12379\n53/udp -> 0.0.0.0:53\n80/tcp -> [::1]:81\n";
         let addresses = super::published_addresses(output);
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! Decides which cells may run against a cluster that holds somebody's data.
+//! Decides which cells may run against a cluster that holds real data.
 
 use std::collections::BTreeSet;
 
@@ -21,17 +21,17 @@ const SAFE: &[&str] = &[
     "rolling-restart",
     "slow",
 ];
-/// These expire data in a system that keeps TTLs by the time of day.
+/// Clock faults, which expire data in a system that measures TTLs in wall-clock time.
 const CLOCKS: &[&str] = &["clock", "clock-drift"];
 
 enum Permission {
     Always,
-    /// If `allow-faults` accepts this risk.
+    /// Allowed if `allow-faults` accepts this risk.
     OptIn(&'static str),
     Never(&'static str),
 }
 
-fn permission(cell: &Cell, fault: &str) -> Permission {
+fn fault_permission(cell: &Cell, fault: &str) -> Permission {
     match cell.system.fault(fault) {
         Some(_) if cell.system.is_built_in() => {
             Permission::Never("is a script for a cluster that schism owns")
@@ -46,7 +46,7 @@ fn permission(cell: &Cell, fault: &str) -> Permission {
     }
 }
 
-/// Why a cell cannot run against the cluster.
+/// The reasons why a cell cannot run against the cluster.
 pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, SpecError> {
     let (system, hosts) = (&file.settings.system, file.settings.hosts.len());
     if cell.system.name() != system {
@@ -67,7 +67,7 @@ pub(super) fn refusals(cell: &Cell, file: &AttachFile) -> Result<Vec<String>, Sp
     }
     for (name, running) in file.system_params(&cell.system)?.iter() {
         let differs =
-            |(other, wanted): &(&str, &Value)| *other == name && !is_same(wanted, running);
+            |(other, wanted): &(&str, &Value)| *other == name && !is_same_setting(wanted, running);
         if let Some((_, wanted)) = cell.system_params.iter().find(differs) {
             refusals.push(format!(
                 "it assumes `{name} = {wanted}`, but the attach file implies {running}: `system-params` in both must describe the running cluster"
@@ -95,7 +95,7 @@ fn has_plain_services(cell: &Cell) -> bool {
         })
 }
 
-fn is_same(one: &Value, other: &Value) -> bool {
+fn is_same_setting(one: &Value, other: &Value) -> bool {
     let duration = |value: &Value| params::parse_duration(value.as_str()?).ok();
     one == other || duration(one).is_some_and(|ns| Some(ns) == duration(other))
 }
@@ -103,7 +103,7 @@ fn is_same(one: &Value, other: &Value) -> bool {
 fn fault_refusals(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
     let allowed = &file.settings.allow_faults;
     for name in allowed {
-        let why = match permission(cell, name.get_ref()) {
+        let why = match fault_permission(cell, name.get_ref()) {
             _ if cell.find_fault(name.get_ref()).is_none() => {
                 "unknown fault; see `schism list faults`".to_owned()
             }
@@ -111,12 +111,12 @@ fn fault_refusals(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, Sp
             Permission::Always => "this fault is always allowed: remove it".to_owned(),
             Permission::Never(why) => format!("this fault {why}, and cannot be allowed"),
         };
-        return Err(file.at(name.span(), why));
+        return Err(file.error_at(name.span(), why));
     }
     let mut refusals = BTreeSet::new();
     for (fault, params) in cell.possible_faults() {
         let name = fault.name();
-        refusals.insert(match (permission(cell, name), fault.effect(&params)) {
+        refusals.insert(match (fault_permission(cell, name), fault.effect(&params)) {
             (Permission::Never(why), _) => format!("`{name}` {why}: remove it from `faults` and `random-faults`"),
             (Permission::OptIn(_), Effect::Degraded { exits: [_, ..] }) => format!("`{name}` makes services exit without stopping their supervisor: use `kill` or `restart`"),
             (Permission::OptIn(why), _) if allowed.iter().all(|one| one.get_ref() != name) => format!("`{name}` {why}: if that is acceptable, add it to `allow-faults` in the attach file"),

@@ -28,11 +28,11 @@ pub struct Service {
     pub(super) check_stop: Option<String>,
     /// For a container, a script that prints its published ports, as `2379/tcp -> 0.0.0.0:12379`.
     pub(super) published_ports: Option<String>,
-    /// Whether it runs other programs than those installed on the host.
+    /// Whether the service runs in a container, and so not from the host's installed programs.
     pub is_container: bool,
 }
 
-/// Text as one word of a shell script.
+/// Quotes text as one shell word.
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
@@ -87,8 +87,8 @@ impl RawService {
         }
         let name = name.to_owned();
         let mut service = match (unit, container, (start.clone(), stop.clone(), pid.clone())) {
-            (Some(unit), None, (None, None, None)) => Service::unit(name, &quote(unit)),
-            (None, Some(container), (None, None, None)) => Service::container(
+            (Some(unit), None, (None, None, None)) => Service::for_unit(name, &quote(unit)),
+            (None, Some(container), (None, None, None)) => Service::for_container(
                 name,
                 &engine.as_deref().map_or("docker".to_owned(), quote),
                 &quote(container),
@@ -121,12 +121,12 @@ impl RawService {
 }
 
 impl Service {
-    /// The scripts for its agent.
+    /// The scripts with which the agent controls the service.
     pub fn control(&self) -> ServiceControl {
         self.control.clone()
     }
 
-    fn unit(name: String, unit: &str) -> Service {
+    fn for_unit(name: String, unit: &str) -> Service {
         Service {
             control: ServiceControl {
                 name,
@@ -171,7 +171,7 @@ impl Service {
         }
     }
 
-    fn container(name: String, engine: &str, container: &str) -> Service {
+    fn for_container(name: String, engine: &str, container: &str) -> Service {
         let inspect =
             |field: &str| format!("{engine} container inspect -f '{{{{{field}}}}}' {container}");
         Service {
@@ -179,7 +179,7 @@ impl Service {
                 name,
                 pid: inspect(".State.Pid"),
                 start: format!("{engine} start {container}"),
-                // The fault's `grace` decides when it is killed.
+                // The fault's `grace` decides when the container is killed.
                 stop: format!("{engine} stop -t 600 {container}"),
             },
             // `logs` returns whenever the container stops.
@@ -208,7 +208,7 @@ mod tests {
 
     /// The error of a service's `check_stop`, where `systemctl show` reports this property.
     #[expect(clippy::disallowed_methods, reason = "runs the script under test")]
-    fn refusal(table: &str, (property, value): (&str, &str)) -> Option<String> {
+    fn check_stop_error(table: &str, (property, value): (&str, &str)) -> Option<String> {
         let service = toml::from_str::<RawService>(table)
             .unwrap()
             .resolve("db")
@@ -226,7 +226,7 @@ mod tests {
     fn a_unit_that_could_not_be_started_again_is_refused() {
         let unit = "unit = 'db'";
         assert_eq!(
-            refusal(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
+            check_stop_error(unit, ("ExecStart", "{ path=/bin/sh ; argv[]=sh }")),
             None
         );
         for (property, reason) in [
@@ -239,7 +239,7 @@ mod tests {
             ),
         ] {
             assert!(
-                refusal(unit, property).unwrap().contains(reason),
+                check_stop_error(unit, property).unwrap().contains(reason),
                 "{reason}"
             );
         }
@@ -250,10 +250,13 @@ mod tests {
         let table =
             |start: &str| format!("start = '{start}'\nstop = 'exit 9'\npid = 'x'\nlog = '/l'");
         for start in ["false", "A=1 db", "if x; then y; fi"] {
-            assert_eq!(refusal(&table(start), ("-", "")), None, "{start}");
+            assert_eq!(check_stop_error(&table(start), ("-", "")), None, "{start}");
         }
         for start in ["no-such-program start", "/etc/passwd", "if x; then y"] {
-            assert!(refusal(&table(start), ("-", "")).is_some(), "{start}");
+            assert!(
+                check_stop_error(&table(start), ("-", "")).is_some(),
+                "{start}"
+            );
         }
     }
 }

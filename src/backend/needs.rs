@@ -1,4 +1,4 @@
-//! Derives from a cell what its nodes need from their backend.
+//! Derives the requirements that a cell's nodes place on their backend.
 
 use cluster::{Backend, NodeNeeds, Privileges};
 use nemeses::Effect;
@@ -11,7 +11,7 @@ use crate::suite::Cell;
 /// Programs that create namespaces, which the default seccomp profiles deny.
 const SANDBOXES: &[&str] = &["unshare", "bwrap", "nsenter"];
 
-/// What the programs of a system need in a container.
+/// The container privileges that a system's programs need.
 pub(super) fn privileges_of(system: &System) -> Privileges {
     if !system.is_confined() {
         return Privileges::UNCONFINED;
@@ -21,15 +21,15 @@ pub(super) fn privileges_of(system: &System) -> Privileges {
     privileges
 }
 
-/// What the nodes of a cell need for its systems, and for every fault that it may inject.
-pub fn needs(cell: &Cell) -> NodeNeeds {
+/// The node requirements of a cell's systems, and of every fault that it may inject.
+pub fn node_needs(cell: &Cell) -> NodeNeeds {
     let mut needs = NodeNeeds::default();
     needs.actions = cell
         .actions()
         .into_iter()
         .map(|(_, action)| action)
         .collect();
-    needs.isolated = crate::machines::isolated(cell);
+    needs.isolated = crate::machines::isolated_nodes(cell);
     let Backend::Containers(engine) = &cell.backend else {
         return needs;
     };

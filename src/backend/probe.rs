@@ -13,22 +13,22 @@ use systems::look::{LookError, SystemInfo, here};
 use systems::secrets::Secrets;
 use systems::transport::TransportError;
 
-/// The probe results: each image, with the digest of a system whose client does not start in it.
-fn host_clients() -> MutexGuard<'static, BTreeSet<(String, String)>> {
+/// The pairs of image name and system digest for which the client does not start in the image.
+fn clients_needing_host() -> MutexGuard<'static, BTreeSet<(String, String)>> {
     static RESULTS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
     RESULTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether [`look`] found that a system's client needs the host's programs in this cluster.
+/// Whether [`probe_system`] found that a system's client needs the host's programs in this cluster.
 pub fn client_uses_host(system: &System, cluster: &Cluster) -> bool {
     cluster
         .image()
         .is_some_and(|image| needs_host_view(system, &image.name))
 }
 
-/// The same for an image.
+/// Like [`client_uses_host`], for an image name.
 pub(super) fn needs_host_view(system: &System, image: &str) -> bool {
-    host_clients().contains(&(image.to_owned(), system.folder().digest()))
+    clients_needing_host().contains(&(image.to_owned(), system.folder().digest()))
 }
 
 /// Adapts the command of a system's client to a cluster.
@@ -50,8 +50,8 @@ fn in_host_view(line: &str) -> String {
 /// Finds a system's version and its client's capabilities. `exe` is the running executable.
 ///
 /// # Errors
-/// What is missing, and where to add it.
-pub async fn look(
+/// The missing program or library, and where to install it.
+pub async fn probe_system(
     backend: &Backend,
     system: &System,
     params: &Params,
@@ -122,11 +122,12 @@ pub async fn look(
         }
         client => client?,
     };
-    host_clients().insert((engine.image.clone(), system.folder().digest()));
+    clients_needing_host().insert((engine.image.clone(), system.folder().digest()));
     Ok(SystemInfo { version, client })
 }
 
-/// Such a command gives the same answer in every image, so it needs no container.
+/// Whether a command runs only schism itself. Its output is the same in every image, so it needs no
+/// container.
 fn runs_only_schism(line: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " -".contains(c);
     line.strip_prefix(ContainerLauncher::SCHISM)

@@ -24,7 +24,7 @@ use crate::run::drive::{self, Driver};
 use crate::run::error::StageError;
 use crate::run::{deploy, own_executable, recorder::Recorder};
 
-/// Threads of each measurement, over all clients: operations that may be open at once.
+/// The number of client threads, and so of concurrent operations, over all clients.
 const THREADS: usize = 1000;
 
 /// The result of one benchmark run.
@@ -36,7 +36,7 @@ struct Measurement {
     file_bytes_per_op: f64,
 }
 
-/// Measures with one client program and with five, and prints a table.
+/// Measures with one client process and with five, and prints a table.
 pub async fn measure(seconds: u64) -> Result<(), BenchError> {
     let mut table = Builder::new();
     table.push_record([
@@ -48,7 +48,7 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
         "history file, bytes/op",
     ]);
     for clients in [1, 5] {
-        let measured = one(clients, seconds).await?;
+        let measured = measure_clients(clients, seconds).await?;
         table.push_record([
             clients.to_string(),
             measured.ops.to_string(),
@@ -66,7 +66,7 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
     Ok(())
 }
 
-async fn one(clients: usize, seconds: u64) -> Result<Measurement, BenchError> {
+async fn measure_clients(clients: usize, seconds: u64) -> Result<Measurement, BenchError> {
     let dir = tempfile::tempdir()?;
     let names: Vec<String> = (1..=clients).map(|number| format!("c{number}")).collect();
     let spec = ClusterSpec {
@@ -79,7 +79,7 @@ async fn one(clients: usize, seconds: u64) -> Result<Measurement, BenchError> {
     };
     let cluster = cluster::create(&spec).await?;
     let exe = own_executable()?;
-    let spec = deploy::shell(
+    let spec = deploy::shell_service(
         "client",
         &format!("exec '{exe}' {}", crate::cli::ECHO_CLIENT),
         &Secrets::none(),
@@ -128,13 +128,13 @@ async fn drive(
     let path = dir.join("history.jsonl");
     let header = Header::new("register", &[]);
     let recorder = Recorder::create(&path, &header, clock)?;
-    let (_events, outside) = mpsc::unbounded_channel();
+    let (_events, external) = mpsc::unbounded_channel();
     let mut driver = Driver::new(drive::Setup {
         clock,
         recorder,
         clients: links,
         incoming,
-        outside,
+        external,
         threads: THREADS,
         servers: Vec::new(),
         op_timeout: 10_000_000_000,
@@ -153,15 +153,15 @@ async fn drive(
     driver.run(generator, &mut cancel).await;
     let elapsed = clock.now() as f64 / 1e9;
     let (memory_after, cpu_after) = (resident_bytes(), cpu_seconds());
-    let (recorder, driven) = driver.finish();
-    if let Some(fault) = driven.protocol_errors.first() {
+    let (recorder, stats) = driver.finish();
+    if let Some(fault) = stats.protocol_errors.first() {
         return Err(BenchError::Client(fault.clone()));
     }
     recorder.finish()?;
     let file = std::fs::metadata(&path)?.len();
-    let ops = driven.ok.max(1) as f64;
+    let ops = stats.ok.max(1) as f64;
     Ok(Measurement {
-        ops: driven.ok,
+        ops: stats.ok,
         seconds: elapsed,
         controller_cpu: cpu_after - cpu_before,
         bytes_per_op: memory_after.saturating_sub(memory_before) as f64 / ops,
@@ -169,7 +169,7 @@ async fn drive(
     })
 }
 
-/// The resident set of this process.
+/// The resident set size of this process.
 fn resident_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: u64 = text
@@ -180,7 +180,7 @@ fn resident_bytes() -> u64 {
     pages * 4096
 }
 
-/// Seconds of processor time that this process has used, in user and in kernel mode.
+/// The CPU time of this process in seconds, in user and kernel mode.
 fn cpu_seconds() -> f64 {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field is the name in brackets; utime and stime are the 14th and 15th.

@@ -8,9 +8,9 @@ use systems::protocol::{ClientHello, Reply, Request};
 
 use super::error::BenchError;
 
-/// Answers until its input ends.
+/// Responds to requests until the input ends.
 pub fn run() -> Exit {
-    match answer_all() {
+    match respond_until_eof() {
         Ok(()) => Exit::Passed,
         Err(why) => {
             crate::output::error(why);
@@ -19,11 +19,11 @@ pub fn run() -> Exit {
     }
 }
 
-fn answer_all() -> Result<(), BenchError> {
+fn respond_until_eof() -> Result<(), BenchError> {
     let mut input = std::io::BufReader::with_capacity(1 << 16, std::io::stdin().lock());
     let mut output = std::io::stdout().lock();
     let mut line = Vec::new();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     loop {
         line.clear();
         if input.read_until(b'\n', &mut line)? == 0 {
@@ -40,7 +40,7 @@ fn answer_all() -> Result<(), BenchError> {
                     can,
                     max_in_flight: 65_536,
                 };
-                Reply::Hello(hello).write(&mut answers);
+                Reply::Hello(hello).write(&mut responses);
             }
             Request::Invoke(invoke) => {
                 let value = match invoke.f.as_ref() {
@@ -51,14 +51,14 @@ fn answer_all() -> Result<(), BenchError> {
                     id: invoke.id,
                     value,
                 }
-                .write(&mut answers);
+                .write(&mut responses);
             }
         }
-        // What came together is answered together.
-        if input.buffer().is_empty() || answers.len() > 1 << 16 {
-            output.write_all(&answers)?;
+        // Requests that arrived together get their responses in one write.
+        if input.buffer().is_empty() || responses.len() > 1 << 16 {
+            output.write_all(&responses)?;
             output.flush()?;
-            answers.clear();
+            responses.clear();
         }
     }
 }

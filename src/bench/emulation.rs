@@ -5,7 +5,7 @@ use cluster::bench::{self, Effort};
 use super::error::BenchError;
 use crate::output;
 
-/// Measures and prints.
+/// Runs the benchmark and prints the results.
 pub async fn measure() -> Result<(), BenchError> {
     let dir = tempfile::tempdir()?;
     output::remark("measuring; this takes about half a minute");

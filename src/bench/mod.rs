@@ -12,7 +12,7 @@ use crate::cli::{BenchArgs, BenchWhat};
 use crate::output;
 use error::BenchError;
 
-/// Measures what was asked for and prints it.
+/// Runs the selected benchmark and prints the results.
 pub async fn bench(args: BenchArgs) -> Exit {
     let result = match args.what {
         BenchWhat::Cluster => emulation::measure().await,

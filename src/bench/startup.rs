@@ -36,7 +36,7 @@ pub struct StartupArgs {
     repeat: u16,
 }
 
-/// Measures and prints.
+/// Runs the benchmark and prints the results.
 pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
     let mut times_ms = Vec::new();
     for number in 1..=args.repeat {

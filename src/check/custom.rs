@@ -30,9 +30,9 @@ pub type CustomCheckers = BTreeMap<String, CustomChecker>;
 pub struct CustomChecker {
     /// A shell command.
     pub command: String,
-    /// Its time limit, such as `60s`.
+    /// The time limit, such as `60s`.
     pub timeout: String,
-    /// The files of its working directory, by relative path.
+    /// The files of the working directory, by relative path.
     pub sources: BTreeMap<String, String>,
     /// An existing working directory to use instead.
     #[serde(skip)]
@@ -42,16 +42,15 @@ pub struct CustomChecker {
 /// Whether the user asked to run custom checkers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permission {
-    /// Run them.
     Run,
-    /// Report them as unknown.
+    /// Report their verdicts as unknown.
     Skip,
 }
 
-/// What a checker prints.
+/// The JSON object that a checker prints.
 #[derive(Deserialize)]
 #[serde(tag = "verdict", rename_all = "lowercase", deny_unknown_fields)]
-enum Answer {
+enum CheckerOutput {
     Valid {
         checked: u64,
         message: Option<String>,
@@ -77,7 +76,7 @@ pub fn is_inside(path: &str) -> bool {
 
 /// Adds definitions to a header. Their names join its `checkers`, so that a reader that cannot
 /// run them refuses the history instead of passing it.
-pub fn record(header: &mut Header, custom: &CustomCheckers) {
+pub fn add_to_header(header: &mut Header, custom: &CustomCheckers) {
     if !custom.is_empty() {
         header.checkers.extend(custom.keys().cloned());
         header
@@ -87,7 +86,7 @@ pub fn record(header: &mut Header, custom: &CustomCheckers) {
 }
 
 /// The definitions in a header. If they are malformed, their names remain as unknown checkers.
-pub fn recorded(header: &Header) -> CustomCheckers {
+pub fn from_header(header: &Header) -> CustomCheckers {
     let field = header.extra.get(HEADER_FIELD);
     let mut custom = field
         .and_then(|field| CustomCheckers::deserialize(field).ok())
@@ -113,7 +112,7 @@ pub async fn run(
                 checker.command
             ))),
         };
-        properties.push(super::property(
+        properties.push(super::to_property(
             name,
             asserts.contains(name),
             checked,
@@ -127,9 +126,8 @@ pub async fn run(
 impl CustomChecker {
     async fn check(&self, history: &History) -> Checked {
         let checked = match self.execute(history).await {
-            Ok(output) => {
-                interpret(&output, history).unwrap_or_else(|why| Checked::unknown(Reason::Bug(why)))
-            }
+            Ok(output) => interpret_output(&output, history)
+                .unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => Checked::unknown(
                 Reason::Budget(format!("the command timed out after {}", self.timeout)),
             ),
@@ -177,15 +175,15 @@ impl CustomChecker {
 }
 
 /// The verdict in a checker's output, or why there is none.
-fn interpret(output: &process::Output, history: &History) -> Result<Checked, String> {
+fn interpret_output(output: &process::Output, history: &History) -> Result<Checked, String> {
     // Serde alone would also accept the fields as an array.
-    let answer = match output.stdout.trim_start().starts_with('{') {
+    let parsed = match output.stdout.trim_start().starts_with('{') {
         true => serde_json::from_str(&output.stdout).map_err(|error| error.to_string()),
         false => Err("expected one JSON object".to_owned()),
     };
     if !matches!(
-        (output.status.code(), &answer),
-        (Some(0), _) | (Some(1), Ok(Answer::Invalid { .. }))
+        (output.status.code(), &parsed),
+        (Some(0), _) | (Some(1), Ok(CheckerOutput::Invalid { .. }))
     ) {
         let last_line = output
             .stderr
@@ -195,25 +193,25 @@ fn interpret(output: &process::Output, history: &History) -> Result<Checked, Str
             .unwrap_or("no error output");
         return Err(format!("{} ({last_line:.QUOTED_CHARS$})", output.status));
     }
-    let answer = answer.map_err(|why| {
+    let parsed = parsed.map_err(|why| {
         format!(
             "malformed output: {why}; it printed `{:.QUOTED_CHARS$}`",
             output.stdout.trim()
         )
     })?;
-    let (result, count) = match answer {
-        Answer::Valid { checked: 0, .. } => (
+    let (result, count) = match parsed {
+        CheckerOutput::Valid { checked: 0, .. } => (
             Checked::unknown(Reason::Coverage("the command checked nothing".to_owned())),
             Some(0),
         ),
-        Answer::Valid { checked, message } => (
+        CheckerOutput::Valid { checked, message } => (
             message.into_iter().fold(Checked::valid(), Checked::note),
             Some(checked),
         ),
-        Answer::Unknown { checked, message } => {
+        CheckerOutput::Unknown { checked, message } => {
             (Checked::unknown(Reason::Coverage(message)), checked)
         }
-        Answer::Invalid {
+        CheckerOutput::Invalid {
             checked,
             message,
             mut events,

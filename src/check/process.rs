@@ -1,4 +1,4 @@
-//! Runs the command of a custom checker with bounded output, and kills what it leaves behind.
+//! Runs the command of a custom checker with bounded output, and kills its leftover processes.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,7 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct Output {
     pub(super) status: ExitStatus,
     pub(super) stdout: String,
-    /// The end of its standard error.
+    /// The tail of the standard error.
     pub(super) stderr: String,
 }
 
@@ -31,7 +31,7 @@ fn shell(script: &str) -> Command {
     command
 }
 
-/// Runs a script to its end. Dropping the future kills its process group.
+/// Runs a script to completion. Dropping the future kills its process group.
 pub(super) async fn run(script: &str, dir: &Path, input: File) -> io::Result<Output> {
     // The leader of a new group kills it when its input closes, even if schism was killed.
     let leader = shell("read -r _; kill -KILL 0")

@@ -21,13 +21,13 @@ struct Draft {
     toml: String,
     flags: String,
     /// Corresponding byte ranges of `toml` and `flags`.
-    places: Vec<(Range<usize>, Range<usize>)>,
+    spans: Vec<(Range<usize>, Range<usize>)>,
 }
 
 /// The suite of `schism run --system`.
 pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
     let mut draft = Draft::new(&cell_id(system, args));
-    draft.cluster("--system", system, args.nodes, &args.system_param)?;
+    draft.add_cluster("--system", system, args.nodes, &args.system_param)?;
     for (key, value) in [
         ("workload", &args.workload),
         ("time-limit", &args.time_limit),
@@ -41,8 +41,8 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
             )?;
         }
     }
-    draft.params("workload", &args.workload_param)?;
-    draft.params("checker", &args.checker_param)?;
+    draft.add_params("workload", &args.workload_param)?;
+    draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {
         draft.add(
             "--asserts",
@@ -55,7 +55,7 @@ pub(super) fn for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError>
         draft.add(
             "--fault",
             text,
-            fault(text).map(|fault| format!("{fault},")),
+            parse_fault(text).map(|fault| format!("{fault},")),
         )?;
     }
     draft.toml += "]\n";
@@ -76,7 +76,7 @@ pub(super) fn for_up(
     params: &[String],
 ) -> Result<Suite, SpecError> {
     let mut draft = Draft::new("up");
-    draft.cluster("up", system, nodes, params)?;
+    draft.add_cluster("up", system, nodes, params)?;
     match draft.resolve() {
         Ok(suite) if lacks_workload(&suite) => {
             draft.toml += "workload = 'register'\nworkload-params.clients = 1\n";
@@ -97,11 +97,11 @@ impl Draft {
                 "name = 'adhoc'\nabout = 'a test from the command line'\njobs = 1\n[[cell]]\nid = '{id}'\n"
             ),
             flags: String::new(),
-            places: Vec::new(),
+            spans: Vec::new(),
         }
     }
 
-    /// Adds the line that a flag stands for, or reports why it has none.
+    /// Adds the suite line for a flag, or reports the flag's error.
     fn add(
         &mut self,
         flag: &str,
@@ -110,21 +110,22 @@ impl Draft {
     ) -> Result<(), SpecError> {
         let starts = (self.toml.len(), self.flags.len());
         self.flags += &format!("{flag} {value} ");
-        let place = starts.1..self.flags.len() - 1;
-        self.toml += &line.map_err(|why| SpecError::at(ORIGIN, &self.flags, place.clone(), why))?;
+        let flag_span = starts.1..self.flags.len() - 1;
+        self.toml +=
+            &line.map_err(|why| SpecError::at(ORIGIN, &self.flags, flag_span.clone(), why))?;
         self.toml.push('\n');
-        self.places.push((starts.0..self.toml.len(), place));
+        self.spans.push((starts.0..self.toml.len(), flag_span));
         Ok(())
     }
 
-    fn cluster(
+    fn add_cluster(
         &mut self,
         flag: &str,
         system: &str,
         nodes: Option<u32>,
         params: &[String],
     ) -> Result<(), SpecError> {
-        let name = match (super::is_folder(system), system.contains('/')) {
+        let name = match (super::is_system_dir(system), system.contains('/')) {
             (true, false) => Ok(format!("./{system}")),
             (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
             _ => Ok(system.to_owned()),
@@ -141,12 +142,12 @@ impl Draft {
                 Ok(format!("nodes = {nodes}")),
             )?;
         }
-        self.params("system", params)
+        self.add_params("system", params)
     }
 
-    fn params(&mut self, owner: &str, params: &[String]) -> Result<(), SpecError> {
+    fn add_params(&mut self, owner: &str, params: &[String]) -> Result<(), SpecError> {
         params.iter().try_for_each(|text| {
-            let line = setting(text)
+            let line = parse_setting(text)
                 .map(|(name, value)| format!("{owner}-params.{} = {value}", Value::from(name)));
             self.add(&format!("--{owner}-param"), text, line)
         })
@@ -158,7 +159,7 @@ impl Draft {
                 return error;
             }
             let overlapping = self
-                .places
+                .spans
                 .iter()
                 .filter(|(line, _)| line.start <= error.span.end && error.span.start < line.end);
             let span = overlapping
@@ -174,7 +175,7 @@ impl Draft {
 }
 
 /// Parses `NAME=VALUE`, whose value is TOML or else a plain string.
-fn setting(text: &str) -> Result<(&str, Value), String> {
+fn parse_setting(text: &str) -> Result<(&str, Value), String> {
     let (name, value) = text
         .split_once('=')
         .ok_or_else(|| format!("expected NAME=VALUE, found `{text}`"))?;
@@ -182,7 +183,7 @@ fn setting(text: &str) -> Result<(&str, Value), String> {
 }
 
 /// Parses `NAME[:TARGET][:KEY=VALUE]...`.
-fn fault(text: &str) -> Result<Value, String> {
+fn parse_fault(text: &str) -> Result<Value, String> {
     let mut parts = text.split(':').peekable();
     let (mut entry, mut params) = (Table::new(), Table::new());
     entry.insert("fault".to_owned(), parts.next().unwrap_or_default().into());
@@ -190,7 +191,7 @@ fn fault(text: &str) -> Result<Value, String> {
         entry.insert("target".to_owned(), target.into());
     }
     for part in parts {
-        let (name, value) = setting(part)?;
+        let (name, value) = parse_setting(part)?;
         let table = if matches!(name, "at" | "for" | "on" | "repeat") {
             &mut entry
         } else {

@@ -20,7 +20,7 @@ use crate::output;
 /// An unreadable history or an invalid argument of `schism check`.
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
-    #[error("{}", of_history(.path, .error))]
+    #[error("{}", describe_read_error(.path, .error))]
     History {
         path: PathBuf,
         error: history::Error,
@@ -53,10 +53,10 @@ enum CheckError {
     },
 }
 
-/// The file, and what is wrong with it.
-fn of_history(path: &Path, error: &history::Error) -> String {
+/// Formats a read error with the path of the history.
+fn describe_read_error(path: &Path, error: &history::Error) -> String {
     match error {
-        // It names the file itself.
+        // This error already contains the path.
         history::Error::Io { source, .. } if source.raw_os_error().is_some() => {
             SpecError::unreadable(path, source).in_words()
         }
@@ -65,35 +65,35 @@ fn of_history(path: &Path, error: &history::Error) -> String {
     }
 }
 
-/// A history and how it is to be checked.
+/// A history, with the checkers and limits to apply to it.
 struct Task {
     format: &'static str,
     history: Arc<History>,
     selected: Vec<&'static dyn Checker>,
     /// The selected custom checkers of the header.
     stored: CustomCheckers,
-    /// The properties that the exit code speaks of.
+    /// The properties that determine the exit code.
     asserts: Vec<String>,
     limits: Limits,
-    /// What else the run came to whose folder this is, unless other checkers are asked.
+    /// The stored result of the run that recorded the history; `None` if other checkers were
+    /// selected.
     run: Option<RunResult>,
 }
 
-/// So deep below a folder are histories looked for: those of a suite are in nights, and there in
-/// cells.
+/// The search depth for histories: a suite's directory contains suite runs, which contain cells.
 const DEPTH_MAX: usize = 3;
 
-/// Checks a history, or all that are in a folder, and prints what each checker said.
+/// Checks a history, or all histories below a directory, and prints each checker's verdict.
 pub async fn check(args: CheckArgs) -> Exit {
-    let folders = match args.path.is_dir() && !history::has_history(&args.path) {
-        true => folders_in(&args.path, DEPTH_MAX),
+    let dirs = match args.path.is_dir() && !history::has_history(&args.path) {
+        true => history_dirs_in(&args.path, DEPTH_MAX),
         false => Vec::new(),
     };
-    if folders.is_empty() {
+    if dirs.is_empty() {
         return check_one(&args).await;
     }
     let mut exits = Vec::new();
-    for path in folders {
+    for path in dirs {
         if !args.json {
             output::line(format_args!("\n== {}", path.display()));
         }
@@ -110,29 +110,26 @@ pub async fn check(args: CheckArgs) -> Exit {
             exits.len()
         ));
     }
-    exits.into_iter().fold(Exit::Passed, worse)
+    exits.into_iter().fold(Exit::Passed, combine_exits)
 }
 
-/// The folders below this one that hold a history, by their names. Links are left out: they lead to
-/// folders that have names of their own.
-fn folders_in(folder: &Path, depth: usize) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let is_folder = |path: &PathBuf| path.is_dir() && !path.is_symlink();
-    let mut below: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
-        .filter(is_folder)
-        .collect();
+/// The subdirectories that contain a history, sorted by name. Symbolic links are skipped, because
+/// their targets are found anyway.
+fn history_dirs_in(dir: &Path, depth: usize) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_dir = |path: &PathBuf| path.is_dir() && !path.is_symlink();
+    let mut below: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(is_dir).collect();
     below.sort();
     let found = below.into_iter().flat_map(|path| match depth {
         _ if history::has_history(&path) => vec![path],
         0 => Vec::new(),
-        _ => folders_in(&path, depth - 1),
+        _ => history_dirs_in(&path, depth - 1),
     });
     found.collect()
 }
 
-/// What two exit codes come to: a violation wins, and a pass is one only beside others.
-fn worse(a: Exit, b: Exit) -> Exit {
+/// Combines two exit codes: a violation outranks all others, and a pass requires both to pass.
+fn combine_exits(a: Exit, b: Exit) -> Exit {
     let order = [
         Exit::Violation,
         Exit::Usage,
@@ -153,7 +150,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
         asserts,
         limits,
         run,
-    } = match task(args) {
+    } = match load_task(args) {
         Ok(task) => task,
         Err(refused) => {
             output::error(refused);
@@ -162,7 +159,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
     };
     let has_none = selected.is_empty() && stored.is_empty() && args.command.is_none();
     if has_none && history.ops().next().is_some() {
-        return no_checker_fits(args, format, &history);
+        return report_no_checker(args, format, &history);
     }
     if has_none {
         output::error(
@@ -177,8 +174,8 @@ async fn check_one(args: &CheckArgs) -> Exit {
         properties.extend(run_command(command, &history, limits).await);
     }
     let judged = match &run {
-        Some(run) => check::judge_again(&history, properties.clone(), run),
-        // The obligations of a run do not apply to checkers that are asked for by name.
+        Some(run) => check::rejudge(&history, properties.clone(), run),
+        // The obligations of a run do not apply to explicitly selected checkers.
         None => policy::judge(
             uses_defaults(args).then_some(&*history),
             properties.clone(),
@@ -204,7 +201,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
         if format != "schism" {
             output::line(format_args!("format: {format}, {} events", history.len()));
         }
-        show(&history, &properties);
+        print_verdicts(&history, &properties);
         let is_unknown =
             |property: &Property| matches!(property.checked.verdict, Verdict::Unknown(_));
         if properties.iter().any(is_unknown)
@@ -213,7 +210,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
             output::remark(format_args!("hint: {}", printable(&hint)));
         }
     }
-    exit(&judged, run.and_then(|run| run.expect))
+    report_exit(&judged, run.and_then(|run| run.expect))
 }
 
 /// Whether the arguments leave the choice of checkers to the history.
@@ -241,7 +238,7 @@ async fn run_command(command: &str, history: &History, limits: Limits) -> Vec<Pr
 
 /// The custom checkers of the header that the arguments select.
 fn stored_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
-    let mut stored = custom::recorded(&history.header);
+    let mut stored = custom::from_header(&history.header);
     stored.retain(|name, _| uses_defaults(args) || args.checker.contains(name));
     if let Some(limit) = &args.time_limit {
         stored
@@ -252,7 +249,7 @@ fn stored_checkers(args: &CheckArgs, history: &History) -> CustomCheckers {
 }
 
 /// Reports a history whose operations select no checker.
-fn no_checker_fits(args: &CheckArgs, format: &str, history: &History) -> Exit {
+fn report_no_checker(args: &CheckArgs, format: &str, history: &History) -> Exit {
     let hint = checkers::mapping_hint(history).unwrap_or_else(|| {
         "name one with --checker, or translate functions and fields with --map (see `schism docs \
          histories`)"
@@ -274,7 +271,7 @@ fn no_checker_fits(args: &CheckArgs, format: &str, history: &History) -> Exit {
 }
 
 /// Parses the rules of `--map`.
-fn mapping(rules: &[String]) -> Result<Mapping, CheckError> {
+fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
     if rules.is_empty() {
         return Ok(Mapping::default());
     }
@@ -295,15 +292,15 @@ fn mapping(rules: &[String]) -> Result<Mapping, CheckError> {
     Ok(mapping)
 }
 
-/// Reads the history, and puts what the command line says into its header.
-fn task(args: &CheckArgs) -> Result<Task, CheckError> {
+/// Reads the history, and applies the command-line parameters to its header.
+fn load_task(args: &CheckArgs) -> Result<Task, CheckError> {
     let path = || args.path.clone();
     let options = Options {
         format: args.format.clone(),
         independent: args.independent,
         bytes_max: Some(args.memory << 20),
     };
-    let read = history::read_path_mapped(&args.path, &options, &mapping(&args.map)?);
+    let read = history::read_path_mapped(&args.path, &options, &parse_mapping(&args.map)?);
     let mut read = read.map_err(|error| CheckError::History {
         path: path(),
         error,
@@ -322,16 +319,16 @@ fn task(args: &CheckArgs) -> Result<Task, CheckError> {
         .map(params::parse_duration)
         .transpose()
         .map_err(CheckError::TimeLimit)?;
-    let mut selected = selected(args, &mut read.history)?;
+    let mut selected = select_checkers(args, &mut read.history)?;
     let stored = stored_checkers(args, &read.history);
     if !selected.is_empty() || !uses_defaults(args) {
-        let others = others(&read.history);
+        let others = non_checker_params(&read.history);
         let named = checkers::params::names(&read.history.header, others.as_deref());
         named.map_err(|error| CheckError::Header {
             path: path(),
             error,
         })?;
-        set_params(&mut read.history, &params(args), &selected)?;
+        set_params(&mut read.history, &given_params(args), &selected)?;
     }
     // Tokens that are declared not to fence leave nothing for an inferred `stale-writes` to check.
     let header = &read.history.header;
@@ -365,7 +362,7 @@ fn task(args: &CheckArgs) -> Result<Task, CheckError> {
 }
 
 /// The checkers that were named, or those of the header, or those that fit the operations.
-fn selected(
+fn select_checkers(
     args: &CheckArgs,
     history: &mut History,
 ) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
@@ -377,7 +374,7 @@ fn selected(
     }
     // The choice depends on the parameters, which can only be validated after it.
     let recorded = history.header.params.clone();
-    for (name, value) in params(args)
+    for (name, value) in given_params(args)
         .iter()
         .filter_map(|param| param.split_once('='))
     {
@@ -398,13 +395,13 @@ fn selected(
     Ok(suited)
 }
 
-/// JSON, or else a word.
+/// Parses JSON, or else takes the text as a string.
 fn param_value(text: &str) -> serde_json::Value {
     serde_json::from_str(text).unwrap_or_else(|_| json!(text))
 }
 
-/// The parameters that were given, as name and value.
-fn params(args: &CheckArgs) -> Vec<String> {
+/// The parameters on the command line, as `NAME=VALUE`.
+fn given_params(args: &CheckArgs) -> Vec<String> {
     let short =
         |name: &str, value: &Option<String>| value.as_ref().map(|value| format!("{name}={value}"));
     let short = [short("model", &args.model), short("level", &args.level)];
@@ -415,9 +412,8 @@ fn params(args: &CheckArgs) -> Vec<String> {
         .collect()
 }
 
-/// The parameters that belong into a header besides those of checkers; nothing if that is not
-/// known, because it is of a workload that is none of ours.
-fn others(history: &History) -> Option<Vec<String>> {
+/// The header parameters that belong to no checker; `None` if the workload is not built in.
+fn non_checker_params(history: &History) -> Option<Vec<String>> {
     let name = &history.header.workload;
     let own = [
         policy::Obligations::RANDOM_FAULTS,
@@ -442,10 +438,10 @@ fn others(history: &History) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// Puts the parameters that were given into the header.
+/// Sets the command-line parameters in the header.
 ///
 /// # Errors
-/// A name that none of the selected checkers declares, or a value that one of them cannot take.
+/// A name that no selected checker declares, or a value that one of them rejects.
 fn set_params(
     history: &mut History,
     given: &[String],
@@ -461,7 +457,7 @@ fn set_params(
             .params
             .insert(name.to_owned(), param_value(value));
     }
-    // Which are used may depend on others: what the model is, above all.
+    // Whether a parameter is used may depend on others, especially on `model`.
     for (name, _) in given.iter().filter_map(|param| param.split_once('=')) {
         checkers::params::find_used(selected, name, &history.header)?;
     }
@@ -475,26 +471,26 @@ fn set_params(
     Ok(())
 }
 
-/// A table of what was found and counted, and each violation as a story.
-fn show(history: &History, properties: &[Property]) {
+/// Prints a table of verdicts and counts, and the explanation of each violation.
+fn print_verdicts(history: &History, properties: &[Property]) {
     let rows: Vec<(&str, bool, &Checked)> = properties
         .iter()
         .map(|property| (property.name.as_str(), property.asserted, &property.checked))
         .collect();
     output::print(terminal::properties(&rows, terminal::width()));
     for property in properties {
-        if let Some(told) = &property.checked.counterexample {
+        if let Some(counterexample) = &property.checked.counterexample {
             output::print(format_args!(
                 "\n{}: {}",
                 property.name,
-                terminal::story(told, history)
+                terminal::story(counterexample, history)
             ));
         }
     }
 }
 
-/// The exit code: that of the run, if the history is that of one, and nothing else was asked.
-fn exit(judged: &Judgement, expect: Option<String>) -> Exit {
+/// Prints notes on failed stages and on `expect`, and returns the exit code of the judgement.
+fn report_exit(judged: &Judgement, expect: Option<String>) -> Exit {
     for stage in &judged.harness {
         if let Some(error) = &stage.error {
             output::remark(format_args!(

@@ -5,7 +5,7 @@ use report::result::Exit;
 use crate::cli::CleanArgs;
 use crate::output;
 
-/// Removes containers whose controller was killed, and says which.
+/// Removes and lists the containers whose controller was killed.
 pub async fn clean(args: CleanArgs) -> Exit {
     match cluster::sweep(&args.engine).await {
         Ok(removed) => {

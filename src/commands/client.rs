@@ -8,7 +8,7 @@ use systems::holder::Holders;
 use crate::cli::{ClientArgs, HolderArgs};
 use crate::output;
 
-/// Becomes a client program.
+/// Runs a built-in client on standard input and output.
 pub fn client(args: &ClientArgs) -> Exit {
     let name = args
         .name
@@ -23,7 +23,7 @@ pub fn client(args: &ClientArgs) -> Exit {
     run(*program)
 }
 
-/// Becomes a lock holder.
+/// Runs a lock holder on standard input and output.
 pub fn holder(args: HolderArgs) -> Exit {
     run(&Holders {
         client: args.client,

@@ -20,7 +20,7 @@ use workloads::client_checks::{ClientChecks, Results};
 use self::command::ClientCommand;
 use self::session::{Check, Session};
 use crate::cli::ClientTestArgs;
-use crate::preflight::clients::indispensable;
+use crate::preflight::clients::blocking_functions;
 use crate::run::client_session::ClientSession;
 use crate::run::clients::{self, CLIENT_SERVICE};
 use crate::run::deploy::{self, Layout, Observers};
@@ -29,17 +29,17 @@ use crate::run::own_executable;
 use crate::suite::{self, Cell, VAULT};
 use crate::{backend, interrupt, output};
 
-/// How long an operation may take, and how much longer an answer.
+/// The timeout of an operation. Its response may arrive up to `SLACK` later.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const SLACK: Duration = Duration::from_secs(3);
-/// The same where no answer can come.
-const SHORT: Duration = Duration::from_secs(1);
-/// How long a client may need to find its way back to a server.
-const BACK_WITHIN: Duration = Duration::from_secs(30);
-/// In place of a workload: what locks protect, whose client only knows how to write to it.
+/// The timeout of an operation that no server can respond to.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client may take to reconnect to a server.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(30);
+/// The pseudo-workload that tests the client of a protected resource.
 const RESOURCE: &str = "resource";
 
-/// Tests the client program of a system and prints a table of what was tried.
+/// Tests the client of a system and prints a table of the checks.
 pub async fn client_test(mut args: ClientTestArgs) -> Exit {
     let wanted = match find_workloads(&args.workload) {
         Ok(wanted) => wanted,
@@ -55,7 +55,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
     if command.is_some() {
         command::REAL_SYSTEM.clone_into(&mut args.system);
     }
-    let cell = match cell(&args) {
+    let cell = match build_cell(&args) {
         Ok(cell) => cell,
         Err(exit) => return exit,
     };
@@ -64,17 +64,20 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
         if let Some(command) = &command {
             return command.test(&cell).await;
         }
-        backend::have_images(std::slice::from_ref(&cell)).await?;
-        // What is not installed says so here; a node that does not start tells less.
+        backend::check_images_exist(std::slice::from_ref(&cell)).await?;
+        // Probing reports a missing program more clearly than a node that fails to start.
         if !matches!(cell.backend, Backend::Guests(_)) {
             let (params, exe) = (&cell.system_params, own_executable()?);
-            backend::look(&cell.backend, &cell.system, params, &exe, BACK_WITHIN).await?;
+            backend::probe_system(&cell.backend, &cell.system, params, &exe, RECONNECT_WITHIN)
+                .await?;
         }
-        test(&cell, &wanted, None).await.map_err(Box::from)
+        test_on_cluster(&cell, &wanted, None)
+            .await
+            .map_err(Box::from)
     };
     let tested: Result<Vec<Check>, Box<dyn Error>> = tokio::select! {
         tested = tested => tested,
-        // What was made goes with what is dropped.
+        // Dropping the test destroys its cluster and files.
         _ = interrupt.changed() => return interrupt.borrow().unwrap_or(Exit::Interrupted),
     };
     let checks = match tested {
@@ -98,29 +101,32 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
 }
 
 fn print_checks(cell: &Cell, checks: &[Check]) -> Exit {
-    let wrong = checks.iter().filter(|check| check.wrong.is_some()).count();
+    let failed = checks
+        .iter()
+        .filter(|check| check.failure.is_some())
+        .count();
     let rows = checks.iter().map(|check| {
-        let result = match &check.wrong {
+        let result = match &check.failure {
             None => "ok",
-            Some(wrong) => &cell.system.secrets().hide(wrong.clone()),
+            Some(failure) => &cell.system.secrets().hide(failure.clone()),
         };
         [check.workload, &check.what, result]
             .map(str::to_owned)
             .to_vec()
     });
     super::print_table(&["workload", "check", "result"], rows);
-    if wrong == 0 {
+    if failed == 0 {
         output::line(format_args!("all {} checks passed", checks.len()));
         return Exit::Passed;
     }
-    output::line(format_args!("{wrong} of {} checks failed", checks.len()));
+    output::line(format_args!("{failed} of {} checks failed", checks.len()));
     output::remark("hint: `schism docs client-protocol` explains each response type");
     Exit::Violation
 }
 
 /// A cell with one client and no faults.
-fn cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
-    let system = match super::is_folder(&args.system) && !args.system.contains('/') {
+fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
+    let system = match super::is_system_dir(&args.system) && !args.system.contains('/') {
         true => format!("./{}", args.system),
         false => args.system.clone(),
     };
@@ -183,7 +189,7 @@ fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String>
             "the backend {name} cannot run `--image`: use `--backend docker`, `podman` or `vm`"
         ));
     }
-    backend::backend(name, image, &cell.system).ok_or_else(|| {
+    backend::by_name(name, image, &cell.system).ok_or_else(|| {
         params::Error::unknown("backend", name, backend::BACKENDS.iter().copied()).to_string()
     })
 }
@@ -200,20 +206,20 @@ struct TestCluster<'a> {
 }
 
 /// Tests the system's own client on a real node, or the shell command `client` in its place.
-async fn test(
+async fn test_on_cluster(
     cell: &Cell,
     wanted: &[&'static dyn Workload],
     client: Option<String>,
 ) -> Result<Vec<Check>, StageError> {
-    let mut lab = TestCluster::start(cell).await?;
+    let mut test_cluster = TestCluster::start(cell).await?;
     if let Some(client) = client {
-        lab.client = client;
+        test_cluster.client = client;
     }
-    let tried = lab.all(wanted).await;
-    let TestCluster { cluster, dir, .. } = lab;
+    let result = test_cluster.check_workloads(wanted).await;
+    let TestCluster { cluster, dir, .. } = test_cluster;
     let destroyed = cluster.destroy().await;
     drop(dir);
-    let checks = tried?;
+    let checks = result?;
     destroyed.map_err(StageError::peer("cluster"))?;
     Ok(checks)
 }
@@ -223,21 +229,21 @@ impl TestCluster<'_> {
         cell.system.ask_secrets().await?;
         let dir = tempfile::tempdir().map_err(StageError::file(&std::env::temp_dir()))?;
         let layout = Layout::new(cell);
-        let folder = deploy::copy(&cell.system, &dir.path().join(cell.system_dir()))?;
+        let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let spec = ClusterSpec {
             nodes: layout.names(),
             seed: 1,
             dir: dir.path().join("nodes"),
             exe: None,
             backend: cell.backend.clone(),
-            shared: vec![folder],
+            shared: vec![system_dir],
         };
 
-        let cluster = cluster::create_with(&spec, &backend::needs(cell))
+        let cluster = cluster::create_with(&spec, &backend::node_needs(cell))
             .await
             .map_err(StageError::peer("cluster"))?;
-        deploy::locate(cell, dir.path(), &cluster);
-        let client = deploy::client(
+        deploy::bind_to_cluster(cell, dir.path(), &cluster);
+        let client = deploy::client_script(
             &cell.system,
             &cell.system_params,
             &dir.path().join(cell.system_dir()),
@@ -245,7 +251,7 @@ impl TestCluster<'_> {
         )?;
         let exits = crate::run::exits::watch_exits(&cluster);
         let hello = hello(cell, &layout, &cluster, "register");
-        let within = 2 * BACK_WITHIN;
+        let within = 2 * RECONNECT_WITHIN;
         let up = deploy::start(cell, &layout, &cluster, &exits, &client, &hello, within);
         let observers = up.await?;
         Ok(TestCluster {
@@ -259,31 +265,34 @@ impl TestCluster<'_> {
         })
     }
 
-    async fn all(&mut self, wanted: &[&'static dyn Workload]) -> Result<Vec<Check>, StageError> {
+    async fn check_workloads(
+        &mut self,
+        wanted: &[&'static dyn Workload],
+    ) -> Result<Vec<Check>, StageError> {
         let mut checks = Vec::new();
         let all: Vec<_> = workloads::driven().collect();
         for &workload in if wanted.is_empty() { &all[..] } else { wanted } {
             let Some(declared) = workload.client_checks() else {
                 continue;
             };
-            let talk = self.greet(workload.name()).await?;
-            if !indispensable(&talk.hello().can, workload).is_empty() {
+            let client = self.connect(workload.name()).await?;
+            if !blocking_functions(&client.hello().can, workload).is_empty() {
                 continue;
             }
             let mut session = Session {
                 workload: workload.name(),
-                talk,
-                server: self.server().await,
+                client,
+                server: self.pick_server().await,
                 results: Results::new(workload.name()),
                 checks: &mut checks,
             };
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
-            session.unknown_function().await;
-            session.steps(&declared.steps, slack).await;
+            session.check_unknown_function().await;
+            session.run_steps(&declared.steps, slack).await;
             if let Some(other) = declared.resembles.and_then(workloads::find)
                 && wanted.is_empty()
-                && session.wrong()
-                && indispensable(&session.talk.hello().can, other).is_empty()
+                && session.has_failed()
+                && blocking_functions(&session.client.hello().can, other).is_empty()
             {
                 let (name, other) = (workload.name(), other.name());
                 output::remark(format_args!(
@@ -292,23 +301,24 @@ impl TestCluster<'_> {
                 checks.retain(|check| check.workload != name);
                 continue;
             }
-            // Faults would only add consequences of the same mistake.
-            if !session.wrong() {
-                self.silence(&mut session, &declared).await?;
-                self.death(&mut session, &declared).await?;
+            // Faults would only add consequences of the same bug.
+            if !session.has_failed() {
+                self.check_partition(&mut session, &declared).await?;
+                self.check_server_kill(&mut session, &declared).await?;
             }
-            self.end(session).await;
+            self.check_clean_exit(session).await;
         }
         if checks.is_empty() && wanted.is_empty() {
-            self.resource(&mut checks).await?;
+            self.check_resource(&mut checks).await?;
         }
         Ok(checks)
     }
 
-    /// Tries what holders ask of a resource, if this is one.
-    async fn resource(&self, checks: &mut Vec<Check>) -> Result<(), StageError> {
-        let talk = self.greet(RESOURCE).await?;
-        if !talk.can("put") {
+    /// Tests the operations that holders send to a protected resource, if the client supports
+    /// `put`.
+    async fn check_resource(&self, checks: &mut Vec<Check>) -> Result<(), StageError> {
+        let client = self.connect(RESOURCE).await?;
+        if !client.can("put") {
             return Ok(());
         }
         output::remark(format_args!(
@@ -317,29 +327,30 @@ impl TestCluster<'_> {
         ));
         let mut session = Session {
             workload: RESOURCE,
-            talk,
+            client,
             server: None,
             results: Results::new(RESOURCE),
             checks,
         };
-        session.unknown_function().await;
-        session.guarded().await;
-        self.end(session).await;
+        session.check_unknown_function().await;
+        session.check_guarded_writes().await;
+        self.check_clean_exit(session).await;
         Ok(())
     }
 
-    /// With several servers, the leader, because others may decline requests; else the first.
-    async fn server(&self) -> Option<String> {
+    /// The server to address: the leader, because others may decline requests, or else the first.
+    /// `None` if there is only one.
+    async fn pick_server(&self) -> Option<String> {
         self.layout.servers.get(1)?;
         let elected = async {
             while !deploy::has_leader(&self.observers).await {
-                tokio::time::sleep(SHORT / 10).await;
+                tokio::time::sleep(SHORT_TIMEOUT / 10).await;
             }
         };
-        // Without a leader, the checks fail and say why.
-        let _ = tokio::time::timeout(BACK_WITHIN, elected).await;
+        // Without a leader, the checks fail and report the reason.
+        let _ = tokio::time::timeout(RECONNECT_WITHIN, elected).await;
         for observer in &self.observers {
-            let status = observer.lock().await.status(false, SHORT).await;
+            let status = observer.lock().await.status(false, SHORT_TIMEOUT).await;
             if let Some(leader) = status.as_ref().ok().and_then(|status| status.leader()) {
                 return Some(leader.to_owned());
             }
@@ -347,23 +358,23 @@ impl TestCluster<'_> {
         self.layout.servers.first().cloned()
     }
 
-    async fn greet(&self, workload: &str) -> Result<ClientSession, StageError> {
+    async fn connect(&self, workload: &str) -> Result<ClientSession, StageError> {
         let name = &self.layout.clients[0];
         let node = self.cluster.node(name);
         let node = node.ok_or_else(|| StageError::NoNode(name.clone()))?;
-        // One that was only asked what it can do may still be there.
+        // A client that was started only for its handshake may still be running.
         let _ = node.stop(CLIENT_SERVICE).await;
-        let spec = deploy::shell(CLIENT_SERVICE, &self.client, self.cell.system.secrets());
+        let spec = deploy::shell_service(CLIENT_SERVICE, &self.client, self.cell.system.secrets());
         let hello = hello(self.cell, &self.layout, &self.cluster, workload);
-        let greeted = clients::greet(node, &spec, &hello, BACK_WITHIN).await;
+        let greeted = clients::start_and_handshake(node, &spec, &hello, RECONNECT_WITHIN).await;
         match greeted {
             Ok(greeted) => Ok(ClientSession::new(greeted)),
-            Err(error) => Err(deploy::client_failed(node, CLIENT_SERVICE, error).await),
+            Err(error) => Err(deploy::client_error(node, CLIENT_SERVICE, error).await),
         }
     }
 
     /// Partitions the client from the servers during an update.
-    async fn silence(
+    async fn check_partition(
         &self,
         session: &mut Session<'_>,
         checks: &ClientChecks,
@@ -376,20 +387,20 @@ impl TestCluster<'_> {
             cut.set(server, "c1", LinkPolicy::CUT).map_err(failed)?;
         }
         network.apply(&cut).await.map_err(failed)?;
-        let said = session.change(checks, 97, SHORT).await;
+        let response = session.send_update(checks, 97, SHORT_TIMEOUT).await;
         network
             .apply(&network.clear_matrix())
             .await
             .map_err(failed)?;
-        session.no_answer("during a partition", &said);
+        session.expect_no_success("during a partition", &response);
         session
-            .comes_back(checks, "after a partition", 97, &said)
+            .check_recovery(checks, "after a partition", 97, &response)
             .await;
         Ok(())
     }
 
     /// Kills the servers during an update.
-    async fn death(
+    async fn check_server_kill(
         &self,
         session: &mut Session<'_>,
         checks: &ClientChecks,
@@ -410,7 +421,7 @@ impl TestCluster<'_> {
             node.freeze(service).await.map_err(failed)?;
         }
         let killed = async {
-            tokio::time::sleep(SHORT / 2).await;
+            tokio::time::sleep(SHORT_TIMEOUT / 2).await;
             for (node, service) in &services {
                 let failed = StageError::service(node, service);
                 let signal = nix::libc::SIGKILL;
@@ -418,7 +429,8 @@ impl TestCluster<'_> {
             }
             Ok::<_, StageError>(())
         };
-        let (said, killed) = tokio::join!(session.change(checks, 98, 2 * SHORT), killed);
+        let (response, killed) =
+            tokio::join!(session.send_update(checks, 98, 2 * SHORT_TIMEOUT), killed);
         killed?;
         for (node, service) in &services {
             let failed = StageError::service(node, service);
@@ -429,34 +441,34 @@ impl TestCluster<'_> {
         }
         let ready = async {
             for observer in &self.observers {
-                while observer.lock().await.is_ready(SHORT).await.is_err() {
-                    tokio::time::sleep(SHORT / 10).await;
+                while observer.lock().await.is_ready(SHORT_TIMEOUT).await.is_err() {
+                    tokio::time::sleep(SHORT_TIMEOUT / 10).await;
                 }
             }
         };
-        let ready = tokio::time::timeout(2 * BACK_WITHIN, ready).await;
+        let ready = tokio::time::timeout(2 * RECONNECT_WITHIN, ready).await;
         ready.map_err(|_| StageError::NotReady {
-            within: format!("{:?}", 2 * BACK_WITHIN),
+            within: format!("{:?}", 2 * RECONNECT_WITHIN),
             why: "the server did not recover after it was killed".to_owned(),
         })?;
-        session.server = self.server().await;
-        session.no_answer("when the server is killed", &said);
+        session.server = self.pick_server().await;
+        session.expect_no_success("when the server is killed", &response);
         session
-            .comes_back(checks, "after a restart", 98, &said)
+            .check_recovery(checks, "after a restart", 98, &response)
             .await;
         Ok(())
     }
 
-    /// Without input, a client program ends.
-    async fn end(&self, session: Session<'_>) {
+    /// Closes the client's input, and checks that the client exits.
+    async fn check_clean_exit(&self, session: Session<'_>) {
         let Session {
             workload,
-            talk,
+            client,
             checks,
             ..
         } = session;
         let mut events = self.cluster.events();
-        drop(talk);
+        drop(client);
         let ended = async {
             while let Some(event) = events.next().await {
                 if let NodeEventKind::ServiceExit { service, exit, .. } = event.kind
@@ -467,7 +479,7 @@ impl TestCluster<'_> {
             }
             None
         };
-        let wrong = match tokio::time::timeout(2 * SLACK, ended).await {
+        let failure = match tokio::time::timeout(2 * SLACK, ended).await {
             Ok(Some(cluster::Exit::Code(0))) => None,
             Ok(exit) => Some(format!("exited with {exit:?}; expected exit status 0")),
             Err(_) => {
@@ -481,16 +493,16 @@ impl TestCluster<'_> {
         checks.push(Check {
             workload,
             what,
-            wrong,
+            failure,
         });
     }
 }
 
 fn hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) -> Hello {
-    let mut nodes: Vec<NodeAddr> = layout.client_view(cell, cluster);
+    let mut nodes: Vec<NodeAddr> = layout.server_addrs(cell, cluster);
     let is_resource = workload == RESOURCE;
     if is_resource {
-        // That is the name of its node in a test.
+        // In a run, the resource's node has this name.
         nodes.iter_mut().for_each(|node| node.id = VAULT.to_owned());
     }
     Hello {

@@ -1,7 +1,7 @@
 //! `schism doctor`: reports which backends work on this host, which faults they support, and the
 //! commands that install or enable what is missing.
 
-mod places;
+mod backends;
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,37 +12,37 @@ use report::result::Exit;
 use serde_json::json;
 use systems::look::{LookError, here};
 
-use self::places::BackendStatus;
+use self::backends::BackendStatus;
 use crate::cli::DoctorArgs;
 use crate::run::own_executable;
 use crate::{backend, interrupt, machines, output, suite};
 
-/// How long a system may take to say its version.
+/// The time limit for a system to print its version.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Looks around and prints. Exits with 4 if no cluster can run here at all.
+/// Probes the host and prints a report. Exits with 4 if no backend works.
 pub async fn doctor(args: DoctorArgs) -> Exit {
     let interrupt = interrupt::listen();
     if let Some(file) = &args.machines {
-        return look_at_machines(file, args.json).await;
+        return report_ssh_hosts(file, args.json).await;
     }
-    let looked = look_here().await;
-    // What was tried has been cleared away by now.
+    let probed = probe_this_host().await;
+    // The probes have cleaned up by now.
     if let Some(exit) = *interrupt.borrow() {
         return exit;
     }
     let HostReport {
         capabilities,
-        places,
+        statuses,
         systems,
-    } = match looked {
+    } = match probed {
         Ok(here) => here,
         Err(error) => {
             output::error(error);
             return Exit::Harness;
         }
     };
-    let usable = places.iter().find(|place| place.works == Some(true));
+    let usable = statuses.iter().find(|status| status.works == Some(true));
     if args.json {
         let systems = systems.iter().map(|(name, version)| match version {
             Ok(version) => json!({ "name": name, "version": version }),
@@ -50,18 +50,18 @@ pub async fn doctor(args: DoctorArgs) -> Exit {
         });
         let all = json!({
             "usable": usable.is_some(),
-            "backends": places.iter().map(BackendStatus::json).collect::<Vec<_>>(),
+            "backends": statuses.iter().map(BackendStatus::to_json).collect::<Vec<_>>(),
             "capabilities": capabilities,
             "systems": systems.collect::<Vec<_>>(),
         });
         output::line(format_args!("{all:#}"));
     } else {
         output::line(match usable {
-            Some(place) if place.name == backend::LOCAL => "A cluster can run here.".to_owned(),
-            Some(place) => format!("A cluster can run here with `--backend {}`.", place.name),
+            Some(status) if status.name == backend::LOCAL => "A cluster can run here.".to_owned(),
+            Some(status) => format!("A cluster can run here with `--backend {}`.", status.name),
             None => "No cluster can run here yet.".to_owned(),
         });
-        print_places("--backend", &places);
+        print_statuses("--backend", &statuses);
         print_systems(&systems);
     }
     usable.map_or(Exit::Harness, |_| Exit::Passed)
@@ -70,30 +70,31 @@ pub async fn doctor(args: DoctorArgs) -> Exit {
 /// The capabilities, backends and installed systems of this host.
 struct HostReport {
     capabilities: Vec<cluster::Capability>,
-    places: Vec<BackendStatus>,
+    statuses: Vec<BackendStatus>,
     systems: Vec<SystemVersion>,
 }
 
 /// A system, and its version if it is installed.
 type SystemVersion = (&'static str, Result<String, LookError>);
 
-async fn look_here() -> Result<HostReport, cluster::Error> {
+async fn probe_this_host() -> Result<HostReport, cluster::Error> {
     let capabilities = cluster::capabilities(None).await?;
     let exe = own_executable().unwrap_or_default();
     let systems = systems::SYSTEMS.iter().map(async |system| {
-        let seen = system.look(system.defaults(), &exe, WITHIN, &here).await;
-        (system.name(), seen.map(|seen| seen.version))
+        let info = system.look(system.defaults(), &exe, WITHIN, &here).await;
+        (system.name(), info.map(|info| info.version))
     });
-    let (places, systems) = tokio::join!(places::find(&capabilities), join_all(systems));
+    let (statuses, systems) = tokio::join!(backends::probe_all(&capabilities), join_all(systems));
     Ok(HostReport {
         capabilities,
-        places,
+        statuses,
         systems,
     })
 }
 
-/// Says of each machine what it can do, and what is missing. Exits with 4 if one cannot be used.
-async fn look_at_machines(file: &Path, as_json: bool) -> Exit {
+/// Prints the capabilities of each SSH host, and remedies for missing ones. Exits with 4 if a host
+/// is unusable.
+async fn report_ssh_hosts(file: &Path, as_json: bool) -> Exit {
     let machines = match machines::load(file) {
         Ok(machines) => machines,
         Err(error) => {
@@ -101,82 +102,82 @@ async fn look_at_machines(file: &Path, as_json: bool) -> Exit {
             return Exit::Usage;
         }
     };
-    let looks = match cluster::look(&machines).await {
-        Ok(looks) => looks,
+    let probes = match cluster::look(&machines).await {
+        Ok(probes) => probes,
         Err(error) => {
             output::error(error);
             return Exit::Harness;
         }
     };
-    let mut places = Vec::new();
-    for (host, look) in machines.iter().zip(&looks) {
+    let mut statuses = Vec::new();
+    for (host, look) in machines.iter().zip(&probes) {
         let alone = cluster::Backend::Machines(vec![host.clone()]);
-        places.push(match look {
+        statuses.push(match look {
             Ok(tried) => {
-                BackendStatus::tried(host.name(), tried)
+                BackendStatus::from_probes(host.name(), tried)
                     .with_actions(&alone)
                     .await
             }
             Err(error) => BackendStatus::unusable(host.name(), error.to_string()),
         });
     }
-    let usable = places.iter().all(|place| place.works == Some(true));
+    let usable = statuses.iter().all(|status| status.works == Some(true));
     if as_json {
-        let machines: Vec<_> = places.iter().map(BackendStatus::json).collect();
+        let machines: Vec<_> = statuses.iter().map(BackendStatus::to_json).collect();
         let all = json!({ "backend": backend::SSH, "usable": usable, "machines": machines });
         output::line(format_args!("{all:#}"));
     } else {
-        print_places("host", &places);
+        print_statuses("host", &statuses);
     }
     if usable { Exit::Passed } else { Exit::Harness }
 }
 
-/// A table of places, and below it what to type, each command once and as it is.
-fn print_places(head: &str, places: &[BackendStatus]) {
-    let rows = places.iter().map(|place| {
-        let works = match place.works {
+/// Prints a table of backends or hosts, followed by each remedy once, with its command unwrapped.
+fn print_statuses(head: &str, statuses: &[BackendStatus]) {
+    let rows = statuses.iter().map(|status| {
+        let works = match status.works {
             Some(true) => "yes",
             Some(false) => "no",
             None => "?",
         };
-        let faults = match place.works {
-            Some(true) => faults(place),
+        let faults = match status.works {
+            Some(true) => summarize_faults(status),
             _ => String::new(),
         };
-        let found = place.found.trim().to_owned();
-        vec![place.name.clone(), works.to_owned(), faults, found]
+        let found = status.found.trim().to_owned();
+        vec![status.name.clone(), works.to_owned(), faults, found]
     });
     super::print_table(&[head, "works", "faults", "details"], rows);
-    // In the order of the table: what runs without being asked for comes first.
+    // Remedies follow the order of the table, in which the default backend is first.
     let mut remedies: Vec<(Remedy, Vec<String>)> = Vec::new();
-    let mut add = |remedy: Remedy, whom: String| match remedies
+    let mut add = |remedy: Remedy, needed_by: String| match remedies
         .iter_mut()
         .find(|(known, _)| *known == remedy)
     {
-        Some((_, all)) => all.push(whom),
-        None => remedies.push((remedy, vec![whom])),
+        Some((_, all)) => all.push(needed_by),
+        None => remedies.push((remedy, vec![needed_by])),
     };
-    for place in places {
-        for remedy in &place.remedies {
-            add(remedy.clone(), place.name.clone());
+    for status in statuses {
+        for remedy in &status.remedies {
+            add(remedy.clone(), status.name.clone());
         }
-        for (fault, lack) in place.faults().filter(|_| place.works == Some(true)) {
+        for (fault, lack) in status.faults().filter(|_| status.works == Some(true)) {
             if let Some(remedy) = lack.and_then(|lack| lack.change) {
-                add(remedy, format!("{} on {}", fault.name(), place.name));
+                add(remedy, format!("{} on {}", fault.name(), status.name));
             }
         }
     }
-    for (Remedy { how, command }, whom) in remedies {
-        output::line(format_args!("for {}: {how}", whom.join(", ")));
+    for (Remedy { how, command }, needed_by) in remedies {
+        output::line(format_args!("for {}: {how}", needed_by.join(", ")));
         if let Some(command) = command {
             output::line(format_args!("    {command}"));
         }
     }
 }
 
-/// Which faults can be done, in as few words as there are.
-fn faults(place: &BackendStatus) -> String {
-    let lacking: Vec<String> = place
+/// Summarizes the supported faults: "all", or the exceptions.
+fn summarize_faults(status: &BackendStatus) -> String {
+    let lacking: Vec<String> = status
         .faults()
         .filter_map(|(fault, lack)| Some(format!("{}: {}", fault.name(), lack?.reason)))
         .collect();
@@ -186,7 +187,7 @@ fn faults(place: &BackendStatus) -> String {
     }
 }
 
-/// One line for each system. What is to be typed stands at its end, whole.
+/// Prints one line per system, ending in the install command if it is missing.
 fn print_systems(systems: &[SystemVersion]) {
     output::line("\nbuilt-in systems:");
     let longest = systems.iter().map(|(name, _)| name.len()).max();

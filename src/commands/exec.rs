@@ -11,10 +11,10 @@ use crate::up::{self, Kind};
 
 /// The exit code when schism itself fails, as with `env` and `docker run`.
 pub const FAILED: u8 = 125;
-/// What a shell reports for a command that SIGPIPE killed.
+/// The exit code that a shell reports for a command killed by SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
 
-/// Returns the exit code of the command.
+/// Runs the command and returns its exit code.
 pub async fn exec(args: ExecArgs) -> u8 {
     match relay(&args).await {
         Ok(code) => code,

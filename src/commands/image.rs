@@ -16,11 +16,11 @@ use crate::cli::{ImageArgs, ImageWhat};
 use crate::output;
 use crate::suite;
 
-/// What makes the tree of files.
-const MAKER: &str = "mmdebstrap";
-const MAKER_HINT: &str = "\n  apt install mmdebstrap";
+/// The program that builds the root file system.
+const MMDEBSTRAP: &str = "mmdebstrap";
+const MMDEBSTRAP_HINT: &str = "\n  apt install mmdebstrap";
 
-/// Why there is no image.
+/// Why an image could not be built.
 #[derive(Debug, thiserror::Error)]
 enum ImageError {
     #[error("cannot run `{program}`: {error}{hint}")]
@@ -37,7 +37,7 @@ enum ImageError {
     NotRoot,
 }
 
-/// Makes an image.
+/// Builds an image.
 pub async fn image(args: ImageArgs) -> Exit {
     let ImageWhat::Build {
         system,
@@ -52,7 +52,7 @@ pub async fn image(args: ImageArgs) -> Exit {
         ));
         return Exit::Usage;
     }
-    let found = match super::is_folder(&system) {
+    let found = match super::is_system_dir(&system) {
         true => System::load(Path::new(&system)).map_err(|error| suite::render(&error, false)),
         false => systems::find(&system).ok_or_else(|| {
             let known = systems::SYSTEMS.iter().map(|system| system.name());
@@ -92,8 +92,8 @@ pub async fn image(args: ImageArgs) -> Exit {
         "{name}: Debian {release}{packages}; this takes about a minute"
     ));
     let built = match &guests {
-        Some(image) => build_guests(image, &release, system.packages()).await,
-        None => build(&name, &release, system.packages(), &backend).await,
+        Some(image) => build_vm_image(image, &release, system.packages()).await,
+        None => build_container_image(&name, &release, system.packages(), &backend).await,
     };
     match built {
         Ok(()) => {
@@ -107,13 +107,14 @@ pub async fn image(args: ImageArgs) -> Exit {
     }
 }
 
-/// The kernel of virtual machines: the one that has a driver for their disk built in.
+/// The kernel package for VMs. The cloud variant has the disk driver built in.
 #[cfg(target_arch = "x86_64")]
 const KERNEL: &str = "linux-image-cloud-amd64";
 #[cfg(not(target_arch = "x86_64"))]
 const KERNEL: &str = "linux-image-cloud-arm64";
 
-/// Makes a disk of the finished tree, without what is mounted in it, and takes the kernel out.
+/// A hook that writes the root file system, without its mounts, to a disk image, and copies the
+/// kernel out.
 const MAKE_DISK: &str = r#"set -e
 bare="$(mktemp -d)"
 mount --bind "$1" "$bare"
@@ -122,8 +123,8 @@ cp "$bare"/boot/vmlinuz-* "$SCHISM_IMAGE/vmlinuz"
 mke2fs -q -F -t ext4 -O ^has_journal -d "$bare" "$SCHISM_IMAGE/disk.img" 16G
 "#;
 
-/// Makes the disk and the kernel of virtual machines.
-async fn build_guests(
+/// Builds the disk and the kernel of a VM image.
+async fn build_vm_image(
     image: &GuestImage,
     release: &str,
     packages: &[String],
@@ -133,18 +134,22 @@ async fn build_guests(
     }
     let failed = |error| ImageError::Write(image.folder.display().to_string(), error);
     fs::create_dir_all(&image.folder).map_err(failed)?;
-    // Whatever is there appears whole.
+    // Build in a temporary directory, so that no partial file is ever visible.
     let new = tempfile::TempDir::new_in(&image.folder).map_err(failed)?;
     let packages = [packages, &[KERNEL.to_owned()]].concat();
-    let mut make = maker(&packages).await;
+    let mut make = mmdebstrap_command(&packages).await;
     make.arg("--format=null")
         .arg(format!("--customize-hook={MAKE_DISK}"));
     make.args([release, "-"])
-        .args(sources(release, new.path()).map_err(failed)?);
-    // The kernel's package would make an initial file system, which nobody needs.
+        .args(write_apt_sources(release, new.path()).map_err(failed)?);
+    // Skip the initrd that the kernel package would generate; it is not needed.
     make.env("INITRD", "No").env("SCHISM_IMAGE", new.path());
     make.stdin(Stdio::null()).stdout(Stdio::null());
-    finish(MAKER, start(MAKER, &mut make, MAKER_HINT)?).await?;
+    wait_for_success(
+        MMDEBSTRAP,
+        spawn_program(MMDEBSTRAP, &mut make, MMDEBSTRAP_HINT)?,
+    )
+    .await?;
     let made = GuestImage {
         folder: new.path().to_owned(),
     };
@@ -153,9 +158,9 @@ async fn build_guests(
     moved.map_err(failed)
 }
 
-/// What makes a tree with these packages; where to is left to say.
-async fn maker(packages: &[String]) -> Command {
-    let mut make = command(MAKER);
+/// The `mmdebstrap` command for these packages, without its release and output arguments.
+async fn mmdebstrap_command(packages: &[String]) -> Command {
+    let mut make = command(MMDEBSTRAP);
     make.args(["--variant=minbase", "--quiet"]);
     for option in apt_options().await {
         make.arg(format!("--aptopt={option}"));
@@ -166,7 +171,7 @@ async fn maker(packages: &[String]) -> Command {
     make
 }
 
-async fn finish(program: &str, mut child: Child) -> Result<(), ImageError> {
+async fn wait_for_success(program: &str, mut child: Child) -> Result<(), ImageError> {
     let status = child.wait().await.map_err(|error| ImageError::Start {
         program: program.to_owned(),
         error,
@@ -178,35 +183,39 @@ async fn finish(program: &str, mut child: Child) -> Result<(), ImageError> {
     }
 }
 
-async fn build(
+async fn build_container_image(
     image: &str,
     release: &str,
     packages: &[String],
     engine: &str,
 ) -> Result<(), ImageError> {
     let mut version = command(engine);
-    finish(
+    wait_for_success(
         engine,
-        start(engine, version.arg("version").stdout(Stdio::null()), "")?,
+        spawn_program(engine, version.arg("version").stdout(Stdio::null()), "")?,
     )
     .await?;
     let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
     let dir = tempfile::tempdir().map_err(failed)?;
     // With a pipe, a failed build would replace the image with an empty one.
     let mut archive = tempfile::tempfile().map_err(failed)?;
-    let mut make = maker(packages).await;
+    let mut make = mmdebstrap_command(packages).await;
     make.args([release, "-"])
-        .args(sources(release, dir.path()).map_err(failed)?);
+        .args(write_apt_sources(release, dir.path()).map_err(failed)?);
     make.stdin(Stdio::null())
         .stdout(archive.try_clone().map_err(failed)?);
-    finish(MAKER, start(MAKER, &mut make, MAKER_HINT)?).await?;
+    wait_for_success(
+        MMDEBSTRAP,
+        spawn_program(MMDEBSTRAP, &mut make, MMDEBSTRAP_HINT)?,
+    )
+    .await?;
     archive.rewind().map_err(failed)?;
     let mut import = command(engine);
     import
         .args(["import", "-", image])
         .stdin(archive)
         .stdout(Stdio::null());
-    finish(engine, start(engine, &mut import, "")?).await
+    wait_for_success(engine, spawn_program(engine, &mut import, "")?).await
 }
 
 #[expect(
@@ -219,7 +228,11 @@ fn command(program: &str) -> Command {
     command
 }
 
-fn start(program: &str, command: &mut Command, hint: &'static str) -> Result<Child, ImageError> {
+fn spawn_program(
+    program: &str,
+    command: &mut Command,
+    hint: &'static str,
+) -> Result<Child, ImageError> {
     command.spawn().map_err(|error| ImageError::Start {
         program: program.to_owned(),
         error,
@@ -227,7 +240,7 @@ fn start(program: &str, command: &mut Command, hint: &'static str) -> Result<Chi
     })
 }
 
-/// How this machine gets packages: proxies, and what it does not insist on.
+/// This host's APT `Acquire` options, such as proxies and relaxed checks.
 async fn apt_options() -> Vec<String> {
     let dumped = command("apt-config")
         .args(["dump", "Acquire"])
@@ -253,7 +266,7 @@ fn host_release() -> Option<String> {
 }
 
 /// Writes a Debian host's package sources into `dir`, adapted to a release.
-fn sources(release: &str, dir: &Path) -> std::io::Result<Option<PathBuf>> {
+fn write_apt_sources(release: &str, dir: &Path) -> std::io::Result<Option<PathBuf>> {
     let known = [
         ("/etc/apt/sources.list.d", "debian.sources"),
         ("/etc/apt", "sources.list"),

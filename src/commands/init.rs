@@ -30,7 +30,7 @@ pub fn env_file(name: &str, files: &[PathBuf]) -> Exit {
             output::verbatim(&value);
             Exit::Passed
         }
-        Err(why) => usage(why),
+        Err(why) => usage_error(why),
     }
 }
 
@@ -46,35 +46,35 @@ fn create(args: &InitArgs) -> Result<(), Exit> {
     };
     if let Some(system) = systems::find(source) {
         if language.is_some() || !args.service.is_empty() {
-            return Err(usage(
+            return Err(usage_error(
                 "--client and --service do not apply to a copy of a built-in system",
             ));
         }
-        return write(&dir_for(source), copy(&system), "");
+        return validate_and_write(&dir_for(source), built_in_files(&system), "");
     }
     if !source.contains(['.', '/']) && !Path::new(source).exists() {
         let known = systems::SYSTEMS.iter().map(|system| system.name());
-        return Err(usage(format_args!(
+        return Err(usage_error(format_args!(
             "--from: {}",
             params::Error::unknown("system", source, known)
         )));
     }
     let converted =
         compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
-    write(
+    validate_and_write(
         &dir_for(converted.product.unwrap_or("system")),
         converted.files,
         &converted.summary,
     )
 }
 
-fn usage(message: impl std::fmt::Display) -> Exit {
+fn usage_error(message: impl std::fmt::Display) -> Exit {
     output::error(message);
     Exit::Usage
 }
 
 fn file_error((path, error): (PathBuf, std::io::Error)) -> Exit {
-    usage(format_args!("{}: {error}", path.display()))
+    usage_error(format_args!("{}: {error}", path.display()))
 }
 
 fn find_language(name: &str) -> Result<&'static Language, Exit> {
@@ -106,7 +106,7 @@ fn scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
 }
 
 /// The files of a built-in system, with its suite pointed at the copy.
-fn copy(system: &System) -> Files {
+fn built_in_files(system: &System) -> Files {
     let suite = built_in::SUITES
         .iter()
         .chain(OTHER_SUITES)
@@ -122,7 +122,7 @@ fn copy(system: &System) -> Files {
 }
 
 /// Names the suite after the directory, and writes the files if they are valid.
-fn write(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
+fn validate_and_write(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
     let absolute = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let name = absolute.file_name().unwrap_or_default().to_string_lossy();
     if let Some((_, suite)) = files.iter_mut().find(|(file, _)| file == SUITE)
@@ -134,7 +134,7 @@ fn write(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
     let staged = staging.path().join(&*name);
     init::write_files(&staged, &files).map_err(file_error)?;
     suite::load(&staged.join(SUITE)).map_err(|error| {
-        usage(format_args!(
+        usage_error(format_args!(
             "cannot create {}: {}",
             dir.display(),
             error.message

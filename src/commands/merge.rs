@@ -7,7 +7,8 @@ use crate::cli::MergeArgs;
 use crate::summary::{self, GithubErrors};
 use crate::{output, progress};
 
-/// Merges nights, writes the summary, and ends with the exit code that one run would have had.
+/// Merges suite runs, writes the summary, and returns the exit code that a single run would have
+/// had.
 pub fn merge(args: &MergeArgs) -> Exit {
     let (dir, night) = match merge::merge_run(&args.dirs, &args.results, args.run_id.as_deref()) {
         Ok(merged) => merged,
@@ -15,7 +16,7 @@ pub fn merge(args: &MergeArgs) -> Exit {
             output::error(&error);
             return match error {
                 merge::MergeError::Suites(_) => Exit::Usage,
-                // What ran nowhere is to be run again.
+                // Cells without results must be run again.
                 merge::MergeError::NoNight(_) | merge::MergeError::Files(_) => Exit::Harness,
             };
         }
@@ -31,9 +32,12 @@ pub fn merge(args: &MergeArgs) -> Exit {
              `schism check` and move the shard away; then merge into a new directory",
         );
     }
-    if let Some(github) = GithubErrors::if_wanted() {
-        night.runs.iter().for_each(|run| github.tell(&run.result));
-        github.tell_absent(&night);
+    if let Some(github) = GithubErrors::if_in_github_actions() {
+        night
+            .runs
+            .iter()
+            .for_each(|run| github.report_run(&run.result));
+        github.report_absent_cells(&night);
     }
     progress::print_night(&dir, &night, exit);
     exit

@@ -35,12 +35,12 @@ use report::terminal;
 use crate::output;
 use crate::suite::{self, Suite};
 
-/// Reads a spec; what is wrong with it is told.
+/// Reads a suite file, and prints its error if it is invalid.
 fn read_suite(spec: &Path) -> Result<Suite, Exit> {
     suite::load(spec).map_err(spec_error)
 }
 
-/// Prints an error with its place, and returns the exit code for it.
+/// Prints an error with its location, and returns the exit code for it.
 fn spec_error(error: params::SpecError) -> Exit {
     suite::print_error(&error);
     match error.selects_nothing {
@@ -49,13 +49,14 @@ fn spec_error(error: params::SpecError) -> Exit {
     }
 }
 
-/// Whether a system is given by its folder. One of ours is meant where a folder only has its name.
-fn is_folder(system: &str) -> bool {
-    let folder = Path::new(system);
-    folder.is_dir() && (systems::find(system).is_none() || folder.join("system.toml").is_file())
+/// Whether the argument names a system's directory. A built-in system takes precedence over a
+/// directory of the same name without a `system.toml`.
+fn is_system_dir(system: &str) -> bool {
+    let dir = Path::new(system);
+    dir.is_dir() && (systems::find(system).is_none() || dir.join("system.toml").is_file())
 }
 
-/// Prints a table as wide as the terminal at most.
+/// Prints a table that fits the terminal's width.
 fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
     output::print(terminal::table(head, rows, terminal::width()));
 }
@@ -64,10 +65,10 @@ fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
 mod tests {
     use super::*;
 
-    /// This repository has a folder `conclave`, which is the source of one of our systems.
+    /// This repository has a directory `conclave`, with the source code of the built-in system.
     #[test]
-    fn a_folder_may_have_the_name_of_a_system() {
-        assert!(Path::new("conclave").is_dir() && !is_folder("conclave"));
-        assert!(is_folder("systems/etcd") && is_folder("src"));
+    fn built_in_system_wins_over_a_plain_directory_of_its_name() {
+        assert!(Path::new("conclave").is_dir() && !is_system_dir("conclave"));
+        assert!(is_system_dir("systems/etcd") && is_system_dir("src"));
     }
 }

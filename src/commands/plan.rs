@@ -7,7 +7,7 @@ use crate::cli::PlanArgs;
 use crate::suite::Cell;
 use crate::{backend, interrupt, output, preflight};
 
-/// Lists the cells with their ids, which nothing but the suite decides.
+/// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> Exit {
     let suite = match super::read_suite(&args.spec) {
         Ok(suite) => suite,
@@ -23,7 +23,7 @@ pub async fn plan(args: &PlanArgs) -> Exit {
         output::remark(format_args!("warning: {warning}"));
     }
     if !review.errors.is_empty() {
-        return super::prepare::spec_errors(review.errors);
+        return super::prepare::print_spec_errors(review.errors);
     }
     if args.json {
         let cells: Vec<serde_json::Value> = suite.cells.iter().map(as_json).collect();
@@ -53,7 +53,7 @@ fn as_json(cell: &Cell) -> serde_json::Value {
         "id": cell.id,
         "workload": cell.workload.name(),
         "system": cell.system.name(),
-        "backend": backend::name(&cell.backend),
+        "backend": backend::name_of(&cell.backend),
         "nodes": cell.nodes,
         "time_limit_ms": cell.time_limit / 1_000_000,
         "faults": cell.faults.iter().map(|fault| fault.fault.name()).collect::<Vec<_>>(),

@@ -7,11 +7,11 @@ use report::result::Exit;
 use super::prepare::{Selection, load, run_suite};
 use crate::batch::Options;
 use crate::cli::PowerArgs;
-use crate::power::{MutationScore, MutationScores, with_mistakes};
+use crate::power::{MutationScore, MutationScores, with_seeded_bugs};
 use crate::progress::Progress;
 use crate::{interrupt, output};
 
-/// Runs the plans of a suite against planted mistakes, and says which they find.
+/// Runs the plans of a suite against seeded bugs, and reports which bugs they detect.
 pub async fn power(args: PowerArgs) -> Exit {
     let within = match args
         .within
@@ -34,8 +34,8 @@ pub async fn power(args: PowerArgs) -> Exit {
         Ok(suite) => suite,
         Err(exit) => return exit,
     };
-    let mistaken = with_mistakes(&suite);
-    if mistaken.cells.is_empty() {
+    let mutant = with_seeded_bugs(&suite);
+    if mutant.cells.is_empty() {
         output::error(
             "no cells to mutation-test: a cell must not set `expect`, and conclave must support its workload",
         );
@@ -52,19 +52,19 @@ pub async fn power(args: PowerArgs) -> Exit {
         follow_up: Some(0),
     };
     if let Some(within_ns) = within {
-        return search::search(mistaken, &options, within_ns, &interrupt).await;
+        return search::search(mutant, &options, within_ns, &interrupt).await;
     }
-    let ended = match run_suite(&mistaken, &options, &interrupt, Progress::new(), None).await {
+    let ended = match run_suite(&mutant, &options, &interrupt, Progress::new(), None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,
     };
-    // That mistakes are found is the purpose.
+    // Violations are the goal here, so only a signal changes the exit code.
     if matches!(ended.exit, Exit::Interrupted | Exit::Terminated) {
         return ended.exit;
     }
     let mut known = MutationScores::of_suite(&args.results, &suite.name);
-    let learnt = known.learn(&suite, &ended);
-    show(&learnt);
+    let scores = known.update(&suite, &ended);
+    print_scores(&scores);
     if let Err(error) = known.write(&args.results, &suite.name) {
         output::error(error);
         return Exit::Harness;
@@ -72,15 +72,15 @@ pub async fn power(args: PowerArgs) -> Exit {
     Exit::Passed
 }
 
-fn show(plans: &[MutationScore]) {
+fn print_scores(plans: &[MutationScore]) {
     let rows = plans.iter().flat_map(|power| {
-        power.mistakes.iter().map(|(mistake, tried)| {
-            let after = match tried.after_ms {
+        power.mistakes.iter().map(|(bug, stats)| {
+            let after = match stats.after_ms {
                 Some(ms) => format!("{}.{} s", ms / 1000, ms / 100 % 10),
                 None => String::new(),
             };
-            let found = format!("{} of {}", tried.found, tried.runs);
-            vec![power.cell.clone(), mistake.clone(), found, after]
+            let found = format!("{} of {}", stats.found, stats.runs);
+            vec![power.cell.clone(), bug.clone(), found, after]
         })
     });
     let head = ["cell", "seeded bug", "detected", "earliest"];

@@ -8,7 +8,7 @@ use report::{plural, prune, results};
 use crate::cli::PruneArgs;
 use crate::output;
 
-/// Removes what may go, and says what it was.
+/// Deletes and lists the prunable suite runs.
 pub fn prune(args: &PruneArgs) -> Exit {
     if !args.results.is_dir() {
         output::error(format_args!(

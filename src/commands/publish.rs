@@ -40,9 +40,9 @@ pub(super) enum PublishError {
     Files(#[from] Error),
 }
 
-/// Writes the report, and checks every history again while it does.
+/// Rechecks every history, and writes the report.
 pub async fn publish(args: PublishArgs) -> Exit {
-    match make(&args).await {
+    match write_report(&args).await {
         Ok(dir) => {
             output::line(dir.display());
             Exit::Passed
@@ -60,7 +60,7 @@ pub async fn publish(args: PublishArgs) -> Exit {
 }
 
 /// Finds the runs with their directories, and notes the cells that have none.
-fn collect(
+fn collect_runs(
     args: &PublishArgs,
     report: &mut Report,
 ) -> Result<Vec<(PathBuf, RunResult)>, PublishError> {
@@ -85,27 +85,27 @@ fn collect(
     }
     let mut ids = BTreeSet::new();
     found.retain(|(_, run)| ids.insert(run.id.clone()));
-    // What one night left out another one may have run.
+    // A cell that is absent from one suite run may be in another.
     let has_run = |cell: &str| found.iter().any(|(_, run)| run.cell == cell);
     report.absent.retain(|cell, _| !has_run(cell));
     Ok(found)
 }
 
-async fn make(args: &PublishArgs) -> Result<PathBuf, PublishError> {
+async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     let mut report = Report::default();
-    let found = collect(args, &mut report)?;
+    let found = collect_runs(args, &mut report)?;
     let Some((_, first)) = found.first() else {
         return Err(PublishError::Nothing(args.dirs[0].clone()));
     };
     let own = || Path::new("results").join(PUBLISHED).join(&first.suite);
     let out = args.out.clone().unwrap_or_else(own);
-    report.about = text_of(&out.join(ABOUT))?.unwrap_or_default();
+    report.about = read_toml(&out.join(ABOUT))?.unwrap_or_default();
     for (dir, run) in &found {
         let name = &run.system.name;
         if !report.facts.contains_key(name) {
-            report.facts.insert(name.clone(), facts(dir, name)?);
+            report.facts.insert(name.clone(), read_claims(dir, name)?);
         }
-        let mut kept = checked(dir, run, args.custom.permission()).await?;
+        let mut kept = recheck_for_report(dir, run, args.custom.permission()).await?;
         kept.voided = report.about.voided.get(&run.id).cloned();
         report.runs.push(kept);
     }
@@ -160,9 +160,9 @@ async fn make(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     Ok(out)
 }
 
-/// A run with today's verdict on its history. If that cannot be had, or would clear a recorded
-/// violation, the run keeps its result and does not count.
-async fn checked(
+/// Rechecks a run with the current checkers. If that fails, or would clear a recorded violation,
+/// the run keeps its result and does not count.
+async fn recheck_for_report(
     dir: &Path,
     run: &RunResult,
     permission: Permission,
@@ -188,9 +188,9 @@ async fn checked(
     })
 }
 
-/// The `claims.toml` of a system. Of a custom one, the more recently changed of the file in its
-/// directory and the run's copy counts, so that findings added after the run are picked up.
-fn facts(run: &Path, system: &str) -> Result<Facts, PublishError> {
+/// Reads the `claims.toml` of a system. For a custom system, uses the newer of the original file
+/// and the run's copy, so that findings added after the run are included.
+fn read_claims(run: &Path, system: &str) -> Result<Facts, PublishError> {
     let source = std::fs::read_to_string(run.join(SYSTEM_SOURCE))
         .ok()
         .map(PathBuf::from);
@@ -206,11 +206,11 @@ fn facts(run: &Path, system: &str) -> Result<Facts, PublishError> {
     let newest = files
         .iter()
         .max_by_key(|file| file.metadata().and_then(|file| file.modified()).ok());
-    Ok(text_of(newest.unwrap_or(&files[0]))?.unwrap_or_default())
+    Ok(read_toml(newest.unwrap_or(&files[0]))?.unwrap_or_default())
 }
 
 /// Reads a TOML file; `None` if there is none.
-pub(super) fn text_of<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, PublishError> {
+pub(super) fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, PublishError> {
     let name = path.display().to_string();
     match std::fs::read_to_string(path) {
         Ok(text) => parse(&name, &text).map(Some),

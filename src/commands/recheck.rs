@@ -12,7 +12,7 @@ use report::results;
 use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
 
-/// Why a run cannot be checked again.
+/// Why a run cannot be rechecked.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecheckError {
     #[error("its history is missing (SHA-256 {0})")]
@@ -35,9 +35,9 @@ pub(super) struct Rechecked {
     pub(super) unconfirmed: Vec<String>,
 }
 
-/// Puts the recorded result in place of a custom checker's undecided one, and returns why it is
+/// Replaces a custom checker's `unknown` result with the recorded one, and returns why that is
 /// unconfirmed.
-fn keep_recorded(
+fn restore_recorded_result(
     property: &mut Property,
     run: &RunResult,
     permission: Permission,
@@ -60,7 +60,7 @@ fn keep_recorded(
     (!is_confirmed).then_some(why)
 }
 
-/// The run with the verdicts, counts and counterexamples that its history gives today.
+/// Recomputes a run's verdicts, counts and counterexamples from its history.
 pub(super) async fn recheck(
     dir: &Path,
     run: &RunResult,
@@ -81,13 +81,13 @@ pub(super) async fn recheck(
     let mut unconfirmed = Vec::new();
     for mut property in custom::run(
         &history,
-        &custom::recorded(&history.header),
+        &custom::from_header(&history.header),
         &asserts,
         permission,
     )
     .await
     {
-        unconfirmed.extend(keep_recorded(&mut property, run, permission));
+        unconfirmed.extend(restore_recorded_result(&mut property, run, permission));
         properties.push(property);
     }
     // Publishing the same runs twice gives the same files.
@@ -98,7 +98,7 @@ pub(super) async fn recheck(
             .find(|stored| stored.name == property.name);
         property.took_ms = stored.map_or(0, |stored| stored.took_ms);
     }
-    let judged = check::judge_again(&history, properties, run);
+    let judged = check::rejudge(&history, properties, run);
     let mut kept = PublishedRun::new(RunResult {
         properties: judged.properties,
         coverage: judged.coverage,

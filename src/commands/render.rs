@@ -10,7 +10,7 @@ use crate::output;
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
 
-/// Prints the file.
+/// Prints the job file.
 pub fn render(args: &RenderArgs) -> Exit {
     let suite = match super::read_suite(&args.spec) {
         Ok(suite) => suite,
@@ -56,7 +56,7 @@ pub fn render(args: &RenderArgs) -> Exit {
             serde_json::Value::from(spec.replace("${{", "${{ '${{' }}")).to_string(),
         ),
     ];
-    // A text that was put in is not looked through again.
+    // Substitute in one pass, so that inserted text is not expanded again.
     let (mut out, mut rest) = (String::new(), template);
     while let Some(start) = rest.find('@') {
         let (before, at) = rest.split_at(start);

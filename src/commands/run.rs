@@ -6,7 +6,7 @@ use chrono::Utc;
 use report::result::Exit;
 use tokio::sync::watch;
 
-use super::prepare::{HINT, Selection, load, run_suite, runnable};
+use super::prepare::{HINT, Selection, load, run_suite, select_runnable};
 use super::shrink::shrink_within;
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
@@ -16,10 +16,10 @@ use crate::suite::Suite;
 use crate::summary::GithubErrors;
 use crate::{interrupt, output};
 
-/// How often the smallest plan of a new violation is run.
+/// The number of runs of the minimized plan of a new violation.
 const REPEAT_SMALLEST: usize = 5;
 
-/// Runs a suite, as often as asked, and prints what came out.
+/// Runs a suite and prints the results.
 pub async fn run(args: RunArgs) -> Exit {
     let durations = [
         ("--deadline", &args.deadline),
@@ -66,12 +66,13 @@ pub async fn run(args: RunArgs) -> Exit {
         &options,
         &interrupt,
         Progress::new(),
-        GithubErrors::if_wanted(),
+        GithubErrors::if_in_github_actions(),
     )
     .await;
     let exit = match ran {
         Ok(ended) => {
-            make_smaller(&suite, args.backend.machines, &options, &ended, &interrupt).await;
+            shrink_new_violations(&suite, args.backend.machines, &options, &ended, &interrupt)
+                .await;
             ended.exit
         }
         Err(exit) => exit,
@@ -91,19 +92,19 @@ async fn suite_of(
         cells: &args.cell,
         attach: args.attach.as_deref(),
         if_installed: args.if_installed,
-        ..Selection::on(&args.backend)
+        ..Selection::from_backend_args(&args.backend)
     };
     if let Some(spec) = &args.spec {
         return load(spec, &wanted, interrupt).await;
     }
     let system = args.adhoc.system.as_deref().unwrap_or_default();
     let suite = super::adhoc::for_run(system, &args.adhoc).map_err(super::spec_error)?;
-    runnable(suite, &wanted, interrupt).await
+    select_runnable(suite, &wanted, interrupt).await
 }
 
-/// Looks for the smallest plans of new violations, in the half of the time for them that is left,
-/// and not beyond the deadline of the night.
-async fn make_smaller(
+/// Minimizes the plans of new violations, within the second half of `follow-up` and before the
+/// suite's deadline.
+async fn shrink_new_violations(
     suite: &Suite,
     machines: Option<PathBuf>,
     options: &Options,

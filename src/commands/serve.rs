@@ -31,18 +31,19 @@ use tokio::sync::Semaphore;
 
 use crate::cli::ServeArgs;
 use crate::output;
-use site::{Answer, Site};
+use site::{Reply, Site};
 
-/// So many pages are drawn at once: a history may be large, and a night may be running beside this.
-const DRAWN_AT_ONCE: usize = 2;
-/// A file is sent in pieces of this size.
-const PIECE_BYTES: usize = 64 << 10;
-/// How often a page asks again while its night runs, in seconds.
+/// The maximum number of pages rendered at once. Histories may be large, and a suite may be running
+/// on this host.
+const RENDERS_MAX: usize = 2;
+/// The chunk size for sending files.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The refresh interval of the pages of a running suite, in seconds.
 const REFRESH_SECONDS: &str = "3";
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// Serves the results until it is ended.
+/// Serves the results until the process is terminated.
 pub async fn serve(args: ServeArgs) -> Exit {
     let site = match Site::new(&args.results) {
         Ok(site) => site,
@@ -68,18 +69,18 @@ pub async fn serve(args: ServeArgs) -> Exit {
     output::line(format_args!("http://{address}/"));
     let server = Arc::new(Server {
         site: Arc::new(site),
-        places: Semaphore::new(DRAWN_AT_ONCE),
+        render_slots: Semaphore::new(RENDERS_MAX),
     });
     loop {
         let Ok((stream, _)) = listener.accept().await else {
-            // Out of file descriptors: others will be closed.
+            // Out of file descriptors: wait for other connections to close.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
         let server = Arc::clone(&server);
         tokio::spawn(async move {
-            let handler = service_fn(|request| server.answer(request));
-            // An error here is a browser that went away.
+            let handler = service_fn(|request| server.handle(request));
+            // An error means that the browser disconnected.
             let _ = hyper::server::conn::http1::Builder::new()
                 .serve_connection(TokioIo::new(stream), handler)
                 .await;
@@ -89,28 +90,29 @@ pub async fn serve(args: ServeArgs) -> Exit {
 
 struct Server {
     site: Arc<Site>,
-    places: Semaphore,
+    render_slots: Semaphore,
 }
 
 impl Server {
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-        let answer = match refusal(&request) {
-            Some(answer) => answer,
-            None => self.look(&request).await,
+    async fn handle(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+        let reply = match reject_invalid(&request) {
+            Some(reply) => reply,
+            None => self.render(&request).await,
         };
-        Ok(response(answer).await)
+        Ok(to_response(reply).await)
     }
 
-    async fn look(&self, request: &Request<Incoming>) -> Answer {
-        let _place = self.places.acquire().await;
+    async fn render(&self, request: &Request<Incoming>) -> Reply {
+        let _slot = self.render_slots.acquire().await;
         let site = Arc::clone(&self.site);
         let (path, query) = (
             request.uri().path().to_owned(),
             request.uri().query().map(str::to_owned),
         );
-        let drawn = tokio::task::spawn_blocking(move || site.at(&path, query.as_deref())).await;
-        drawn.unwrap_or_else(|_| {
-            Answer::refused(
+        let rendered =
+            tokio::task::spawn_blocking(move || site.route(&path, query.as_deref())).await;
+        rendered.unwrap_or_else(|_| {
+            Reply::refused(
                 500,
                 "This page could not be rendered. No files were changed.",
             )
@@ -118,10 +120,10 @@ impl Server {
     }
 }
 
-/// Why a request is not looked at.
-fn refusal(request: &Request<Incoming>) -> Option<Answer> {
+/// The error response for a request with a forbidden method or host name.
+fn reject_invalid(request: &Request<Incoming>) -> Option<Reply> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        return Some(Answer::refused(405, "This server is read-only."));
+        return Some(Reply::refused(405, "This server is read-only."));
     }
     let named = request
         .headers()
@@ -130,13 +132,13 @@ fn refusal(request: &Request<Incoming>) -> Option<Answer> {
         .map(HeaderValue::to_str);
     let named: Vec<&str> = named.map(|name| name.unwrap_or_default()).collect();
     let in_line = request.uri().host();
-    let is_ours = matches!(named.as_slice(), [name] if is_this_machine(name));
-    (!is_ours || in_line.is_some_and(|name| !is_this_machine(name)))
-        .then(|| Answer::refused(421, "These results are served on localhost only."))
+    let is_ours = matches!(named.as_slice(), [name] if is_localhost(name));
+    (!is_ours || in_line.is_some_and(|name| !is_localhost(name)))
+        .then(|| Reply::refused(421, "These results are served on localhost only."))
 }
 
-/// Whether a name with or without a port means this machine, whoever is asked.
-fn is_this_machine(host: &str) -> bool {
+/// Whether a host name, with an optional port, denotes this host regardless of DNS.
+fn is_localhost(host: &str) -> bool {
     let name = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
@@ -146,43 +148,43 @@ fn is_this_machine(host: &str) -> bool {
         .any(|own| name.eq_ignore_ascii_case(own))
 }
 
-async fn response(answer: Answer) -> Response<Body> {
-    let mut response = Response::new(whole(""));
+async fn to_response(reply: Reply) -> Response<Body> {
+    let mut response = Response::new(full_body(""));
     let mut policy = POLICY.to_owned();
     let set = |response: &mut Response<Body>, name: HeaderName, value: &str| {
-        // A value that is none (an address with odd bytes) is left out.
+        // Omit an invalid value, such as a URL with control characters.
         if let Ok(value) = HeaderValue::from_str(value) {
             response.headers_mut().insert(name, value);
         }
     };
-    match answer {
-        Answer::Page { html, is_live } => {
-            *response.body_mut() = whole(html);
+    match reply {
+        Reply::Page { html, is_live } => {
+            *response.body_mut() = full_body(html);
             set(&mut response, CONTENT_TYPE, "text/html; charset=utf-8");
             if is_live {
                 set(&mut response, REFRESH, REFRESH_SECONDS);
             }
         }
-        Answer::File { file, bytes, kind } => {
+        Reply::File { file, bytes, kind } => {
             set(&mut response, CONTENT_TYPE, kind);
-            policy.push_str(FOREIGN);
+            policy.push_str(STORED_FILE_POLICY);
             set(&mut response, CONTENT_LENGTH, &bytes.to_string());
-            *response.body_mut() = pieces(tokio::fs::File::from_std(file), bytes);
+            *response.body_mut() = file_body(tokio::fs::File::from_std(file), bytes);
         }
-        Answer::Elsewhere(path) => {
+        Reply::Redirect(path) => {
             *response.status_mut() = StatusCode::FOUND;
             set(&mut response, LOCATION, &path);
         }
-        Answer::Refused { status, why } => {
+        Reply::Refused { status, why } => {
             *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::NOT_FOUND);
             if status == 405 {
                 set(&mut response, ALLOW, "GET, HEAD");
             }
             set(&mut response, CONTENT_TYPE, "text/html; charset=utf-8");
-            *response.body_mut() = whole(report::site::refusal(&why));
+            *response.body_mut() = full_body(report::site::refusal(&why));
         }
     }
-    for (name, value) in ALWAYS {
+    for (name, value) in SECURITY_HEADERS {
         set(&mut response, HeaderName::from_static(name), value);
     }
     set(&mut response, CONTENT_SECURITY_POLICY, &policy);
@@ -190,32 +192,33 @@ async fn response(answer: Answer) -> Response<Body> {
     response
 }
 
-/// A page may show itself, and reach nothing else.
+/// The content security policy: inline styles, scripts and images only, and no requests.
 const POLICY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; img-src data:";
 
-/// Whoever wrote one that lies among the results: it does not speak for this server either.
-const FOREIGN: &str =
+/// Added to the policy for stored files, which anyone may have written, so that they do not share
+/// this server's origin.
+const STORED_FILE_POLICY: &str =
     "; sandbox allow-scripts allow-downloads allow-top-navigation-by-user-activation";
 
-/// No other site may look at these pages, or learn of them.
-const ALWAYS: [(&str, &str); 4] = [
+/// Headers on every response that keep other sites from embedding these pages or seeing their URLs.
+const SECURITY_HEADERS: [(&str, &str); 4] = [
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
     ("cross-origin-resource-policy", "same-origin"),
     ("referrer-policy", "no-referrer"),
 ];
 
-fn whole(text: impl Into<Bytes>) -> Body {
+fn full_body(text: impl Into<Bytes>) -> Body {
     Full::new(text.into())
         .map_err(|never| match never {})
         .boxed_unsync()
 }
 
-/// A file as it is now: what is written to it later is not sent.
-fn pieces(file: tokio::fs::File, bytes: u64) -> Body {
+/// Streams the first `bytes` of a file; data appended later is not sent.
+fn file_body(file: tokio::fs::File, bytes: u64) -> Body {
     let pieces = stream::unfold(file.take(bytes), async |mut file| {
-        let mut piece = vec![0; PIECE_BYTES];
+        let mut piece = vec![0; CHUNK_BYTES];
         match file.read(&mut piece).await {
             Ok(0) => None,
             Ok(read) => {
@@ -230,12 +233,12 @@ fn pieces(file: tokio::fs::File, bytes: u64) -> Body {
 
 #[cfg(test)]
 mod tests {
-    use super::is_this_machine;
+    use super::is_localhost;
 
     #[test]
-    fn only_names_of_this_machine_are_ours() {
+    fn only_loopback_host_names_are_accepted() {
         for ours in ["127.0.0.1:8410", "localhost", "LocalHost:9", "127.0.0.1"] {
-            assert!(is_this_machine(ours), "{ours}");
+            assert!(is_localhost(ours), "{ours}");
         }
         for foreign in [
             "",
@@ -245,7 +248,7 @@ mod tests {
             "10.0.0.1",
             "127.0.0.1:80@evil",
         ] {
-            assert!(!is_this_machine(foreign), "{foreign}");
+            assert!(!is_localhost(foreign), "{foreign}");
         }
     }
 }

@@ -13,19 +13,19 @@ use crate::batch::{self, Options};
 use crate::cli::ShrinkArgs;
 use crate::events::{Events, SuiteOutcome};
 use crate::interrupt::Interrupt;
-use crate::power::shown_after_ms;
+use crate::power::violation_time_ms;
 use crate::progress::Progress;
-use crate::shrink::{TrialOutcome, size, smallest};
+use crate::shrink::{TrialOutcome, describe_size, minimize};
 use crate::suite::{Cell, Suite};
 use crate::{interrupt, output};
 
-/// A plan is given up after so many runs for each that the first one took to show the violation:
-/// what is as frequent as before is then missed in one of twenty cases (e⁻³).
+/// A candidate gets this many times the runs that the original plan needed. A violation that is as
+/// frequent as before is then missed one time in twenty (e⁻³).
 const TRIES: usize = 3;
-/// The smallest plan, in the folder of the run whose violation it shows.
+/// The file name of the minimized plan, in the directory of the original run.
 const SMALLEST: &str = "smallest.toml";
 
-/// Makes the plan of a run smaller as long as it shows the same violation.
+/// Minimizes the plan of a run while it still reproduces the same violation.
 pub async fn shrink(args: ShrinkArgs) -> Exit {
     let within = match params::parse_duration(&args.within) {
         Ok(within) => within,
@@ -37,9 +37,9 @@ pub async fn shrink(args: ShrinkArgs) -> Exit {
     shrink_within(args, within, &interrupt::listen()).await
 }
 
-/// The same within so many nanoseconds. The smallest plan is left with the run, too.
+/// Like [`shrink`], with a time limit in nanoseconds. Also stores the minimized plan with the run.
 pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Interrupt) -> Exit {
-    let Some((fingerprint, property)) = violation(&args.run) else {
+    let Some((fingerprint, property)) = read_violation(&args.run) else {
         return Exit::Nothing;
     };
     let plan = args.run.join("plan.toml");
@@ -62,7 +62,7 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         ));
         return Exit::Usage;
     }
-    // Nothing but this violation ends a run early, or turns it red.
+    // Only this violation may stop a run early or fail it.
     let cell = Cell {
         suite: suite.name.clone(),
         asserts: vec![property],
@@ -71,19 +71,22 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         known: Vec::new(),
         ..cell
     };
-    output::remark(format_args!("{fingerprint} in a plan of {}", size(&cell)));
+    output::remark(format_args!(
+        "{fingerprint} in a plan of {}",
+        describe_size(&cell)
+    ));
     let mut trial = Trial {
         suite,
         fingerprint,
         interrupt: interrupt.clone(),
         clock: Clock::start(),
-        // The rest is for the rate.
+        // The last quarter is for measuring the reproduction rate.
         until: within / 4 * 3,
         dir: args.results.join(format!(".shrink-{}", short_id())),
         tries: usize::MAX,
     };
-    let (shown, runs) = match trial.shows("original plan", &cell).await {
-        (TrialOutcome::Shown(after), runs) => (after, runs),
+    let (violation_ns, runs) = match trial.try_plan("original plan", &cell).await {
+        (TrialOutcome::Reproduced(after), runs) => (after, runs),
         (_, runs) => {
             let runs = report::plural(runs as u64, "run");
             output::error(format_args!("the violation was not reproduced in {runs}"));
@@ -91,12 +94,12 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
         }
     };
     trial.tries = runs * TRIES;
-    let was = size(&cell);
-    let smallest = smallest(cell, shown, async |what: &str, cell: &Cell| {
-        trial.shows(what, cell).await.0
+    let was = describe_size(&cell);
+    let smallest = minimize(cell, violation_ns, async |what: &str, cell: &Cell| {
+        trial.try_plan(what, cell).await.0
     });
     let smallest = smallest.await;
-    let now = size(&smallest);
+    let now = describe_size(&smallest);
     let left = args.run.join(SMALLEST);
     let written = std::fs::write(&left, smallest.to_toml(smallest.seed.unwrap_or(0), &[]));
     let options = Options {
@@ -126,13 +129,13 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
     }
     match ended.exit {
         Exit::Interrupted | Exit::Terminated => ended.exit,
-        // That it is still shown is the purpose.
+        // Violations are the goal here.
         _ => Exit::Passed,
     }
 }
 
-/// The violation of a run, by its fingerprint, and its property. One that is not known comes first.
-fn violation(dir: &Path) -> Option<(String, String)> {
+/// The fingerprint and property of a run's violation, preferring one that is not listed in `known`.
+fn read_violation(dir: &Path) -> Option<(String, String)> {
     let night = Night::read_or_run(dir);
     let runs = night.as_ref().map_or(&[][..], |night| &night.runs);
     let [run] = runs else {
@@ -153,50 +156,52 @@ fn violation(dir: &Path) -> Option<(String, String)> {
     found
 }
 
-/// Tries plans, one run after the other.
+/// Runs candidate plans, one run at a time.
 struct Trial {
-    /// Without cells.
+    /// The original suite's settings, without cells.
     suite: Suite,
     fingerprint: String,
     interrupt: Interrupt,
     clock: Clock,
-    /// When there is no time for more, in nanoseconds.
+    /// The deadline on `clock`, in nanoseconds.
     until: u64,
-    /// Where runs leave their files for a moment.
+    /// The temporary results directory.
     dir: PathBuf,
-    /// How often a plan is tried.
+    /// The maximum number of runs per plan.
     tries: usize,
 }
 
 impl Trial {
-    /// Runs a plan until it shows the violation; says how many runs that took.
-    async fn shows(&mut self, what: &str, cell: &Cell) -> (TrialOutcome, usize) {
+    /// Runs a plan until it reproduces the violation. Also returns the number of runs.
+    async fn try_plan(&mut self, what: &str, cell: &Cell) -> (TrialOutcome, usize) {
         let mut runs = 0;
         let tried = loop {
             if runs == self.tries {
-                break TrialOutcome::NotShown;
+                break TrialOutcome::NotReproduced;
             }
             let left = self.until.saturating_sub(self.clock.now());
             if left == 0 || self.interrupt.borrow().is_some() {
-                break TrialOutcome::Over;
+                break TrialOutcome::Stopped;
             }
             runs += 1;
             if let Some(after) = self.run(cell, left).await {
-                break TrialOutcome::Shown(after);
+                break TrialOutcome::Reproduced(after);
             }
         };
-        let said = match tried {
-            TrialOutcome::Shown(after) => format!("reproduced after {}", params::format_ns(after)),
-            TrialOutcome::NotShown => {
+        let message = match tried {
+            TrialOutcome::Reproduced(after) => {
+                format!("reproduced after {}", params::format_ns(after))
+            }
+            TrialOutcome::NotReproduced => {
                 format!("not reproduced in {}", report::plural(runs as u64, "run"))
             }
-            TrialOutcome::Over => "out of time or interrupted".to_owned(),
+            TrialOutcome::Stopped => "out of time or interrupted".to_owned(),
         };
-        output::remark(format_args!("{what}: {said}"));
+        output::remark(format_args!("{what}: {message}"));
         (tried, runs)
     }
 
-    /// Runs a plan once; if it shows the violation, says after how many nanoseconds.
+    /// Runs a plan once, and returns the time of the violation in nanoseconds if it occurred.
     async fn run(&self, cell: &Cell, left: u64) -> Option<u64> {
         let options = Options {
             results: self.dir.clone(),
@@ -209,23 +214,23 @@ impl Trial {
             follow_up: Some(0),
         };
         let suite = self.suite_of(cell);
-        // Nobody looks on.
+        // No reporters: trial runs show no progress.
         let events = Events::default();
         let ended = batch::run(&suite, &options, self.interrupt.clone(), &events);
         let ended = ended.await.map_err(output::error).ok();
-        let shown = ended.and_then(|ended| self.shown(&ended));
-        let shown = shown.map(|after| after.unwrap_or(cell.time_limit));
-        // What it left is as large as any run.
+        let violation_ns = ended.and_then(|ended| self.find_violation(&ended));
+        let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.time_limit));
+        // Trial runs take as much disk space as any other.
         let _ = std::fs::remove_dir_all(&self.dir);
-        shown
+        violation_ns
     }
 
-    /// Whether it was shown, and after how many nanoseconds if that is known.
-    fn shown(&self, ended: &SuiteOutcome) -> Option<Option<u64>> {
+    /// `Some` if the violation was reproduced, with its time in nanoseconds if that is known.
+    fn find_violation(&self, ended: &SuiteOutcome) -> Option<Option<u64>> {
         let run = ended.night.runs.first()?;
         let mut violated = run.result.violated();
         let is_shown = violated.any(|fingerprint| policy::covers(&self.fingerprint, fingerprint));
-        let after_ms = || shown_after_ms(&ended.dir.join(&run.dir), &run.result);
+        let after_ms = || violation_time_ms(&ended.dir.join(&run.dir), &run.result);
         is_shown.then(|| after_ms().map(|ms| ms * 1_000_000))
     }
 

@@ -11,7 +11,7 @@ use report::{compare, printable};
 use crate::cli::{CompareArgs, TrendsArgs};
 use crate::output;
 
-/// Prints what came out of each cell in each night, and each violation with its first night.
+/// Prints each cell's outcome in each suite run, and each violation with its first occurrence.
 pub fn trends(args: &TrendsArgs) -> Exit {
     let trends = Trends::read(&args.suite, args.last);
     for why in &trends.skipped {
@@ -25,29 +25,30 @@ pub fn trends(args: &TrendsArgs) -> Exit {
         output::remark("hint: suite runs are stored in results/<suite>");
         return Exit::Nothing;
     };
-    let title = format!("{} to {}", day(first), day(last));
+    let title = format!("{} to {}", start_date(first), start_date(last));
     let rows = trends.cells().into_iter();
     let rows = rows.map(|cell| vec![printable(cell).into_owned(), signs(&trends, cell)]);
     super::print_table(&["cell", &title], rows);
     output::line("✓ passed  ✗ violation  ~ known  ? inconclusive  ! harness failed  · not run");
-    // A fingerprint is there to be copied: no table breaks it.
-    for seen in trends.seen() {
-        let (cell, fingerprint, night) = (seen.cell, seen.fingerprint, seen.first.night);
-        let told = format!(
+    // Print fingerprints outside the table, which would wrap them, so that they can be copied.
+    for violation in trends.seen() {
+        let (cell, fingerprint, night) =
+            (violation.cell, violation.fingerprint, violation.first.night);
+        let entry = format!(
             "\n{cell}: {fingerprint}\n    first seen in {night}; changes in that run: {}\n    in {} since",
-            seen.change(),
-            seen.rate
+            violation.change(),
+            violation.rate
         );
-        output::line(printable(&told));
+        output::line(printable(&entry));
     }
     Exit::Passed
 }
 
-fn day(night: &Night) -> String {
+fn start_date(night: &Night) -> String {
     night.planned.started.format("%Y-%m-%d").to_string()
 }
 
-/// Prints what differs between two nights or two runs.
+/// Prints the differences between two suite runs or two single runs.
 pub fn compare(args: &CompareArgs) -> Exit {
     let read = |dir: &Path| {
         let night = Night::read_or_run(dir);
@@ -73,7 +74,7 @@ pub fn compare(args: &CompareArgs) -> Exit {
         "differences",
     ];
     super::print_table(&head, compare::cells(&a, &b));
-    // The numbers of one cell fit beside each other, those of many do not.
+    // Counts fit side by side only for a single cell.
     if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice()) {
         let counts = compare::counts(&a.result, &b.result);
         super::print_table(&["count", "first run", "second run"], counts);

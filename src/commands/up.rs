@@ -67,12 +67,13 @@ async fn keep_running(args: &UpArgs) -> Result<Exit, Exit> {
 }
 
 async fn runnable_cell(mut suite: suite::Suite, args: &UpArgs) -> Result<Cell, Exit> {
-    prepare::on_backend(&mut suite, &Selection::on(&args.backend)).await?;
+    prepare::assign_and_check_backends(&mut suite, &Selection::from_backend_args(&args.backend))
+        .await?;
     for warning in &suite.warnings {
         output::remark(format_args!("warning: {warning}"));
     }
     // Which workloads the client supports does not matter here.
-    if let Some((name, why)) = preflight::try_systems(&suite)
+    if let Some((name, why)) = preflight::probe_systems(&suite)
         .await
         .missing
         .into_iter()

@@ -9,7 +9,7 @@ use report::published::{
 use report::result::{Exit, RunResult};
 use report::{plural, printable, results};
 
-use super::publish::text_of;
+use super::publish::read_toml;
 use super::recheck::{RecheckError, Rechecked, recheck};
 use crate::check::custom::Permission;
 use crate::cli::VerifyArgs;
@@ -21,7 +21,7 @@ struct Verification<'a> {
     about: About,
     manifest: Option<Manifest>,
     exit: Exit,
-    /// Runs whose verdict came out again.
+    /// The number of runs whose verdict was reproduced.
     confirmed: usize,
 }
 
@@ -37,16 +37,16 @@ pub async fn verify(args: VerifyArgs) -> Exit {
         }
     };
     let mut report = Verification::open(dir);
-    for (name, fate) in &files {
-        match fate {
+    for (name, status) in &files {
+        match status {
             FileStatus::Same => {}
             FileStatus::Changed => {
-                report.problem(Exit::Violation, name, "it was changed: its digest differs")
+                report.report_problem(Exit::Violation, name, "it was changed: its digest differs")
             }
             FileStatus::Gone if name.contains(HISTORY) => {
-                report.problem(Exit::Inconclusive, name, "it is missing")
+                report.report_problem(Exit::Inconclusive, name, "it is missing")
             }
-            FileStatus::Gone => report.problem(Exit::Violation, name, "it is missing"),
+            FileStatus::Gone => report.report_problem(Exit::Violation, name, "it is missing"),
         }
     }
     let ids = report.run_ids();
@@ -55,12 +55,12 @@ pub async fn verify(args: VerifyArgs) -> Exit {
         runs.extend(report.check_run(id, args.custom.permission()).await);
     }
     report.check_pages(runs);
-    let whole = files
+    let unchanged = files
         .iter()
-        .filter(|(_, fate)| *fate == FileStatus::Same)
+        .filter(|(_, status)| *status == FileStatus::Same)
         .count();
     output::line(format_args!(
-        "{whole} of {} as published; {} of {} rechecked with the same verdict",
+        "{unchanged} of {} as published; {} of {} rechecked with the same verdict",
         plural(files.len() as u64, "file"),
         report.confirmed,
         plural(ids.len() as u64, "run"),
@@ -80,23 +80,23 @@ impl Verification<'_> {
             exit: Exit::Passed,
             confirmed: 0,
         };
-        match text_of(&dir.join(ABOUT)) {
+        match read_toml(&dir.join(ABOUT)) {
             Ok(about) => report.about = about.unwrap_or_default(),
-            Err(error) => report.problem(Exit::Violation, ABOUT, &error.to_string()),
+            Err(error) => report.report_problem(Exit::Violation, ABOUT, &error.to_string()),
         }
         match Manifest::read(dir) {
             Ok(manifest) => report.manifest = manifest,
-            Err(error) => report.problem(Exit::Violation, MANIFEST, &error.to_string()),
+            Err(error) => report.report_problem(Exit::Violation, MANIFEST, &error.to_string()),
         }
         report
     }
 
-    fn problem(&mut self, exit: Exit, what: &str, why: &str) {
+    fn report_problem(&mut self, exit: Exit, what: &str, why: &str) {
         output::line(printable(&format!("{what}: {why}")));
         self.exit = Exit::worst([self.exit, exit]);
     }
 
-    fn page(&self, name: &str) -> String {
+    fn read_page(&self, name: &str) -> String {
         std::fs::read_to_string(self.dir.join(name)).unwrap_or_default()
     }
 
@@ -108,7 +108,7 @@ impl Verification<'_> {
             .flat_map(|manifest| manifest.runs.clone());
         let cited = PAGES
             .iter()
-            .flat_map(|name| published::cited_runs(&self.page(name)));
+            .flat_map(|name| published::cited_runs(&self.read_page(name)));
         let stored = published::kept(self.dir)
             .into_iter()
             .filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned()));
@@ -120,11 +120,12 @@ impl Verification<'_> {
             .collect()
     }
 
-    /// Compares a stored result with its history, and returns what the pages should be made from.
+    /// Compares a stored result with its history, and returns the run from which to render the
+    /// pages.
     async fn check_run(&mut self, id: &str, permission: Permission) -> Option<PublishedRun> {
         let dir = self.dir.join(RUNS).join(id);
         let Ok(Some(stored)) = results::read_result(&dir) else {
-            self.problem(
+            self.report_problem(
                 Exit::Violation,
                 &format!("{RUNS}/{id}"),
                 "the report cites this run, but its result is missing or unreadable",
@@ -144,7 +145,7 @@ impl Verification<'_> {
             }
             Err(error) => {
                 let is_missing = matches!(error, RecheckError::Missing(_));
-                self.problem(
+                self.report_problem(
                     if is_missing {
                         Exit::Inconclusive
                     } else {
@@ -160,14 +161,14 @@ impl Verification<'_> {
         let differences = differences(stored, &kept.run, is_current);
         self.confirmed += usize::from(differences.is_empty() && unconfirmed.is_empty());
         for why in unconfirmed {
-            self.problem(Exit::Inconclusive, &name, &why);
+            self.report_problem(Exit::Inconclusive, &name, &why);
         }
         for why in differences {
             match !is_current && self.about.voided.contains_key(id) {
                 true => output::remark(printable(&format!(
                     "warning: {name}, which is voided: {why}"
                 ))),
-                false => self.problem(Exit::Violation, &name, &why),
+                false => self.report_problem(Exit::Violation, &name, &why),
             }
         }
         Some(kept)
@@ -175,7 +176,7 @@ impl Verification<'_> {
 
     fn check_pages(&mut self, runs: Vec<PublishedRun>) {
         let Some(manifest) = self.manifest.take() else {
-            return self.check_earlier_pages(&runs);
+            return self.check_pages_without_manifest(&runs);
         };
         if !manifest.is_current() {
             output::remark(
@@ -183,25 +184,25 @@ impl Verification<'_> {
             );
         }
         for (page, why) in manifest.differences(self.dir, self.about.clone(), runs) {
-            self.problem(Exit::Violation, page, &why);
+            self.report_problem(Exit::Violation, page, &why);
         }
     }
 
-    /// What can be checked of pages that cannot be rendered again.
-    fn check_earlier_pages(&mut self, runs: &[PublishedRun]) {
+    /// Checks the pages of a report without a manifest, which cannot be rendered again.
+    fn check_pages_without_manifest(&mut self, runs: &[PublishedRun]) {
         let is_violated = |kept: &PublishedRun| {
             kept.run.outcome == policy::Outcome::Violation
                 && !self.about.voided.contains_key(&kept.run.id)
         };
         let has_violation = runs.iter().any(is_violated);
         for name in PAGES {
-            let page = self.page(name);
+            let page = self.read_page(name);
             // Only releases that write a manifest link to plan files.
             if page.contains("/plan.toml") {
-                return self.problem(Exit::Violation, MANIFEST, "it is missing");
+                return self.report_problem(Exit::Violation, MANIFEST, "it is missing");
             }
             if has_violation && !page.contains("✗ violated") {
-                self.problem(
+                self.report_problem(
                     Exit::Violation,
                     name,
                     "it shows no violation, but the histories do",
@@ -214,15 +215,16 @@ impl Verification<'_> {
     }
 }
 
-/// Where a stored result differs from the recomputed one. Another version of schism may count
-/// differently, and decide unasserted properties differently.
+/// The differences between a stored result and the recomputed one. Another version of schism may
+/// count differently, and decide unasserted properties differently.
 fn differences(mut stored: RunResult, now: &RunResult, is_current: bool) -> Vec<String> {
     stored
         .properties
         .retain(|property| is_current || property.asserted);
-    let mut whys = published::differences(&stored, &now.properties);
-    if whys.is_empty() && (now.outcome, now.as_expected) != (stored.outcome, stored.as_expected) {
-        whys.push(format!(
+    let mut reasons = published::differences(&stored, &now.properties);
+    if reasons.is_empty() && (now.outcome, now.as_expected) != (stored.outcome, stored.as_expected)
+    {
+        reasons.push(format!(
             "the run is recorded as {}, but rechecking gives {}",
             stored.outcome.word(),
             now.outcome.word()
@@ -236,16 +238,16 @@ fn differences(mut stored: RunResult, now: &RunResult, is_current: bool) -> Vec<
             .collect()
     };
     if is_current
-        && whys.is_empty()
+        && reasons.is_empty()
         && let Some((stated, right)) = counts(&stored)
             .into_iter()
             .zip(counts(now))
             .find(|(stated, right)| stated != right)
     {
-        whys.push(format!(
+        reasons.push(format!(
             "{} is recorded as {}, but rechecking gives {}",
             stated.name, stated.number, right.number
         ));
     }
-    whys
+    reasons
 }

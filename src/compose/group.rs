@@ -1,24 +1,23 @@
-//! Groups of equal services: the servers, or a role.
+//! Groups of equivalent services: the servers, or a role.
 
 use systems::roles::{SERVERS, is_role_name};
 
 use super::product::Product;
 use super::service::Service;
 
-/// Services with one image and one job.
+/// Services that run the same command in the same image.
 pub(super) struct Group {
-    /// The name of its role.
     pub(super) role: String,
     pub(super) product: Option<&'static Product>,
-    /// At least one, with a copy for each replica.
+    /// Never empty; has one copy for each replica.
     pub(super) services: Vec<Service>,
 }
 
 impl Group {
-    pub(super) fn of(services: Vec<Service>) -> Group {
+    pub(super) fn new(services: Vec<Service>) -> Group {
         Group {
             role: SERVERS.to_owned(),
-            product: Product::of(&services[0]),
+            product: Product::of_service(&services[0]),
             services,
         }
     }
@@ -28,21 +27,21 @@ impl Group {
         !std::ptr::eq(self, other) && other.services.iter().any(is_used)
     }
 
-    /// Whether one of its services names one of another group.
+    /// Whether a service of this group refers to a service of `other`.
     pub(super) fn uses(&self, other: &Group) -> bool {
         self.refers_to(other, |service, theirs| {
             theirs.aliases.iter().any(|alias| service.uses(alias))
         })
     }
 
-    /// Whether `depends_on` makes it start after another group.
+    /// Whether `depends_on` makes this group start after `other`.
     pub(super) fn starts_after(&self, other: &Group) -> bool {
         self.refers_to(other, |service, theirs| {
             service.depends_on.contains(&theirs.name)
         })
     }
 
-    /// The port that shows that its nodes have started, if it is known and the same on all.
+    /// The port that shows that the group's nodes have started, if it is known and the same on all.
     pub(super) fn port(&self) -> Option<u16> {
         let port_of = |service: &Service| {
             self.product
@@ -57,8 +56,9 @@ impl Group {
         })
     }
 
-    /// The letters that the names of its services begin with, or else those of the first.
-    fn stem(&self) -> String {
+    /// The common prefix of the letters in the services' names, or else the letters of the first
+    /// name.
+    fn name_stem(&self) -> String {
         let letters = |service: &Service| {
             service
                 .name
@@ -82,7 +82,7 @@ pub(super) fn assign_names(groups: &mut [Group]) {
     let mut taken = ["wait", "acks"].map(str::to_owned).to_vec();
     for (at, group) in groups.iter_mut().enumerate() {
         if at > 0 {
-            let stem = group.stem();
+            let stem = group.name_stem();
             let suffixes = ["", "node"]
                 .map(str::to_owned)
                 .into_iter()
@@ -105,7 +105,7 @@ pub(super) fn assign_names(groups: &mut [Group]) {
 }
 
 /// Whether the servers use each group, directly or through others.
-pub(super) fn needed(groups: &[Group]) -> Vec<bool> {
+pub(super) fn needed_by_servers(groups: &[Group]) -> Vec<bool> {
     let mut needed: Vec<bool> = (0..groups.len()).map(|at| at == 0).collect();
     for _ in groups {
         for (at, group) in groups.iter().enumerate() {
@@ -118,7 +118,8 @@ pub(super) fn needed(groups: &[Group]) -> Vec<bool> {
     needed
 }
 
-/// The roles that start before others, in stages. What is left starts last, also a cycle.
+/// The stages of roles that must start before others. All remaining roles, including any in a
+/// cycle, start last.
 pub(super) fn start_order(groups: &[Group]) -> Vec<Vec<&str>> {
     let (mut stages, mut waiting) = (Vec::new(), Vec::from_iter(groups));
     loop {

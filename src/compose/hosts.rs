@@ -23,8 +23,9 @@ static AFTER_HOST: LazyLock<Regex> =
 /// The nodes that have each name.
 pub(super) type Hosts = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the names that must still resolve: the image or a variable may use them.
-pub(super) fn rename(groups: &mut [Group]) -> Hosts {
+/// Replaces service names with node names. Returns the names that must still resolve, because the
+/// image or a variable may use them.
+pub(super) fn rename_hosts(groups: &mut [Group]) -> Hosts {
     let mut hosts = Hosts::new();
     let services = || groups.iter().flat_map(|group| &group.services);
     for service in services() {
@@ -39,7 +40,7 @@ pub(super) fn rename(groups: &mut [Group]) -> Hosts {
     }
     let nodes: BTreeSet<String> = services().map(|service| service.node.clone()).collect();
     for service in groups.iter_mut().flat_map(|group| &mut group.services) {
-        let replace = |text: &str| replace(text, &hosts);
+        let replace = |text: &str| replace_host_names(text, &hosts);
         // The neighboring arguments show whether one is a host.
         service.argv = replace(&service.argv.join("\0"))
             .split('\0')
@@ -62,9 +63,10 @@ pub(super) fn rename(groups: &mut [Group]) -> Hosts {
     hosts
 }
 
-/// A name that ends in a digit is replaced anywhere but in a path. One such as `redis` or `master`
-/// has other meanings, and is replaced only where a host is expected.
-fn replace(text: &str, hosts: &Hosts) -> String {
+/// Replaces host names in a text. A name that ends in a digit is replaced anywhere but in a path.
+/// One such as `redis` or `master` has other meanings, and is replaced only where a host is
+/// expected.
+fn replace_host_names(text: &str, hosts: &Hosts) -> String {
     let replaced = WORD.replace_all(text, |captures: &Captures<'_>| {
         let found = captures.get(0).expect("the whole match");
         let (before, word, after) = (&text[..found.start()], found.as_str(), &text[found.end()..]);

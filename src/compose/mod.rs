@@ -35,7 +35,7 @@ pub use variables::value_in_files;
 /// client scaffold even if there is a built-in client.
 ///
 /// # Errors
-/// What is wrong with the file, and where.
+/// The error in the file, with its location.
 pub fn convert(
     path: &Path,
     wanted: &[String],
@@ -93,8 +93,8 @@ fn convert_source(
         product.adapt(&mut groups[0].services, &mut project.omissions);
     }
     group::assign_names(&mut groups);
-    let hosts = hosts::rename(&mut groups);
-    project.list_the_rest(path, &root, &groups);
+    let hosts = hosts::rename_hosts(&mut groups);
+    project.list_remaining_omissions(path, &root, &groups);
     let references = &project.variables.references;
     Ok(render::render(
         &groups,
@@ -105,8 +105,8 @@ fn convert_source(
     ))
 }
 
-/// Replaces references by their values, except in what a service is started with. Images, ports and
-/// the like must be known now.
+/// Replaces references by their values, except in a service's environment and command. Images,
+/// ports and the like must be known at conversion time.
 fn resolve_structure(
     node: &mut yaml::Node,
     depth: usize,
@@ -126,7 +126,7 @@ fn resolve_structure(
 }
 
 impl Project<'_> {
-    fn list_the_rest(&mut self, path: &Path, root: &yaml::Node, groups: &[Group]) {
+    fn list_remaining_omissions(&mut self, path: &Path, root: &yaml::Node, groups: &[Group]) {
         for Group { services, .. } in groups {
             let first = &services[0].image;
             for Service { name, image, .. } in services.iter().filter(|other| other.image != *first)

@@ -5,18 +5,19 @@ use regex::Regex;
 use super::project::Omissions;
 use super::service::{Service, repository};
 
-/// A built-in system. Its patterns match the settings of a service, in any case.
+/// A built-in system. Its patterns are matched case-insensitively against the settings of a
+/// service.
 #[derive(Debug)]
 pub(super) struct Product {
     pub(super) name: &'static str,
-    /// The last words of the names of its images and programs.
+    /// The words that the names of its images and programs end in.
     words: &'static [&'static str],
     default_port: u16,
     /// Captures the client port.
     port: Option<&'static str>,
     /// Captures a setting that the client does not support.
     unsupported: Option<&'static str>,
-    /// What the client expects of the servers, and a Compose file may not provide.
+    /// A setup that the client expects of the servers, and that a Compose file may not provide.
     expects: Option<&'static str>,
     /// If the client uses only n1: matches the settings of a replica.
     replica: Option<&'static str>,
@@ -77,8 +78,8 @@ const PRODUCTS: &[Product] = &[
         .expects("a virtual address, and a service on each node that answers with its name"),
 ];
 
-/// The first group of a pattern in a service's settings, in any case.
-fn setting(service: &Service, pattern: &str) -> Option<String> {
+/// The first capture group of a pattern in a service's settings, matched case-insensitively.
+fn capture_setting(service: &Service, pattern: &str) -> Option<String> {
     let pattern = Regex::new(&format!("(?im){pattern}")).expect("a valid pattern");
     Some(pattern.captures(&service.settings)?[1].to_owned())
 }
@@ -140,37 +141,40 @@ impl Product {
     }
 
     /// The product that a service runs, by its program or else its image.
-    pub(super) fn of(service: &Service) -> Option<&'static Product> {
+    pub(super) fn of_service(service: &Service) -> Option<&'static Product> {
         let program = service.plain_argv.iter().find(|word| *word != "entrypoint");
         let product = program
             .and_then(|word| Product::named(word))
             .or(Product::named(&service.image))?;
-        match product.name == "redis" && setting(service, "(cluster.enabled[= ]yes)").is_some() {
+        match product.name == "redis"
+            && capture_setting(service, "(cluster.enabled[= ]yes)").is_some()
+        {
             true => Product::named("redis-cluster"),
             false => Some(product),
         }
     }
 
-    /// Whether its client uses one server, however the others are started.
+    /// Whether the client uses only the primary, however the other servers are started.
     pub(super) fn has_one_primary(&self) -> bool {
         self.replica.is_some()
     }
 
-    /// Makes the servers fit the built-in client, and lists what that client cannot do.
+    /// Adapts the servers to the built-in client, and lists the settings that the client does not
+    /// support.
     pub(super) fn adapt(&self, services: &mut [Service], omissions: &mut Omissions) {
         let name = self.name;
         for service in &mut *services {
             service.port = Some(self.client_port(service));
             if matches!(name, "etcd" | "nats") {
                 // The client reports the leader by its member name.
-                service.aliases.extend(setting(
+                service.aliases.extend(capture_setting(
                     service,
                     r#"(?:\s--?(?:server_)?name[= ]|^etcd_name=|^(?:server_)?name: )['"]?([\w.-]+)"#,
                 ));
             }
             if let Some(found) = self
                 .unsupported
-                .and_then(|pattern| setting(service, pattern))
+                .and_then(|pattern| capture_setting(service, pattern))
             {
                 omissions.add(&service.name, format!("`{found}`: the built-in client supports neither TLS nor passwords; adapt `client`"));
             }
@@ -182,7 +186,7 @@ impl Product {
             );
         }
         if let Some(replica) = self.replica.filter(|_| services.len() > 1) {
-            services.sort_by_cached_key(|service| setting(service, replica).is_some());
+            services.sort_by_cached_key(|service| capture_setting(service, replica).is_some());
             omissions.add("client", "it uses only n1, the primary; for failover see the systems `redis-sentinel` and `patroni`");
         }
     }
@@ -190,14 +194,14 @@ impl Product {
     pub(super) fn client_port(&self, service: &Service) -> u16 {
         let port = self
             .port
-            .and_then(|pattern| setting(service, pattern)?.parse().ok());
+            .and_then(|pattern| capture_setting(service, pattern)?.parse().ok());
         port.unwrap_or(self.default_port)
     }
 
     /// The configured election timeout, or else the customary one.
     pub(super) fn election_timeout_ms(&self, service: &Service) -> Option<u64> {
         let number = |name: &str, default: u32| {
-            let text = setting(service, &format!(r"{name}[=: ]+(\d+)"));
+            let text = capture_setting(service, &format!(r"{name}[=: ]+(\d+)"));
             u64::from(text.and_then(|text| text.parse().ok()).unwrap_or(default))
         };
         match self.name {

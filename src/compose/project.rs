@@ -17,12 +17,12 @@ pub(super) struct Project<'a> {
 pub(super) struct Omissions(pub Vec<(String, Vec<String>)>);
 
 impl Omissions {
-    pub fn add(&mut self, place: &str, what: impl Into<String>) {
-        let (place, what) = (place.to_owned(), what.into());
+    pub fn add(&mut self, subject: &str, what: impl Into<String>) {
+        let (subject, what) = (subject.to_owned(), what.into());
         match self.0.iter_mut().find(|(other, _)| *other == what) {
-            Some((_, places)) if places.contains(&place) => {}
-            Some((_, places)) => places.push(place),
-            None => self.0.push((what, vec![place])),
+            Some((_, subjects)) if subjects.contains(&subject) => {}
+            Some((_, subjects)) => subjects.push(subject),
+            None => self.0.push((what, vec![subject])),
         }
     }
 }

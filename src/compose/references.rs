@@ -18,7 +18,7 @@ pub(super) struct Reference {
     /// The variable of the Compose project.
     pub(super) variable: String,
     pub(super) value: String,
-    /// A shell command that prints it.
+    /// A shell command that prints the value.
     pub(super) command: String,
 }
 
@@ -52,7 +52,7 @@ impl References {
         format!("{REFERENCE_MARK}{name}{REFERENCE_MARK}")
     }
 
-    /// A text with the values of its references.
+    /// Replaces the references in a text with their values.
     pub(super) fn resolve(&self, text: &str) -> String {
         let parts = text.split(REFERENCE_MARK).enumerate();
         let resolved = parts.map(
@@ -94,7 +94,7 @@ mod tests {
     use super::is_credential;
 
     #[test]
-    fn credentials_are_known_by_name_or_value() {
+    fn credentials_are_recognized_by_name_or_value() {
         for name in [
             "DB_PWD",
             "REDIS_AUTH",

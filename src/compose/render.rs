@@ -15,7 +15,7 @@ use super::references::{REFERENCE_MARK, References, is_credential};
 use super::script::Scripts;
 use super::service::Service;
 use super::text::WORD;
-use crate::preflight::clients::indispensable;
+use crate::preflight::clients::blocking_functions;
 
 /// The first of these that a built-in client supports is the workload of the suite.
 const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
@@ -47,28 +47,28 @@ pub(super) fn render(
     mut omissions: Omissions,
 ) -> Conversion {
     let (servers, product) = (&groups[0].services, groups[0].product);
-    let mut client = client(product, language, &mut omissions);
+    let mut client = choose_client(product, language, &mut omissions);
     client
         .keys
         .insert("nodes".to_owned(), (servers.len() as i64).into());
     client
         .keys
-        .extend(port(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
+        .extend(port_setting(servers, &mut omissions).map(|port| ("port".to_owned(), port)));
     let stages = group::start_order(groups);
     if !stages.is_empty() {
         client.keys.insert("start-order".to_owned(), stages.into());
     }
     let mut scripts = Scripts::new(groups);
-    let mut system = client.keys.to_string() + &services(groups, &mut scripts);
+    let mut system = client.keys.to_string() + &render_services(groups, &mut scripts);
     let nodes = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().cloned()).into();
-    system += &table(
+    system += &render_table(
         "hosts",
         hosts
             .iter()
             .map(|(name, its)| (name.clone(), nodes(its)))
             .collect(),
     );
-    system += &table("params", client.params);
+    system += &render_table("params", client.params);
     if let Some(ms) = product.and_then(|product| product.election_timeout_ms(&servers[0])) {
         system += &format!(
             "\n[params]\nelection-timeout = \"{ms}ms\"  # sets fault durations only: keep it equal to the servers' setting\n"
@@ -78,12 +78,12 @@ pub(super) fn render(
         system += "\n[files]\n";
     }
     for (name, text) in &scripts.files {
-        system += &format!("\"{name}\" = {}\n", multiline(text));
+        system += &format!("\"{name}\" = {}\n", multiline_string(text));
     }
     let mut files = client.files;
     files.push((
         "suite.toml".to_owned(),
-        suite(servers, product, client.workload),
+        render_suite(servers, product, client.workload),
     ));
     let is_public =
         |value: &str| system.contains(value) || files.iter().any(|(_, text)| text.contains(value));
@@ -95,7 +95,7 @@ pub(super) fn render(
         &mut omissions,
     );
     list_fixed_addresses(groups, &scripts.references, references, &mut omissions);
-    let summary = summary(groups, &omissions);
+    let summary = render_summary(groups, &omissions);
     let comment: String = summary
         .lines()
         .flat_map(|line| ["# ", line, "\n"])
@@ -112,7 +112,7 @@ pub(super) fn render(
 }
 
 /// A TOML table with its header; nothing if it is empty.
-fn table(name: &str, entries: Table) -> String {
+fn render_table(name: &str, entries: Table) -> String {
     match entries.is_empty() {
         true => String::new(),
         false => format!("\n[{name}]\n{entries}"),
@@ -120,7 +120,7 @@ fn table(name: &str, entries: Table) -> String {
 }
 
 /// The client port of all servers, or of each.
-fn port(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
+fn port_setting(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
     let Some(first) = servers.iter().find_map(|server| server.port) else {
         omissions.add(
             &servers[0].name,
@@ -138,15 +138,23 @@ fn port(servers: &[Service], omissions: &mut Omissions) -> Option<Value> {
     })
 }
 
-/// `start` for servers alone, or else `[services]` and `[roles]`.
-fn services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
-    let mut start =
-        |group: &Group| format!("start = {}\n", multiline(&scripts.start(&group.services)));
+/// Renders `start` if there are only servers, or else `[services]` and `[roles]`.
+fn render_services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
+    let mut start = |group: &Group| {
+        format!(
+            "start = {}\n",
+            multiline_string(&scripts.start_script(&group.services))
+        )
+    };
     if let [servers] = groups {
         return start(servers);
     }
     let mut text = String::new();
-    for (at, (group, is_needed)) in groups.iter().zip(group::needed(groups)).enumerate() {
+    for (at, (group, is_needed)) in groups
+        .iter()
+        .zip(group::needed_by_servers(groups))
+        .enumerate()
+    {
         let role = &group.role;
         if at == 0 {
             text += &format!("\n[services.server]\n{}", start(group));
@@ -164,7 +172,7 @@ fn services(groups: &[Group], scripts: &mut Scripts<'_>) -> String {
         {
             keys.insert("ports".to_owned(), vec![i64::from(port)].into());
         }
-        text += &table(&format!("roles.{role}"), keys);
+        text += &render_table(&format!("roles.{role}"), keys);
         text += &format!("\n[services.{role}]\non = \"{role}\"\n{}", start(group));
     }
     text
@@ -205,7 +213,7 @@ fn reference_tables(
         table.insert(name.to_lowercase(), reference.command.as_str().into());
         omissions.add(&reference.variable, what);
     }
-    table("secrets", secrets) + &table("environment", environment)
+    render_table("secrets", secrets) + &render_table("environment", environment)
 }
 
 /// Lists the references whose values name a node by its static address, which cannot be replaced.
@@ -234,7 +242,7 @@ fn list_fixed_addresses(
 }
 
 /// The built-in client, or a scaffold.
-fn client(
+fn choose_client(
     product: Option<&Product>,
     language: Option<&Language>,
     omissions: &mut Omissions,
@@ -282,7 +290,7 @@ fn client(
     files.retain(|(name, _)| !name.ends_with(".toml"));
     let can = system.functions().unwrap_or_default();
     let is_supported = |name: &&str| {
-        workloads::find(name).is_some_and(|workload| indispensable(&can, workload).is_empty())
+        workloads::find(name).is_some_and(|workload| blocking_functions(&can, workload).is_empty())
     };
     let workload = WORKLOADS.iter().copied().find(is_supported);
     Client {
@@ -293,7 +301,7 @@ fn client(
     }
 }
 
-fn summary(groups: &[Group], omissions: &Omissions) -> String {
+fn render_summary(groups: &[Group], omissions: &Omissions) -> String {
     let nodes = |group: &Group| {
         let nodes = group
             .services
@@ -314,7 +322,7 @@ fn summary(groups: &[Group], omissions: &Omissions) -> String {
         omissions
             .0
             .iter()
-            .map(|(what, places)| format!("  - {}: {what}", places.join(", "))),
+            .map(|(what, subjects)| format!("  - {}: {what}", subjects.join(", "))),
     );
     lines
         .iter()
@@ -323,15 +331,16 @@ fn summary(groups: &[Group], omissions: &Omissions) -> String {
 }
 
 /// A TOML string, as a literal block if possible.
-fn multiline(text: &str) -> String {
+fn multiline_string(text: &str) -> String {
     match text.contains("'''") || text.contains(|c: char| c.is_control() && !"\n\t".contains(c)) {
         true => Value::from(text).to_string(),
         false => format!("'''\n{text}'''"),
     }
 }
 
-/// It asserts safety properties only, because the real timeouts may be set inside the image.
-fn suite(
+/// Renders `suite.toml`. It asserts only safety properties, because the real timeouts may be set
+/// inside the image.
+fn render_suite(
     servers: &[Service],
     product: Option<&Product>,
     built_in_workload: Option<&str>,

@@ -10,7 +10,8 @@ use super::references::{REFERENCE_MARK, SPLIT};
 use super::service::Service;
 use super::text::WORD;
 
-/// The script writes to absolute paths, which on other backends are the host's.
+/// Stops the script outside a container: it writes to absolute paths, which on other backends are
+/// the host's.
 const CONTAINER_GUARD: &str = "command -v entrypoint >/dev/null || { echo 'this system needs its image: use the docker or podman backend' >&2; exit 1; }\n";
 
 /// The start scripts of a system, and the files and references that they use.
@@ -30,7 +31,7 @@ impl<'g> Scripts<'g> {
     }
 
     /// The script of a group's nodes.
-    pub(super) fn start(&mut self, services: &[Service]) -> String {
+    pub(super) fn start_script(&mut self, services: &[Service]) -> String {
         let mut script = CONTAINER_GUARD.to_owned();
         let is_shared = |(name, value): &(&String, &String)| {
             services
@@ -58,15 +59,19 @@ impl<'g> Scripts<'g> {
 
     fn exports<'a>(&mut self, variables: impl Iterator<Item = (&'a String, &'a String)>) -> String {
         variables
-            .map(|(name, value)| format!("export {name}=") + &self.word(value) + "\n")
+            .map(|(name, value)| format!("export {name}=") + &self.shell_word(value) + "\n")
             .collect()
     }
 
     fn command(&mut self, service: &Service) -> String {
         let mut script = String::new();
-        let mut words: Vec<_> = service.argv.iter().map(|word| self.word(word)).collect();
+        let mut words: Vec<_> = service
+            .argv
+            .iter()
+            .map(|word| self.shell_word(word))
+            .collect();
         for (target, text) in &service.files {
-            let (file, path) = (self.file(target, text), self.word(target));
+            let (file, path) = (self.add_file(target, text), self.shell_word(target));
             let is_script = text.starts_with("#!");
             // An argument can point into the node's directory, which any USER may read.
             if let Some(word) = words.iter_mut().find(|word| **word == path && !is_script) {
@@ -87,7 +92,7 @@ impl<'g> Scripts<'g> {
             script += ": >mounted\n";
         }
         if let Some(dir) = &service.working_dir {
-            script += &format!("mkdir -p {0} && cd {0} || exit\n", self.word(dir));
+            script += &format!("mkdir -p {0} && cd {0} || exit\n", self.shell_word(dir));
         }
         if service
             .argv
@@ -109,8 +114,8 @@ impl<'g> Scripts<'g> {
     }
 
     /// Adds an entry to `[files]`, and returns its name.
-    fn file(&mut self, target: &str, text: &str) -> String {
-        let text = self.template(text);
+    fn add_file(&mut self, target: &str, text: &str) -> String {
+        let text = self.to_template(text);
         let base = target
             .rsplit('/')
             .next()
@@ -125,7 +130,7 @@ impl<'g> Scripts<'g> {
     }
 
     /// A template for one shell word.
-    fn word(&mut self, text: &str) -> String {
+    fn shell_word(&mut self, text: &str) -> String {
         let mut word = String::new();
         for (index, part) in text.split(REFERENCE_MARK).enumerate() {
             let name = part.trim_start_matches(SPLIT);
@@ -147,11 +152,11 @@ impl<'g> Scripts<'g> {
                 word += &format!("'{}'", part.replace('\'', r#"'"'"'"#));
             }
         }
-        self.template(&word)
+        self.to_template(&word)
     }
 
-    /// A template that gives this text, with the nodes' addresses in place of static ones.
-    fn template(&self, text: &str) -> String {
+    /// A template that renders to this text, with the nodes' addresses in place of static ones.
+    fn to_template(&self, text: &str) -> String {
         let mut parts = text.split('{');
         let mut escaped = parts.next().unwrap_or_default().to_owned();
         for part in parts {

@@ -27,13 +27,14 @@ const SCRIPT_ENDINGS: &[&str] = &[".py", ".js", ".rb", ".sh", ".jar"];
 type Entry = (String, Node);
 
 impl Project<'_> {
-    /// The servers, and then the roles. `wanted` names the servers, if the user did.
+    /// Groups the services: the servers first, then the roles. `wanted` has the names from
+    /// `--service`.
     pub(super) fn select(
         &mut self,
         root: &Node,
         wanted: &[String],
     ) -> Result<Vec<Group>, ComposeError> {
-        let all = services(root)?;
+        let all = validated_services(root)?;
         let mut groups = Vec::new();
         let mut others: Vec<&Entry> = all.iter().filter(|entry| !is_helper(entry, all)).collect();
         if wanted.is_empty() {
@@ -49,7 +50,7 @@ impl Project<'_> {
             groups[..=servers].rotate_right(1);
         } else {
             let mut servers = Vec::new();
-            for (name, node) in named(all, wanted)? {
+            for (name, node) in find_named_services(all, wanted)? {
                 servers.extend(self.read_service(name, node)?);
             }
             others.retain(|(name, _)| !wanted.contains(name));
@@ -63,7 +64,7 @@ impl Project<'_> {
                 let (name, node) = others.remove(at);
                 add_to_groups(&mut groups, self.read_service(name, node)?);
             }
-            groups.insert(0, Group::of(servers));
+            groups.insert(0, Group::new(servers));
         }
         let chosen: BTreeSet<&String> = groups
             .iter()
@@ -80,7 +81,7 @@ impl Project<'_> {
     }
 }
 
-fn services(root: &Node) -> Result<&[Entry], ComposeError> {
+fn validated_services(root: &Node) -> Result<&[Entry], ComposeError> {
     let all = root.get("services").map_or(&[][..], Node::entries);
     let extends = all.iter().find_map(|(_, service)| service.get("extends"));
     if let Some(node) = root.get("include").or(extends) {
@@ -97,7 +98,10 @@ fn services(root: &Node) -> Result<&[Entry], ComposeError> {
     }
 }
 
-fn named<'a>(all: &'a [Entry], wanted: &[String]) -> Result<Vec<&'a Entry>, ComposeError> {
+fn find_named_services<'a>(
+    all: &'a [Entry],
+    wanted: &[String],
+) -> Result<Vec<&'a Entry>, ComposeError> {
     let mut chosen: Vec<&Entry> = Vec::new();
     let error = |why: String| ComposeError::new(0, format!("--service: {why}"));
     for name in wanted {
@@ -129,17 +133,18 @@ fn add_to_groups(groups: &mut Vec<Group>, replicas: Vec<Service>) {
     let is_alike = |group: &&mut Group| {
         let other = &group.services[0];
         let has_one_primary = group.product.is_some_and(Product::has_one_primary);
-        other.origin == service.origin && (has_one_primary || job(other) == job(service))
+        other.origin == service.origin
+            && (has_one_primary || command_identity(other) == command_identity(service))
     };
     match groups.iter_mut().find(is_alike) {
         Some(group) => group.services.extend(replicas),
-        None => groups.push(Group::of(replicas)),
+        None => groups.push(Group::new(replicas)),
     }
 }
 
-/// The words of a command that say what it runs: programs, scripts, modules and subcommands, but
-/// not options, their values, addresses, files or the image's main program.
-fn job(service: &Service) -> Vec<&str> {
+/// The words that identify what a command runs: programs, scripts, modules and subcommands, but not
+/// options, their values, addresses, files or the image's main program.
+fn command_identity(service: &Service) -> Vec<&str> {
     let words: Vec<&str> = service
         .plain_argv
         .iter()
@@ -171,8 +176,8 @@ fn job(service: &Service) -> Vec<&str> {
     job
 }
 
-/// The largest group. Among equal ones, the others are taken to serve the one that uses them,
-/// unless that is a single service beside a known product.
+/// The index of the largest group. Ties go to a group that no other uses, unless that is a single
+/// service and another is a known product.
 fn likely_servers(groups: &[Group]) -> Option<usize> {
     let rank = |&(_, group): &(usize, &Group)| {
         let is_unused = !groups.iter().any(|other| other.uses(group));

@@ -18,34 +18,35 @@ const REPLICAS_MAX: usize = 25;
 #[derive(Clone)]
 pub(super) struct Service {
     pub(super) name: String,
-    /// The name of its node, once that is assigned.
+    /// The name of the service's node, once that is assigned.
     pub(super) node: String,
     pub(super) image: String,
-    /// What its image is made from; services that share it can share the image.
+    /// The repository or build context of the image. Services with the same origin can share an
+    /// image.
     pub(super) origin: String,
     pub(super) depends_on: Vec<String>,
-    /// Its names with those of its networks appended.
+    /// The aliases with each network name appended.
     pub(super) qualified_names: Vec<String>,
-    /// The names by which others know it.
+    /// The host names by which other services reach it.
     pub(super) aliases: Vec<String>,
-    /// Its static IPv4 addresses.
+    /// The static IPv4 addresses.
     pub(super) addresses: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
     /// The whole command, with `entrypoint` for the image's own.
     pub(super) argv: Vec<String>,
-    /// The same with the values of references, which must not be written anywhere.
+    /// `argv` with references resolved. It may contain secrets, and must not be written anywhere.
     pub(super) plain_argv: Vec<String>,
-    /// Its command, variables and files as one text to search, likewise.
+    /// The command, variables and files as one searchable text. It may contain secrets too.
     pub(super) settings: String,
     pub(super) working_dir: Option<String>,
     /// The texts of mounted files, by their paths in the container.
     pub(super) files: BTreeMap<String, String>,
-    /// The first container port that it publishes or exposes.
+    /// The first container port that is published or exposed.
     pub(super) port: Option<u16>,
 }
 
 impl Service {
-    /// The names and values of its variables, its options and the entries of its mounted files.
+    /// The names and values of the service's variables, options and mounted configuration entries.
     pub(super) fn settings(&self) -> Vec<(&str, &str)> {
         let variables = self
             .environment
@@ -69,7 +70,7 @@ impl Service {
             .collect()
     }
 
-    /// Whether it names a host.
+    /// Whether the service depends on or mentions a host.
     pub(super) fn uses(&self, host: &str) -> bool {
         self.depends_on.iter().any(|name| name == host)
             || WORD
@@ -77,7 +78,7 @@ impl Service {
                 .any(|word| word.as_str() == host)
     }
 
-    /// Its command, variables and files as one text, without comment lines.
+    /// The command, variables and files as one text, without comment lines.
     fn all_settings(&self) -> String {
         let variables = self
             .environment
@@ -148,11 +149,11 @@ impl Project<'_> {
         .into_iter()
         .chain(aliases);
         let mut argv = match node.get("entrypoint") {
-            Some(entrypoint) => self.words(name, entrypoint)?,
+            Some(entrypoint) => self.split_command(name, entrypoint)?,
             None => vec!["entrypoint".to_owned()],
         };
         if let Some(command) = node.get("command") {
-            argv.extend(self.words(name, command)?);
+            argv.extend(self.split_command(name, command)?);
         }
         let aliases: Vec<String> = aliases.flatten().map(str::to_owned).collect();
         if argv.is_empty() {
@@ -162,8 +163,8 @@ impl Project<'_> {
             name: name.to_owned(),
             node: String::new(),
             origin: origin(node).unwrap_or_default(),
-            depends_on: names(node, "depends_on"),
-            qualified_names: self.qualified(&aliases, node),
+            depends_on: keys_or_items(node, "depends_on"),
+            qualified_names: self.qualified_names(&aliases, node),
             plain_argv: argv
                 .iter()
                 .map(|word| self.variables.references.resolve(word))
@@ -196,8 +197,8 @@ impl Project<'_> {
     }
 
     /// `NAME.NETWORK`, with and without the project's prefix.
-    fn qualified(&self, aliases: &[String], node: &Node) -> Vec<String> {
-        let networks = names(node, "networks")
+    fn qualified_names(&self, aliases: &[String], node: &Node) -> Vec<String> {
+        let networks = keys_or_items(node, "networks")
             .into_iter()
             .chain(["default".to_owned()]);
         let networks = networks.flat_map(|network| [format!("{}_{network}", self.name), network]);
@@ -224,7 +225,7 @@ impl Project<'_> {
     }
 
     /// The words of a command, which is a list or one string.
-    fn words(&mut self, service: &str, node: &Node) -> Result<Vec<String>, ComposeError> {
+    fn split_command(&mut self, service: &str, node: &Node) -> Result<Vec<String>, ComposeError> {
         let Value::Text(line) = &node.value else {
             return node
                 .items()
@@ -389,7 +390,7 @@ fn assignments(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
 }
 
 /// The keys of a mapping, or the items of a list.
-fn names(service: &Node, key: &str) -> Vec<String> {
+fn keys_or_items(service: &Node, key: &str) -> Vec<String> {
     let keys = service
         .get(key)
         .into_iter()

@@ -8,7 +8,7 @@ use super::references::{Reference, References};
 use super::text::read_text;
 
 const NESTING_MAX: usize = 32;
-/// These describe the conversion, not a later run.
+/// Variables that are substituted at conversion time, because a later run would see other values.
 const LITERAL: &[&str] = &["COMPOSE_PROJECT_NAME", "PWD", "HOME"];
 
 /// The variables of the process environment, and then those of environment files.
@@ -27,7 +27,7 @@ pub(super) struct Variables {
 /// The value that the last of these environment files gives a variable. It may refer to earlier ones.
 ///
 /// # Errors
-/// Why a file cannot be read, or that the variable is not in it.
+/// If a file cannot be read, or the last one does not set the variable.
 pub fn value_in_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
     let (mut variables, mut value) = (Variables::default(), None);
     for file in files {

@@ -78,10 +78,10 @@ pub(super) fn parse(
         nodes: 0,
     };
     let mut root = builder
-        .node(0)?
+        .next_node(0)?
         .ok_or_else(|| ComposeError::new(1, "the file is empty"))?;
     if let Some(second) = builder
-        .node(0)?
+        .next_node(0)?
         .filter(|node| !matches!(node.value, Value::Null))
     {
         return Err(second.error(format!("expected one YAML document: {FLATTEN}")));
@@ -91,7 +91,7 @@ pub(super) fn parse(
 }
 
 /// An unquoted scalar as Compose passes it on: `True` is `true`, `0755` is `493`, and `1.10` is `1.1`.
-fn normalized(text: &str) -> String {
+fn normalize_scalar(text: &str) -> String {
     let radix = |prefix: &str, radix| i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok();
     let is_decimal = text.contains('.') && text.chars().all(|c| c.is_ascii_digit() || c == '.');
     match text {
@@ -135,7 +135,7 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     /// The next node, or `None` at the end of a collection or the file.
-    fn node(&mut self, depth: usize) -> Result<Option<Node>, ComposeError> {
+    fn next_node(&mut self, depth: usize) -> Result<Option<Node>, ComposeError> {
         let Some(next) = self.parser.next() else {
             return Ok(None);
         };
@@ -156,7 +156,7 @@ impl Builder<'_> {
         let (value, anchor, tag) = match event {
             Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
             Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {
-                return self.node(depth);
+                return self.next_node(depth);
             }
             Event::Alias(id) => {
                 let (node, size) = self.anchors.get(&id).ok_or_else(|| {
@@ -171,14 +171,14 @@ impl Builder<'_> {
                 (Value::Null, anchor, None)
             }
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
-                (Value::Text(normalized(&text)), anchor, None)
+                (Value::Text(normalize_scalar(&text)), anchor, None)
             }
             Event::Scalar(text, _, anchor, tag) => (Value::Text(text.into_owned()), anchor, tag),
             Event::SequenceStart(anchor, tag) => {
-                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
+                let items = std::iter::from_fn(|| self.next_node(depth + 1).transpose());
                 (Value::List(items.collect::<Result<_, _>>()?), anchor, tag)
             }
-            Event::MappingStart(anchor, tag) => (self.mapping(depth + 1)?, anchor, tag),
+            Event::MappingStart(anchor, tag) => (self.read_mapping(depth + 1)?, anchor, tag),
         };
         let is_reset = tag.is_some_and(|tag| tag.suffix == "reset");
         let node = Node {
@@ -192,10 +192,10 @@ impl Builder<'_> {
         Ok(Some(node))
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Value, ComposeError> {
+    fn read_mapping(&mut self, depth: usize) -> Result<Value, ComposeError> {
         let (mut entries, mut merged) = (Vec::<(String, Node)>::new(), Vec::new());
-        while let Some(key) = self.node(depth)?
-            && let Some(value) = self.node(depth)?
+        while let Some(key) = self.next_node(depth)?
+            && let Some(value) = self.next_node(depth)?
         {
             match key.text()? {
                 "<<" if value

@@ -6,7 +6,7 @@ use cluster::{Backend, ClusterSpec, Node};
 use crate::suite::Suite;
 
 /// One message for each fault of each cell that its backend cannot inject.
-pub async fn refuse(suite: &Suite) -> Vec<String> {
+pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
     let mut refusals = Vec::new();
     let mut tried: Vec<(&Backend, Action, Option<String>)> = Vec::new();
     for cell in &suite.cells {
@@ -20,7 +20,7 @@ pub async fn refuse(suite: &Suite) -> Vec<String> {
         let new: Vec<Action> = actions
             .filter(|action| result(&tried, action).is_none())
             .collect();
-        let reasons = unsupported(&cell.backend, &new).await;
+        let reasons = probe_actions(&cell.backend, &new).await;
         tried.extend(
             new.into_iter()
                 .zip(reasons)
@@ -37,7 +37,7 @@ pub async fn refuse(suite: &Suite) -> Vec<String> {
 
 /// For each action, why the nodes of a backend refuse it. The list is empty if no cluster can be
 /// created, which a run reports as a harness failure.
-pub async fn unsupported(backend: &Backend, actions: &[Action]) -> Vec<Option<String>> {
+pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<String>> {
     let (false, Ok(dir)) = (actions.is_empty(), tempfile::tempdir()) else {
         return Vec::new();
     };
@@ -69,7 +69,7 @@ pub async fn unsupported(backend: &Backend, actions: &[Action]) -> Vec<Option<St
                 .map(|error| error.to_string()),
         );
     }
-    // What a failed teardown leaves is removed with the controller.
+    // Leftovers of a failed teardown are removed when the controller exits.
     let _ = cluster.destroy().await;
     reasons
 }
@@ -77,7 +77,7 @@ pub async fn unsupported(backend: &Backend, actions: &[Action]) -> Vec<Option<St
 /// Sets a node up for an action, before its services start.
 ///
 /// # Errors
-/// Why the node cannot run it, with a remedy.
+/// Why the node cannot run the action, with a remedy.
 pub async fn prepare(
     node: &Node,
     action: &Action,

@@ -16,15 +16,15 @@ use crate::run::observe::STATUS;
 use crate::run::own_executable;
 use crate::suite::{Cell, Setting, Suite};
 
-/// What `plan` finds out about the clients of a suite.
+/// The findings of `schism plan` about the clients of a suite.
 #[derive(Default)]
 pub struct ClientReview {
-    /// Why `run` would refuse the suite.
+    /// The errors for which `schism run` would refuse the suite.
     pub errors: Vec<SpecError>,
     /// The clients whose functions are unknown, and why.
     pub warnings: Vec<String>,
     may_start: bool,
-    /// The functions of each client so far.
+    /// A cache of each client's functions.
     known: BTreeMap<ClientKey, Option<Vec<String>>>,
 }
 
@@ -39,30 +39,42 @@ pub async fn review(suite: &Suite, may_start: bool) -> ClientReview {
         ..ClientReview::default()
     };
     for cell in suite.cells.iter().filter(|cell| !cell.is_observed()) {
-        if let Some(can) = review.ask(cell, &cell.system, &cell.system_params).await {
-            review.errors.extend(system_lacks(suite, cell, &can));
+        if let Some(can) = review
+            .supported_functions(cell, &cell.system, &cell.system_params)
+            .await
+        {
+            review
+                .errors
+                .extend(check_system_functions(suite, cell, &can));
         }
         if cell.has_vault()
             && !cell.resource.is_built_in()
             && let Some(can) = review
-                .ask(cell, &cell.resource, &cell.resource_params)
+                .supported_functions(cell, &cell.resource, &cell.resource_params)
                 .await
         {
-            review.errors.extend(resource_lacks(suite, cell, &can));
+            review
+                .errors
+                .extend(check_resource_functions(suite, cell, &can));
         }
     }
     review
 }
 
 impl ClientReview {
-    async fn ask(&mut self, cell: &Cell, system: &System, params: &Params) -> Option<Vec<String>> {
+    async fn supported_functions(
+        &mut self,
+        cell: &Cell,
+        system: &System,
+        params: &Params,
+    ) -> Option<Vec<String>> {
         let declared = system.functions();
         if system.is_built_in() && declared.is_some() {
             return declared;
         }
         if !self.may_start || cell.backend != Backend::Local {
             let why = "it was not started; list its `functions` in system.toml";
-            return declared.or_else(|| self.unknown(system, why));
+            return declared.or_else(|| self.warn_unknown(system, why));
         }
         let key = (
             system.name().to_owned(),
@@ -80,13 +92,13 @@ impl ClientReview {
                 Some(hello.can)
             }
             // A suite may be planned on a host that will not run it.
-            Err(error) => declared.or_else(|| self.unknown(system, &error.to_string())),
+            Err(error) => declared.or_else(|| self.warn_unknown(system, &error.to_string())),
         };
         self.known.insert(key, can.clone());
         can
     }
 
-    fn unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
+    fn warn_unknown(&mut self, system: &System, why: &str) -> Option<Vec<String>> {
         let name = system.name();
         let warning = format!("cannot tell which functions the client of {name} supports: {why}");
         if !self.warnings.contains(&warning) {
@@ -96,8 +108,12 @@ impl ClientReview {
     }
 }
 
-/// What a holder needs and the resource's client, which supports `can`, lacks.
-pub(super) fn resource_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
+/// An error if the resource's client, which supports `can`, lacks a function that holders need.
+pub(super) fn check_resource_functions(
+    suite: &Suite,
+    cell: &Cell,
+    can: &[String],
+) -> Option<SpecError> {
     let header = cell.workload.header_params(&cell.workload_params);
     let needed = [systems::holder::record_function(&header), "get"];
     let missing = missing_functions(can, needed, false);
@@ -109,9 +125,9 @@ pub(super) fn resource_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Opti
     (!missing.is_empty()).then(|| suite.error_at(cell, Setting::Resource, &message))
 }
 
-/// What a cell needs and the system's client, which supports `can`, lacks.
-pub(super) fn system_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<SpecError> {
-    let mut errors = Vec::from_iter(workload_lacks(suite, cell, can));
+/// Errors for the functions that a cell needs and the system's client, which supports `can`, lacks.
+pub(super) fn check_system_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<SpecError> {
+    let mut errors = Vec::from_iter(check_workload_functions(suite, cell, can));
     let roster = cell.roster();
     let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
     if !can.iter().any(|f| f == STATUS)
@@ -128,9 +144,9 @@ pub(super) fn system_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Vec<Sp
     errors
 }
 
-fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
+fn check_workload_functions(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecError> {
     let (workload, params, name) = (cell.workload, &cell.workload_params, cell.system.name());
-    let missing = missing(can, workload, params);
+    let missing = missing_for_workload(can, workload, params);
     if missing.is_empty() {
         return None;
     }
@@ -145,7 +161,7 @@ fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecErro
         list => list,
     };
     let supported = format!("workloads that {name} supports: {supported}");
-    Some(match workaround(can, workload, params) {
+    Some(match find_param_workaround(can, workload, params) {
         Some((param, value)) => suite
             .error_at(cell, Setting::WorkloadParam(param), &message)
             .help(format!(
@@ -157,8 +173,12 @@ fn workload_lacks(suite: &Suite, cell: &Cell, can: &[String]) -> Option<SpecErro
     })
 }
 
-/// The functions of a workload that a client which supports `can` lacks.
-fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'static str> {
+/// The functions of a workload that are not in `can`.
+fn missing_for_workload(
+    can: &[String],
+    workload: &dyn Workload,
+    params: &Params,
+) -> Vec<&'static str> {
     let mut needed: Vec<_> = workload
         .functions(params)
         .into_iter()
@@ -170,12 +190,13 @@ fn missing(can: &[String], workload: &dyn Workload, params: &Params) -> Vec<&'st
     missing_functions(can, needed, workload.vault(params).is_some())
 }
 
-/// The functions that keep a client from running a workload, even with one parameter changed.
-pub fn indispensable(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
+/// The missing functions that keep a client from running a workload, even with one parameter
+/// changed.
+pub fn blocking_functions(can: &[String], workload: &dyn Workload) -> Vec<&'static str> {
     let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
-    match workaround(can, workload, &defaults) {
+    match find_param_workaround(can, workload, &defaults) {
         Some(_) => Vec::new(),
-        None => missing(can, workload, &defaults),
+        None => missing_for_workload(can, workload, &defaults),
     }
 }
 
@@ -183,17 +204,17 @@ pub fn indispensable(can: &[String], workload: &dyn Workload) -> Vec<&'static st
 fn supported_workloads(can: &[String]) -> Vec<String> {
     let describe = |workload: &dyn Workload| {
         let defaults = Params::resolve(workload.params(), []).ok()?;
-        if missing(can, workload, &defaults).is_empty() {
+        if missing_for_workload(can, workload, &defaults).is_empty() {
             return Some(workload.name().to_owned());
         }
-        let (param, value) = workaround(can, workload, &defaults)?;
+        let (param, value) = find_param_workaround(can, workload, &defaults)?;
         Some(format!("{} (with `{param} = {value}`)", workload.name()))
     };
     workloads::driven().filter_map(describe).collect()
 }
 
 /// A parameter and a value with which the workload needs only functions in `can`.
-fn workaround(
+fn find_param_workaround(
     can: &[String],
     workload: &dyn Workload,
     params: &Params,
@@ -202,14 +223,18 @@ fn workaround(
         let suffices = |value: &Value| {
             let changed = Params::from_iter([(param.name.to_owned(), value.clone())]);
             let changed = params.merged(&changed);
-            workload.validate(&changed).is_ok() && missing(can, workload, &changed).is_empty()
+            workload.validate(&changed).is_ok()
+                && missing_for_workload(can, workload, &changed).is_empty()
         };
-        Some((param.name, alternatives(param).into_iter().find(suffices)?))
+        Some((
+            param.name,
+            candidate_values(param).into_iter().find(suffices)?,
+        ))
     })
 }
 
 /// The default of a parameter, and the values that may turn an operation off.
-fn alternatives(param: &Param) -> Vec<Value> {
+fn candidate_values(param: &Param) -> Vec<Value> {
     let others = match param.kind {
         ParamKind::Bool(default) => vec![json!(!default)],
         ParamKind::Int { least, .. } => vec![json!(least)],
@@ -226,7 +251,7 @@ mod tests {
     use super::*;
 
     /// The line and the help of each error.
-    async fn refusals(system: &str, workload: &str, params: &str) -> Vec<(usize, String)> {
+    async fn review_errors(system: &str, workload: &str, params: &str) -> Vec<(usize, String)> {
         let source = format!(
             "name = 't'\n[[cell]]\nid = 'a'\nsystem = '{system}'\nworkload = '{workload}'\n\
              workload-params = {{ {params} }}"
@@ -241,14 +266,17 @@ mod tests {
     #[tokio::test]
     async fn a_missing_workload_is_refused_with_the_supported_ones() {
         let help = "workloads that postgres supports: append, wr, bank";
-        assert_eq!(refusals("postgres", "lock", "").await, [(5, help.into())]);
-        assert_eq!(refusals("postgres", "bank", "").await, []);
-        assert_eq!(refusals("conclave", "job", "").await, []);
+        assert_eq!(
+            review_errors("postgres", "lock", "").await,
+            [(5, help.into())]
+        );
+        assert_eq!(review_errors("postgres", "bank", "").await, []);
+        assert_eq!(review_errors("conclave", "job", "").await, []);
     }
 
     #[tokio::test]
     async fn a_parameter_that_needs_a_missing_function_is_named() {
-        let refused = refusals("redis", "register", "read-kind = 'both'").await;
+        let refused = review_errors("redis", "register", "read-kind = 'both'").await;
         assert_eq!(refused[0].0, 6);
         assert!(
             refused[0]

@@ -26,7 +26,7 @@ const UNCHECKED_HISTORY: &str = "history.unchecked.jsonl";
 const DELETE_TIMEOUT_MS: u64 = 5_000;
 /// How long the hosts try to remove the run's keys.
 const CLEANUP_WITHIN: Duration = Duration::from_secs(60);
-/// Longer than the time limits on the host together.
+/// Longer than the sum of the time limits on the host.
 const DETACH_WITHIN: Duration = Duration::from_secs(300);
 
 fn servers<'a>(
@@ -39,7 +39,7 @@ fn servers<'a>(
         .filter_map(|(name, services)| Some((cluster.node(name)?, services)))
 }
 
-/// Fails if the cluster is unhealthy, or was in an earlier cell.
+/// Fails if the cluster is unhealthy now, or was in an earlier cell.
 pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
     let Some(attach) = &cell.attach else {
         return Ok(());
@@ -87,7 +87,7 @@ pub(super) async fn attach(
             // If the follower exits, the run fails as for any unwatched service.
             let follower = ServiceSpec {
                 name: format!("log follower of {name}"),
-                ..deploy::shell(&name, &service.follow_log, secrets)
+                ..deploy::shell_service(&name, &service.follow_log, secrets)
             };
             node.start(&follower)
                 .await
@@ -116,7 +116,7 @@ pub(super) async fn identify(
         .flatten();
     let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
     if let Some(script) = attach.version.clone().or(installed) {
-        match inspect::run(node, &script)
+        match inspect::run_script(node, &script)
             .await
             .map(|output| systems::look::version_in(&output))
         {
@@ -128,12 +128,17 @@ pub(super) async fn identify(
         }
     }
     for service in services {
-        if let Ok(seen) = node.inspect(service.control()).await
-            && let Ok(output) =
-                inspect::run(node, &format!("sha256sum /proc/{}/exe", seen.main.pid)).await
+        if let Ok(inspection) = node.inspect(service.control()).await
+            && let Ok(output) = inspect::run_script(
+                node,
+                &format!("sha256sum /proc/{}/exe", inspection.main.pid),
+            )
+            .await
             && let Some((digest, _)) = output.split_once(' ')
         {
-            facts.programs.insert(seen.main.command, digest.to_owned());
+            facts
+                .programs
+                .insert(inspection.main.command, digest.to_owned());
         }
     }
 }
@@ -180,7 +185,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
         let is_ours = |(node, name): &(&Node, &str)| {
             *name == observe::OBSERVER || !cell.is_attached(node.name())
         };
-        // Each of them runs only on some nodes.
+        // Ignore errors: each of these programs runs only on some nodes.
         join_all(
             writers
                 .filter(is_ours)
@@ -207,7 +212,7 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
         errors.extend(
             attach
                 .health
-                .recovery(Duration::from_nanos(cell.settle))
+                .wait_for_recovery(Duration::from_nanos(cell.settle))
                 .await
                 .err(),
         );
@@ -222,7 +227,10 @@ pub(super) async fn detach(run: &RunContext, cluster: &Cluster, journal: &mut Jo
 }
 
 /// Waits until the health command fails, or a service exits or starts without a fault.
-pub(super) async fn alarm(attach: Option<Arc<Attach>>, cluster: &Cluster) -> StageError {
+pub(super) async fn wait_for_interference(
+    attach: Option<Arc<Attach>>,
+    cluster: &Cluster,
+) -> StageError {
     let Some(attach) = attach else {
         return std::future::pending().await;
     };
@@ -235,7 +243,7 @@ pub(super) async fn alarm(attach: Option<Arc<Attach>>, cluster: &Cluster) -> Sta
         }
     };
     let why = tokio::select! {
-        why = attach.health.failure() => why,
+        why = attach.health.wait_for_failure() => why,
         why = interference => why,
     };
     StageError::Attached(attach.halted.get_or_init(|| why).clone())
@@ -258,7 +266,8 @@ async fn check_node(node: &Node) -> Result<(), cluster::Error> {
     checked.unwrap_or_else(|_| Err(cluster::Error::Closed(node.name().to_owned())))
 }
 
-/// A script that has a new client delete the prefix through one server. It needs no controller.
+/// A script that starts a new client and deletes the key prefix through one server. It needs no
+/// controller.
 fn cleanup_script(client: &str, hello: &Hello, node: &str) -> String {
     let delete = Invoke {
         id: 1,

@@ -10,41 +10,40 @@ use systems::transport::{Message, TransportError};
 
 use super::clients::ClientConnection;
 
-/// What it says of an operation.
+/// The outcome of an operation, as the client reports it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
-    /// It happened.
+    /// The operation took effect.
     Ok(Value),
-    /// It did not and never will.
+    /// The operation did not take effect, and never will.
     Fail(String),
-    /// Nobody knows.
+    /// The outcome is unknown.
     Info(String),
 }
 
-/// Why it said nothing.
+/// Why a request got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nothing came in time.
     #[error("no response in {0:?}")]
-    Silent(Duration),
-    /// It closed its output, or its node is gone.
+    Timeout(Duration),
+    /// The client closed its output, or its node is gone.
     #[error("the client process exited")]
     Ended,
-    /// It said something that the protocol does not allow.
+    /// The client violated the protocol.
     #[error(transparent)]
     Malformed(#[from] ProtocolError),
 }
 
-/// Something to do.
+/// An operation for a client to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Request<'a> {
-    /// The worker that does it.
+    /// The client thread that performs it.
     pub thread: u64,
-    /// The server to ask; `None` leaves it to the client.
+    /// The server to address; `None` lets the client choose.
     pub node: Option<&'a str>,
-    /// The function.
+    /// The function name.
     pub f: &'a str,
-    /// The key, null for none.
+    /// The key, or null.
     pub key: Value,
     /// The argument.
     pub value: Value,
@@ -52,51 +51,51 @@ pub struct Request<'a> {
     pub timeout: Duration,
 }
 
-/// A conversation with a client program.
+/// A session with one client process.
 pub struct ClientSession {
     connection: ClientConnection,
-    asked: u64,
+    last_id: u64,
 }
 
 impl ClientSession {
-    /// With a program that has answered the hello.
+    /// Wraps a connection that has completed the handshake.
     pub fn new(connection: ClientConnection) -> ClientSession {
         ClientSession {
             connection,
-            asked: 0,
+            last_id: 0,
         }
     }
 
-    /// What it said of itself.
+    /// The client's handshake response.
     pub fn hello(&self) -> &ClientHello {
         &self.connection.hello
     }
 
-    /// Whether it knows a function.
+    /// Whether the client supports a function.
     pub fn can(&self, function: &str) -> bool {
         self.connection.hello.can.iter().any(|can| can == function)
     }
 
-    /// Asks for an operation and waits for its end no longer than `within`.
+    /// Sends a request and waits up to `within` for its response.
     ///
     /// # Errors
-    /// [`CallError`]. After a silence it can be asked again; the late answer is dropped.
-    pub async fn ask(
+    /// [`CallError`]. The session is still usable after a timeout; the late response is dropped.
+    pub async fn call(
         &mut self,
-        question: &Request<'_>,
+        request: &Request<'_>,
         within: Duration,
     ) -> Result<Response, CallError> {
-        self.asked += 1;
-        let id = self.asked;
+        self.last_id += 1;
+        let id = self.last_id;
         let invoke = Invoke {
             id,
-            process: question.thread,
-            thread: question.thread,
-            node: question.node.map(Cow::Borrowed),
-            f: Cow::Borrowed(question.f),
-            key: Cow::Borrowed(&question.key),
-            value: Cow::Borrowed(&question.value),
-            timeout_ms: u64::try_from(question.timeout.as_millis()).unwrap_or(u64::MAX),
+            process: request.thread,
+            thread: request.thread,
+            node: request.node.map(Cow::Borrowed),
+            f: Cow::Borrowed(request.f),
+            key: Cow::Borrowed(&request.key),
+            value: Cow::Borrowed(&request.value),
+            timeout_ms: u64::try_from(request.timeout.as_millis()).unwrap_or(u64::MAX),
         };
         self.connection.transport.invoke(&invoke, id);
         let line = self.connection.transport.take_output();
@@ -105,11 +104,11 @@ impl ClientSession {
             .write(line)
             .await
             .map_err(|_| CallError::Ended)?;
-        let answer = tokio::time::timeout(within, self.answer(id)).await;
-        answer.unwrap_or(Err(CallError::Silent(within)))
+        let response = tokio::time::timeout(within, self.read_response(id)).await;
+        response.unwrap_or(Err(CallError::Timeout(within)))
     }
 
-    async fn answer(&mut self, id: u64) -> Result<Response, CallError> {
+    async fn read_response(&mut self, id: u64) -> Result<Response, CallError> {
         let mut found = None;
         let ClientConnection {
             transport, stdout, ..

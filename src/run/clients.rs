@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 pub use launcher::ClientLauncher;
 
-/// The name under which a client program is known to its node's agent.
+/// The service name of the client process on a client node.
 pub const CLIENT_SERVICE: &str = "client";
 /// The handshake timeout. It is long because some clients must start a JVM first.
 pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
@@ -26,37 +26,37 @@ pub type Launchers = BTreeMap<String, tokio::sync::Mutex<ClientLauncher>>;
 
 /// The client processes of a run.
 pub struct Clients {
-    /// The driver's end of each.
+    /// The driver's link to each client.
     pub links: Vec<ClientLink>,
-    /// Their output, with their index in `links`.
+    /// The clients' output, with their index in `links`.
     pub incoming: mpsc::Receiver<(usize, FromClient)>,
-    /// What restarts them.
+    /// Restart the clients after a fault has killed them.
     pub launchers: Launchers,
 }
 
-/// What comes from a client program.
+/// A message from a client's reader task to the driver.
 #[derive(Debug)]
 pub enum FromClient {
-    /// Some bytes of its output.
+    /// A chunk of the client's output.
     Bytes(bytes::Bytes),
-    /// It closed its output, or its node is gone.
+    /// The client closed its output, or its node is gone.
     Closed,
-    /// A new process has replaced it. Nothing more comes from the old one.
+    /// A new process has replaced the client. The old one sends no more messages.
     Restarted(Box<ClientLink>),
 }
 
-/// The driver's end of a client program.
+/// The driver's end of the connection to a client process.
 #[derive(Debug)]
 pub struct ClientLink {
-    /// The node that it runs on.
+    /// The name of the client's node.
     pub name: String,
-    /// Its response to the handshake.
+    /// The client's handshake response.
     pub hello: ClientHello,
     /// Queues requests until [`ClientLink::send`]. They are tagged with their ids.
     pub transport: Transport<u64>,
     /// The queue of the writer task.
     pub out: mpsc::UnboundedSender<Vec<u8>>,
-    /// Whether it has closed its output.
+    /// Whether the client has closed its output.
     pub is_dead: bool,
 }
 
@@ -65,51 +65,46 @@ impl ClientLink {
     pub fn send(&mut self) {
         let output = self.transport.take_output();
         if !output.is_empty() {
-            // A client that is gone is noticed by its closed output.
+            // Ignore failure: the reader detects a dead client by its closed output.
             let _ = self.out.send(output);
         }
     }
 }
 
-/// Why a client program cannot be used.
+/// Why a client is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Its node could not start it, or not write to it.
+    /// The node could not start the client, or write to it.
     #[error(transparent)]
     Node(#[from] cluster::Error),
-    /// It was gone at once.
     #[error("the client exited before completing the handshake")]
     Ended,
-    /// It violated the protocol.
     #[error(transparent)]
     Protocol(#[from] TransportError),
-    /// It does not know functions of the workload.
+    /// The client lacks functions that the workload needs.
     #[error("the client `{client}` does not support: {}", .missing.join(", "))]
-    Unable {
-        /// What it calls itself.
+    MissingFunctions {
+        /// The name in its handshake response.
         client: String,
-        /// The functions.
         missing: Vec<String>,
     },
 }
 
 /// A connection to a client process that has completed the handshake.
 pub struct ClientConnection {
-    /// What it said of itself.
+    /// The client's handshake response.
     pub hello: ClientHello,
-    /// To its standard input.
     pub stdin: PipeWriter,
-    /// From its standard output.
     pub stdout: PipeReader,
     /// The protocol state. Requests are tagged with their ids.
     pub transport: Transport<u64>,
 }
 
-/// Starts a client program on a node and says hello to it.
+/// Starts a client process on a node and performs the handshake.
 ///
 /// # Errors
-/// [`ClientError`], if it does not start or does not answer as it must.
-pub async fn greet(
+/// [`ClientError`], if the client does not start or fails the handshake.
+pub async fn start_and_handshake(
     node: &Node,
     spec: &ServiceSpec,
     hello: &Hello,
@@ -138,14 +133,14 @@ pub async fn greet(
     connected.map_err(|_| TransportError::HandshakeTimeout(within))?
 }
 
-fn check_can(hello: &ClientHello, functions: &[&str]) -> Result<(), ClientError> {
+fn check_functions(hello: &ClientHello, functions: &[&str]) -> Result<(), ClientError> {
     let unknown = |function: &&str| !hello.can.iter().any(|can| can == *function);
     let missing = functions.iter().copied().filter(unknown);
     let missing: Vec<String> = missing.map(str::to_owned).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(ClientError::Unable {
+    Err(ClientError::MissingFunctions {
         client: hello.client.clone(),
         missing,
     })

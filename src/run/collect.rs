@@ -38,14 +38,14 @@ pub(super) async fn collect(
     } = recording;
     if let Some(application) = &mut application {
         let stopped = driver
-            .idle(application.stop(&run.cell, journal.interrupted))
+            .record_while(application.stop(&run.cell, journal.interrupted))
             .await;
         journal.record_result("events", &stopped);
     }
     shared.system.stop_watching();
     journal.announce("logs");
     let logs = driver
-        .idle(logs::look(
+        .record_while(logs::scan(
             shared.cluster,
             &run.cell,
             &run.layout,
@@ -55,9 +55,9 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
-    let host_health = driver.idle(host_monitor.finish()).await;
+    let host_health = driver.record_while(host_monitor.finish()).await;
     for event in healed.events.deferred {
-        driver.record_outside(event);
+        driver.record_external(event);
     }
     let (recorder, stats) = driver.finish();
     let resource = shared
@@ -114,7 +114,7 @@ fn close_history(
             stats.late
         ));
     }
-    let write_error = recorder.trouble().map(ToString::to_string);
+    let write_error = recorder.write_error().map(ToString::to_string);
     recorder.finish().map_err(CloseError::Truncated)?;
     // The history is complete, but the servers wrote to the same disk.
     let full = disk_was_full.then(|| "the disk was full".to_owned());

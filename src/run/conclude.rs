@@ -22,7 +22,7 @@ use crate::check::{self, Limits, custom};
 
 use crate::{backend, environment};
 
-/// Checks what was recorded, and says what came out.
+/// Checks the history, writes the plan and the reports, and returns the result.
 pub(super) async fn conclude(
     run: &RunContext,
     mut journal: Journal,
@@ -39,7 +39,7 @@ pub(super) async fn conclude(
     journal.restart_clock();
     let properties = match &history {
         Some(history) => check_history(run, history, collected.is_truncated, &mut journal).await,
-        None => unchecked(Reason::Coverage("nothing was recorded".to_owned())),
+        None => unchecked_properties(Reason::Coverage("nothing was recorded".to_owned())),
     };
     explain_early_stop(run, &properties, &mut journal);
     let status = RunStatus {
@@ -56,7 +56,7 @@ pub(super) async fn conclude(
         outcome,
         as_expected,
     } = policy::judge(history.as_deref(), properties, &status);
-    // It is what a pass is worth.
+    // The mutation score qualifies a pass, and means nothing for other outcomes.
     let power = mutation_score.filter(|_| outcome == Outcome::Passed);
     let plan = write_plan(run, &collected.faults, &mut journal);
     let mut result = RunResult {
@@ -71,7 +71,7 @@ pub(super) async fn conclude(
             programs: facts.programs,
             params: run.cell.system_params.clone(),
         },
-        backend: backend::name(&run.cell.backend).to_owned(),
+        backend: backend::name_of(&run.cell.backend).to_owned(),
         seed: run.seed,
         started: journal.started,
         clock_zero: journal.clock_zero,
@@ -88,7 +88,7 @@ pub(super) async fn conclude(
         nodes: facts.nodes,
         environment: describe_environment(collected.host_health, facts.image),
         argv: std::env::args().collect(),
-        // The report may be read anywhere: it names no folder of this machine.
+        // The report may be read elsewhere, so it names no directory of this host.
         replay: "schism run plan.toml".to_owned(),
         plan,
         digests: file_digests(&run.dir),
@@ -130,7 +130,8 @@ fn read_history(run: &RunContext, journal: &mut Journal) -> Option<Arc<History>>
     }
 }
 
-/// A run that ended before its time must show why: it was to last longer for a pass.
+/// Notes the violation that stopped the workload early. If the full history does not confirm it,
+/// the run fails: it was too short for a pass.
 fn explain_early_stop(run: &RunContext, properties: &[Property], journal: &mut Journal) {
     let Some(name) = journal.stopped_by else {
         return;
@@ -163,7 +164,7 @@ fn describe_environment(
     facts.chain(image).collect()
 }
 
-/// Writes the plan as it was drawn, with whom it hit, and gives its text.
+/// Writes the drawn plan with its resolved targets, and returns its text.
 fn write_plan(run: &RunContext, faults: &[FaultOutcome], journal: &mut Journal) -> String {
     let plan = run.dir.join("plan.toml");
     let hits = faults.iter().map(|fault| fault.resolved.as_str());
@@ -185,7 +186,7 @@ async fn check_history(
         Err(error) => {
             let why = error.to_string();
             journal.record_failure("check", why.clone());
-            return unchecked(Reason::Bug(why));
+            return unchecked_properties(Reason::Bug(why));
         }
     };
     let mut properties = check::run(history, &selected, Limits::default(), &run.cell.asserts).await;
@@ -193,13 +194,13 @@ async fn check_history(
     properties.extend(custom::run(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");
     if is_truncated {
-        properties.iter_mut().for_each(without_the_end);
+        properties.iter_mut().for_each(downgrade_if_truncated);
     }
     record_host_kill(&properties, journal);
     properties
 }
 
-/// A member that the machine ended is a failure of the environment.
+/// Records a harness failure if a host problem killed a server.
 fn record_host_kill(properties: &[Property], journal: &mut Journal) {
     let crash = properties.iter().find(|property| property.name == "crash");
     if let Some(Verdict::Unknown(Reason::Host(why))) = crash.map(|crash| &crash.checked.verdict) {
@@ -217,10 +218,10 @@ fn file_digests(dir: &Path) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Trouble with a report never changes a verdict; it is noted.
+/// Writes the Markdown and HTML reports. A failure becomes a note, and never changes the verdict.
 fn write_reports(dir: &Path, result: &mut RunResult, history: Option<&History>) {
     let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
-    let drawn = catch_unwind(AssertUnwindSafe(|| match history {
+    let rendered = catch_unwind(AssertUnwindSafe(|| match history {
         Some(history) => report::html::render(result, history, Some(dir)),
         None => report::html::render(result, &empty(), Some(dir)),
     }));
@@ -232,14 +233,14 @@ fn write_reports(dir: &Path, result: &mut RunResult, history: Option<&History>) 
             .extend(written.err().map(|error| error.to_string()));
     };
     write("report.md", &markdown);
-    match drawn {
+    match rendered {
         Ok(html) => write("report.html", &html),
         Err(_) => result.notes.push("cannot render report.html".to_owned()),
     }
 }
 
 /// The results for a run that could not be checked.
-fn unchecked(reason: Reason) -> Vec<Property> {
+fn unchecked_properties(reason: Reason) -> Vec<Property> {
     vec![Property {
         name: "coverage".to_owned(),
         asserted: false,
@@ -250,13 +251,16 @@ fn unchecked(reason: Reason) -> Vec<Property> {
     }]
 }
 
-/// What the end of a history would have excused is no violation where that end is missing.
-fn without_the_end(property: &mut Property) {
+/// Turns a violation in a truncated history into `unknown`, if later events could have excused it.
+fn downgrade_if_truncated(property: &mut Property) {
     let laws = checkers::find(&property.name).map_or(&[][..], |checker| checker.laws());
-    if let Some(told) = &property.checked.counterexample
+    if let Some(counterexample) = &property.checked.counterexample
         && !laws.contains(&Law::Lasting)
     {
-        let why = format!("{}; but the end of the history is missing", told.summary);
+        let why = format!(
+            "{}; but the end of the history is missing",
+            counterexample.summary
+        );
         property.checked.verdict = Verdict::Unknown(Reason::Host(why));
         property.checked.counterexample = None;
         property.fingerprint = None;
@@ -270,9 +274,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_reports_nobody() {
+    fn truncated_history_keeps_only_lasting_violations() {
         let check = |name: &str| {
-            let told = Counterexample {
+            let counterexample = Counterexample {
                 summary: "s".to_owned(),
                 rows: Vec::new(),
             };
@@ -282,9 +286,9 @@ mod tests {
                 took_ms: 0,
                 fingerprint: None,
                 known: None,
-                checked: Checked::invalid(told),
+                checked: Checked::invalid(counterexample),
             };
-            without_the_end(&mut property);
+            downgrade_if_truncated(&mut property);
             property.checked.verdict
         };
         assert_eq!(check("linearizable"), Verdict::Invalid);

@@ -58,7 +58,7 @@ async fn start_clients(
                 launchers.insert(name.clone(), launcher.into());
             }
             Err(error) => {
-                return Err(deploy::client_failed(node, clients::CLIENT_SERVICE, error).await);
+                return Err(deploy::client_error(node, clients::CLIENT_SERVICE, error).await);
             }
         }
     }
@@ -77,14 +77,14 @@ fn client_spec(
     client: &str,
 ) -> Result<ServiceSpec, StageError> {
     let secrets = run.cell.system.secrets();
-    let mut spec = deploy::shell(clients::CLIENT_SERVICE, client, secrets);
+    let mut spec = deploy::shell_service(clients::CLIENT_SERVICE, client, secrets);
     if !run.layout.vault {
         return Ok(spec);
     }
     let (resource, params) = (&run.cell.resource, &run.cell.resource_params);
     spec.env.extend_from_slice(resource.secrets().env());
     let dir = run.dir.join(run.cell.resource_dir());
-    let resource = deploy::client(resource, params, &dir, cluster)?;
+    let resource = deploy::client_script(resource, params, &dir, cluster)?;
     let exe = deploy::executable_on(cluster)?;
     let argv = [&exe, "holder", "--client", client, "--resource", &resource];
     Ok(ServiceSpec {

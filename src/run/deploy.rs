@@ -7,12 +7,12 @@ mod programs;
 mod readiness;
 mod startup;
 
-pub use definition::{NodeDefinition, locate};
-pub use diagnostics::{client_failed, last_words, log_tail, none_ended};
-pub use layout::{Layout, server};
+pub use definition::{NodeDefinition, bind_to_cluster};
+pub use diagnostics::{client_error, ensure_no_exits, log_tail, log_tails};
+pub use layout::{Layout, template_server};
 pub use programs::{
-    EVENTS, HELPERS, Programs, VERSION, client, copy, executable_on, log_of, own_executable,
-    running, service_names, shell,
+    EVENTS, HELPERS, Programs, VERSION, client_script, copy_system, executable_on, log_of,
+    own_executable, programs_by_node, service_names, shell_service,
 };
-pub use readiness::{Observers, has_leader, settle};
+pub use readiness::{Observers, has_leader, wait_until_recovered};
 pub use startup::start;

@@ -34,38 +34,38 @@ pub use barrier::{Barrier, Steps};
 pub use interceptor::{Delivery, Interceptor};
 use pause::{Pause, PauseEvent};
 
-/// How long the harness waits beyond an operation's own time limit before it gives it up.
-const ANSWER_SLACK: u64 = 500_000_000;
-/// How long what is asked of a dead client takes to fail, so that a generator without pauses does
-/// not fill the history with it.
-const DEAD_PAUSE: u64 = 100_000_000;
-/// How long this task may wait before it looks at its clock again, in nanoseconds.
-const LOOK_AGAIN: u64 = 20_000_000;
+/// How long the driver waits beyond an operation's timeout before it gives up, in nanoseconds.
+const RESPONSE_SLACK: u64 = 500_000_000;
+/// The delay before an operation of a dead client fails, so that a generator without pauses does
+/// not flood the history.
+const DEAD_CLIENT_DELAY: u64 = 100_000_000;
+/// The longest that the driver sleeps without checking its clock, in nanoseconds.
+const TICK_NS: u64 = 20_000_000;
 /// How long late replies are awaited when nothing else is open.
 const LATE_WITHIN: u64 = 2_000_000_000;
 
 /// Counts, protocol errors and the final state of a driver.
 #[derive(Debug, Default)]
 pub struct DriveStats {
-    /// Operations that happened.
+    /// The number of successful operations.
     pub ok: u64,
-    /// Replies that came after their operation had timed out.
+    /// The number of replies that arrived after their operation had timed out.
     pub late: u64,
-    /// What the clients did against the protocol, quoted. Any is a failure of the harness.
+    /// The clients' protocol violations. Any of them is a harness failure.
     pub protocol_errors: Vec<String>,
-    /// Whether somebody ended it before the generator did.
+    /// Whether the run was cancelled before the generator finished.
     pub cancelled: bool,
-    /// When the last generator had nothing more to ask, or was ended.
-    pub asked_until: u64,
+    /// When the last generator finished or was stopped, in nanoseconds.
+    pub generated_until_ns: u64,
 }
 
-/// Everything that a drive needs.
+/// Sends the operations of generators to clients, and records the history.
 pub struct Driver {
     clock: Clock,
     recorder: Recorder,
     clients: Vec<ClientLink>,
     incoming: mpsc::Receiver<(usize, FromClient)>,
-    outside: mpsc::UnboundedReceiver<Event>,
+    external: mpsc::UnboundedReceiver<Event>,
     threads: Vec<Thread>,
     servers: Vec<String>,
     op_timeout: u64,
@@ -78,7 +78,7 @@ pub struct Driver {
     interceptor: Option<Box<dyn Interceptor>>,
     ok: Arc<AtomicU64>,
     event: Event,
-    driven: DriveStats,
+    stats: DriveStats,
 }
 
 /// A client thread: one logical process at a time.
@@ -95,38 +95,34 @@ struct PendingOp {
     process: u64,
     op: Invocation,
     deadline: u64,
-    /// The barrier that it has yet to pass.
+    /// The barrier that the operation has yet to pass.
     barrier: Option<Box<Barrier>>,
-    /// What its reply names.
+    /// The server and consensus group that the reply names.
     served_by: ServedBy,
 }
 
-/// What makes a [`Driver`].
+/// The arguments of [`Driver::new`].
 pub struct Setup {
-    /// The clock of the run.
     pub clock: Clock,
-    /// Where events go.
     pub recorder: Recorder,
-    /// The client programs.
     pub clients: Vec<ClientLink>,
-    /// What the client programs say.
+    /// The clients' output, with their index in `clients`.
     pub incoming: mpsc::Receiver<(usize, FromClient)>,
-    /// Events of nemesis and observers; their times are set here.
-    pub outside: mpsc::UnboundedReceiver<Event>,
-    /// How many threads there are in all; thread `t` belongs to client `t % clients`.
+    /// Events from the nemesis and the observers. The driver sets their times.
+    pub external: mpsc::UnboundedReceiver<Event>,
+    /// The total number of threads; thread `t` belongs to client `t % clients`.
     pub threads: usize,
-    /// The server nodes by name.
+    /// The names of the server nodes.
     pub servers: Vec<String>,
-    /// How long one operation may take, in nanoseconds.
+    /// The timeout of one operation, in nanoseconds.
     pub op_timeout: u64,
     /// Workload-specific handling of operations.
     pub interceptor: Option<Box<dyn Interceptor>>,
-    /// Where it is made known how many operations happened.
+    /// Receives the number of successful operations.
     pub ok: Arc<AtomicU64>,
 }
 
 impl Driver {
-    /// A driver that has done nothing yet.
     pub fn new(setup: Setup) -> Driver {
         let clients = setup.clients.len().max(1);
         let threads: Vec<Thread> = (0..setup.threads)
@@ -141,7 +137,7 @@ impl Driver {
             recorder: setup.recorder,
             clients: setup.clients,
             incoming: setup.incoming,
-            outside: setup.outside,
+            external: setup.external,
             threads,
             servers: setup.servers,
             op_timeout: setup.op_timeout,
@@ -152,56 +148,57 @@ impl Driver {
             interceptor: setup.interceptor,
             ok: setup.ok,
             event: Event::new(0, Process::Number(0), Kind::Info, "", Value::Null),
-            driven: DriveStats::default(),
+            stats: DriveStats::default(),
         }
     }
 
-    /// Runs a generator to its end, or until `cancel` says so, and waits for what is open.
+    /// Runs a generator until it finishes or the run is cancelled, and waits for the open
+    /// operations.
     pub async fn run(&mut self, generator: Box<dyn Generator>, cancel: &mut watch::Receiver<bool>) {
         self.run_until(generator, cancel, std::future::pending())
             .await;
         self.drain(cancel).await;
     }
 
-    /// Runs a generator until it ends, `enough` is ready or `cancel` says so. Operations stay open:
-    /// call [`Driver::drain`] before the next generator.
+    /// Runs a generator until it finishes, `stop` completes or the run is cancelled. Operations
+    /// stay open: call [`Driver::drain`] before the next generator.
     pub async fn run_until(
         &mut self,
         generator: Box<dyn Generator>,
         cancel: &mut watch::Receiver<bool>,
-        enough: impl Future<Output = ()>,
+        stop: impl Future<Output = ()>,
     ) {
-        tokio::pin!(enough);
+        tokio::pin!(stop);
         let mut script = Script::new(generator, self.threads.len());
         while !self.is_cancelled(cancel) {
-            self.expire(Some(&mut script));
-            let wake = self.issue(&mut script);
+            self.expire_operations(Some(&mut script));
+            let wake = self.invoke_due(&mut script);
             self.send();
             self.recorder.tick();
             let Some(wake) = wake else { break };
             let wake = wake
                 .min(self.next_deadline())
-                .min(self.clock.now() + LOOK_AGAIN);
+                .min(self.clock.now() + TICK_NS);
             let sleep = tokio::time::sleep_until(self.clock.instant(wake).into());
             tokio::select! {
                 biased;
-                () = &mut enough => break,
-                Some((client, message)) = self.incoming.recv() => self.take(client, message, Some(&mut script)),
-                Some(event) = self.outside.recv() => self.record_outside(event),
+                () = &mut stop => break,
+                Some((client, message)) = self.incoming.recv() => self.handle_client_message(client, message, Some(&mut script)),
+                Some(event) = self.external.recv() => self.record_external(event),
                 Ok(()) = cancel.changed() => {},
                 () = sleep => {},
             }
             while let Ok((client, message)) = self.incoming.try_recv() {
-                self.take(client, message, Some(&mut script));
+                self.handle_client_message(client, message, Some(&mut script));
             }
-            while let Ok(event) = self.outside.try_recv() {
-                self.record_outside(event);
+            while let Ok(event) = self.external.try_recv() {
+                self.record_external(event);
             }
         }
         for index in 0..self.threads.len() {
             self.release(index, Release::Abandoned);
         }
-        self.driven.asked_until = self.clock.now();
+        self.stats.generated_until_ns = self.clock.now();
     }
 
     /// Waits until every open operation has a reply or has timed out. Faults must be healed.
@@ -209,7 +206,7 @@ impl Driver {
         self.resume(|_| true);
         self.send();
         while !self.is_cancelled(cancel) {
-            self.expire(None);
+            self.expire_operations(None);
             let late_until = self
                 .overdue
                 .values()
@@ -218,7 +215,7 @@ impl Driver {
             if self.open == 0 && Some(self.clock.now()) > late_until {
                 return;
             }
-            self.idle(tokio::time::sleep(Duration::from_millis(2)))
+            self.record_while(tokio::time::sleep(Duration::from_millis(2)))
                 .await;
         }
     }
@@ -226,64 +223,65 @@ impl Driver {
     /// Whether the run was cancelled; if so, stops waiting for open operations.
     fn is_cancelled(&mut self, cancel: &watch::Receiver<bool>) -> bool {
         if *cancel.borrow() {
-            self.driven.cancelled = true;
+            self.stats.cancelled = true;
             for index in 0..self.threads.len() {
                 self.time_out(index, "cancelled", None);
             }
         }
-        self.driven.cancelled
+        self.stats.cancelled
     }
 
-    /// Records what nemesis and observers report until `until` is over.
-    pub async fn idle<T>(&mut self, until: impl Future<Output = T>) -> T {
+    /// Records events and replies until `until` completes, and returns its output.
+    pub async fn record_while<T>(&mut self, until: impl Future<Output = T>) -> T {
         tokio::pin!(until);
         loop {
             tokio::select! {
                 biased;
-                Some(event) = self.outside.recv() => self.record_outside(event),
+                Some(event) = self.external.recv() => self.record_external(event),
                 Some((client, message)) = self.incoming.recv() => {
-                    self.take(client, message, None);
+                    self.handle_client_message(client, message, None);
                 },
                 result = &mut until => {
-                    while let Ok(event) = self.outside.try_recv() {
-                        self.record_outside(event);
+                    while let Ok(event) = self.external.try_recv() {
+                        self.record_external(event);
                     }
                     self.recorder.tick();
                     return result;
                 },
-                () = tokio::time::sleep(Duration::from_nanos(LOOK_AGAIN)) => self.recorder.tick(),
+                () = tokio::time::sleep(Duration::from_nanos(TICK_NS)) => self.recorder.tick(),
             }
         }
     }
 
-    /// Gives later operations at least this long, in nanoseconds.
+    /// Raises the timeout of later operations to at least `ns` nanoseconds.
     pub fn raise_op_timeout(&mut self, ns: u64) {
         self.op_timeout = self.op_timeout.max(ns);
     }
 
-    /// Writes down all that was recorded so far.
-    pub fn write_down(&mut self) {
+    /// Writes all recorded events to the history file.
+    pub fn flush_history(&mut self) {
         self.recorder.flush();
     }
 
-    /// Ends the drive and gives back what was recorded and found out.
+    /// Records the remaining events, completes overdue operations as `info`, and returns the
+    /// recorder.
     pub fn finish(mut self) -> (Recorder, DriveStats) {
-        while let Ok(event) = self.outside.try_recv() {
-            self.record_outside(event);
+        while let Ok(event) = self.external.try_recv() {
+            self.record_external(event);
         }
         for (open, why) in std::mem::take(&mut self.overdue).into_values() {
             self.record_completion(&open, Kind::Info, None, Some(why));
         }
-        (self.recorder, self.driven)
+        (self.recorder, self.stats)
     }
 
-    /// What was done so far.
-    pub fn driven(&self) -> &DriveStats {
-        &self.driven
+    pub fn stats(&self) -> &DriveStats {
+        &self.stats
     }
 
-    /// Issues everything that is due; returns when to ask again, or `None` if the generator is done.
-    fn issue(&mut self, script: &mut Script) -> Option<u64> {
+    /// Invokes all due operations. Returns when to poll the generator again, or `None` if it has
+    /// finished.
+    fn invoke_due(&mut self, script: &mut Script) -> Option<u64> {
         loop {
             match script.step(self.clock.now()) {
                 Step::Invoke(op) => self.invoke(op, script),
@@ -313,13 +311,13 @@ impl Driver {
 
         let link = &self.clients[client];
         let delivery = match &mut self.interceptor {
-            Some(interceptor) if !link.is_dead => interceptor.invoked(link, &self.event),
+            Some(interceptor) if !link.is_dead => interceptor.on_invoke(link, &self.event),
             _ => Delivery::Normal,
         };
         if !matches!(delivery, Delivery::Normal) {
             script.report(&Update {
                 f: workloads::TARGETED,
-                ..update(&op, now, Outcome::Unasked)
+                ..generator_update(&op, now, Outcome::Unasked)
             });
         }
         let f = op.f;
@@ -327,14 +325,14 @@ impl Driver {
             id: None,
             process,
             op,
-            deadline: now + DEAD_PAUSE,
+            deadline: now + DEAD_CLIENT_DELAY,
             barrier: None,
             served_by: ServedBy::default(),
         });
         self.open += 1;
         match delivery {
             _ if link.is_dead => {}
-            Delivery::AtBarrier(barrier) => self.approach(index, barrier),
+            Delivery::AtBarrier(barrier) => self.run_to_barrier(index, barrier),
             Delivery::Normal | Delivery::Targeted => self.dispatch(index, f, now),
         }
     }
@@ -363,13 +361,13 @@ impl Driver {
         self.clients[client].transport.invoke(&invoke, id);
     }
 
-    /// When an operation times out that a client can start working on now.
+    /// The deadline of an operation that is sent to a client now.
     fn deadline(&self, client: usize, now: u64) -> u64 {
         let interceptor = self.interceptor.as_deref();
         let extra_ns = interceptor.map_or(0, Interceptor::extra_time_ns);
         match self.paused_by[client] {
             Some(_) => u64::MAX,
-            None => now + self.op_timeout + extra_ns + ANSWER_SLACK,
+            None => now + self.op_timeout + extra_ns + RESPONSE_SLACK,
         }
     }
 
@@ -388,8 +386,8 @@ impl Driver {
         open.map(|open| open.deadline).min().unwrap_or(u64::MAX)
     }
 
-    /// Gives up operations that were not answered in time.
-    fn expire(&mut self, mut script: Option<&mut Script>) {
+    /// Times out the operations whose deadline has passed.
+    fn expire_operations(&mut self, mut script: Option<&mut Script>) {
         if self.open == 0 {
             return;
         }
@@ -417,7 +415,7 @@ impl Driver {
         if let Some(script) = script {
             script.report(&Update {
                 error: Some(why),
-                ..update(&open.op, self.clock.now(), Outcome::Info)
+                ..generator_update(&open.op, self.clock.now(), Outcome::Info)
             });
         }
         match open.id {
@@ -427,7 +425,7 @@ impl Driver {
     }
 
     /// Records an event of the nemesis or an observer.
-    pub fn record_outside(&mut self, mut event: Event) {
+    pub fn record_external(&mut self, mut event: Event) {
         match PauseEvent::parse(&event.value) {
             Some(PauseEvent::Begin(pause)) => {
                 if let Some(is_at_barrier) = self.begin_pause(&pause) {
@@ -494,8 +492,8 @@ impl Driver {
     }
 }
 
-/// What a generator is told about one of its operations.
-fn update(op: &Invocation, time: u64, outcome: Outcome) -> Update<'_> {
+/// The report to the generator about one of its operations.
+fn generator_update(op: &Invocation, time: u64, outcome: Outcome) -> Update<'_> {
     Update {
         time,
         thread: op.thread,

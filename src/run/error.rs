@@ -1,4 +1,4 @@
-//! Why a stage of a run failed.
+//! The error of a run's stages.
 
 use std::io;
 use std::path::Path;
@@ -8,100 +8,79 @@ use systems::FolderError;
 
 use super::clients::ClientError;
 
-/// Why a stage of a run failed: what a user is told.
+/// Why a stage of a run failed. The message is shown to the user.
 #[derive(Debug, thiserror::Error)]
 pub enum StageError {
-    /// A node could not do what it was asked to.
+    /// A request to a node's agent failed.
     #[error("{node}: {what}{error}")]
     Node {
-        /// The node.
         node: String,
-        /// The service that it is about, with a colon; empty for none.
+        /// The affected service followed by a colon, or empty.
         what: String,
-        /// What its agent said.
         error: cluster::Error,
     },
-    /// A client program cannot be used.
+    /// A client is unusable.
     #[error("{node}: {error}{log}")]
     Client {
-        /// Its node.
         node: String,
-        /// What is wrong.
         error: ClientError,
-        /// The end of its standard error.
+        /// The tail of its standard error.
         log: String,
     },
-    /// A program ended that had to run.
+    /// A service exited unexpectedly.
     #[error("{node}: {service} exited ({how}){log}")]
     Ended {
-        /// Its node.
         node: String,
-        /// Its name.
         service: String,
-        /// Its exit status or signal.
+        /// The exit status or signal.
         how: String,
-        /// The end of its log.
+        /// The tail of its log.
         log: String,
     },
-    /// Nothing is heard of a node any more.
+    /// The connection to a node's agent was lost.
     #[error("{node} was lost: {why}")]
     Lost {
-        /// Its name.
         node: String,
-        /// What was last said of it.
+        /// The last line of the agent's log.
         why: String,
     },
-    /// Nodes are not ready.
+    /// Nodes did not become ready in time.
     #[error("not ready within {within}: {why}")]
-    NotReady {
-        /// The time that they had.
-        within: String,
-        /// Which, and why.
-        why: String,
-    },
+    NotReady { within: String, why: String },
     /// The source of observed events failed.
     #[error("{0}")]
     Events(String),
     /// A log could not be read in time.
     #[error("{node}: reading {file} timed out after {within:?}")]
     LogTimeout {
-        /// The node.
         node: String,
-        /// The log.
         file: String,
-        /// The timeout.
         within: std::time::Duration,
     },
-    /// The description of the system does not fit these nodes.
+    /// The system's templates cannot be rendered for these nodes.
     #[error(transparent)]
     Spec(#[from] SpecError),
-    /// A secret of it cannot be had.
+    /// A secret cannot be fetched.
     #[error(transparent)]
     Secret(#[from] systems::secrets::SecretError),
-    /// Its folder cannot be copied.
+    /// The system's directory cannot be copied.
     #[error(transparent)]
     Folder(#[from] FolderError),
-    /// The cluster was made without a node.
+    /// The cluster lacks a node.
     #[error("the node {0} is missing")]
     NoNode(String),
-    /// The running program cannot be found.
     #[error("cannot locate the schism executable: {0}")]
     Executable(io::Error),
-    /// A pattern for logs is no regular expression.
+    /// A log pattern is not a valid regular expression.
     #[error(transparent)]
     Pattern(#[from] regex::Error),
     /// A file of the run cannot be written.
     #[error("{path}: {error}")]
-    File {
-        /// The file.
-        path: String,
-        /// What the system said.
-        error: io::Error,
-    },
+    File { path: String, error: io::Error },
     /// An attached cluster is unhealthy, or something else controls its services.
     #[error("{0}")]
     Attached(String),
-    /// The nemesis cannot begin.
+    /// The nemesis cannot start.
     #[error(transparent)]
     Nemesis(#[from] nemeses::Error),
 }
@@ -115,7 +94,7 @@ impl StageError {
         }
     }
 
-    /// What a node's agent said.
+    /// Converts an error of a node's agent.
     pub fn node(node: &cluster::Node) -> impl Fn(cluster::Error) -> StageError {
         StageError::peer(node.name())
     }
@@ -129,7 +108,7 @@ impl StageError {
         }
     }
 
-    /// What it said about a service.
+    /// Converts an error of a node's agent that concerns a service.
     pub fn service(node: &cluster::Node, service: &str) -> impl Fn(cluster::Error) -> StageError {
         let (node, what) = (node.name().to_owned(), format!("{service}: "));
         move |error| StageError::Node {

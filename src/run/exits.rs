@@ -12,7 +12,7 @@ use super::deploy::{HELPERS, Programs};
 use super::error::StageError;
 use super::supervisor::Supervisor;
 
-/// Services and client processes that ended, by themselves or by the nemesis.
+/// Tracks the services and client processes that exited or were killed.
 #[derive(Clone, Default)]
 pub struct Exits(Arc<Mutex<ExitsState>>, Supervisor);
 
@@ -21,10 +21,10 @@ pub const EXPECTED_EXIT: &str = "expected-exit";
 
 #[derive(Debug, Default)]
 struct ExitsState {
-    seen: Vec<ExitRecord>,
+    unexpected: Vec<ExitRecord>,
     /// Nodes that are leaving the cluster, or have left it.
     removed: BTreeSet<String>,
-    /// Whose exits are recorded, and where.
+    /// The programs whose exits are recorded, and the channel to the recorder.
     recorded: Option<(Programs, mpsc::UnboundedSender<Event>)>,
 }
 
@@ -37,23 +37,24 @@ pub(super) struct ExitRecord {
 }
 
 impl ExitsState {
-    fn is_watched(&self, ended: &ExitRecord) -> bool {
+    fn is_watched(&self, exited: &ExitRecord) -> bool {
         let watched = self.recorded.as_ref();
-        let here = watched.and_then(|(programs, _)| programs.get(&ended.node));
-        here.is_some_and(|names| names.contains(&ended.service))
+        let here = watched.and_then(|(programs, _)| programs.get(&exited.node));
+        here.is_some_and(|names| names.contains(&exited.service))
     }
 
-    fn record(&self, f: &str, ended: &ExitRecord) {
-        if let Some((_, sink)) = self.recorded.as_ref().filter(|_| self.is_watched(ended)) {
-            let value = json!({ "service": ended.service, "how": ended.how });
+    fn record(&self, f: &str, exited: &ExitRecord) {
+        if let Some((_, sink)) = self.recorded.as_ref().filter(|_| self.is_watched(exited)) {
+            let value = json!({ "service": exited.service, "how": exited.how });
             // The recorder is gone when the run is being torn down.
-            let _ = sink.send(observed(f, &ended.node, value));
+            let _ = sink.send(observer_event(f, &exited.node, value));
         }
     }
 }
 
 impl Exits {
-    /// The exits of a removed member are recorded as `stop`, unless they are crash signals.
+    /// Marks a node as removed or not. The exits of a removed member are recorded as `stop`, unless
+    /// they are crash signals.
     pub fn set_removed(&self, node: &str, removed: bool) {
         let Ok(mut state) = self.0.lock() else { return };
         match removed {
@@ -62,38 +63,39 @@ impl Exits {
         };
     }
 
-    /// What starts the services, and restarts them after an expected exit.
     pub fn supervisor(&self) -> &Supervisor {
         &self.1
     }
 
-    fn note(&self, ended: ExitRecord, pid: i32) {
+    fn handle_exit(&self, exited: ExitRecord, pid: i32) {
         let Ok(mut state) = self.0.lock() else { return };
-        if state.removed.contains(&ended.node) && !history::is_crash_signal(&ended.how) {
-            state.record("stop", &ended);
-        } else if self
-            .supervisor()
-            .exited(&ended.node, &ended.service, pid, &ended.how)
-        {
-            state.record(EXPECTED_EXIT, &ended);
+        if state.removed.contains(&exited.node) && !history::is_crash_signal(&exited.how) {
+            state.record("stop", &exited);
+        } else if self.supervisor().restart_if_expected(
+            &exited.node,
+            &exited.service,
+            pid,
+            &exited.how,
+        ) {
+            state.record(EXPECTED_EXIT, &exited);
         } else {
-            state.record("exit", &ended);
-            state.seen.push(ended);
+            state.record("exit", &exited);
+            state.unexpected.push(exited);
         }
     }
 
-    /// From now on, the exits of these programs are recorded in the history; first that they are
-    /// watched, and which of them have ended already.
+    /// Starts recording the exits of these programs. First records a `start` for each, and the
+    /// exits that have already happened.
     pub fn report_to(&self, sink: mpsc::UnboundedSender<Event>, programs: Programs) {
         let Ok(mut state) = self.0.lock() else { return };
         for (node, names) in &programs {
             for name in names {
-                let _ = sink.send(observed("start", node, json!({ "service": name })));
+                let _ = sink.send(observer_event("start", node, json!({ "service": name })));
             }
         }
         state.recorded = Some((programs, sink));
-        for ended in &state.seen {
-            state.record("exit", ended);
+        for exited in &state.unexpected {
+            state.record("exit", exited);
         }
     }
 
@@ -101,18 +103,18 @@ impl Exits {
     /// `killed` names a service once for each such fault.
     ///
     /// # Errors
-    /// What ended, and how.
+    /// The first unplanned exit.
     pub fn check_resource(&self, mut killed: Vec<String>) -> Result<(), StageError> {
         let Ok(state) = self.0.lock() else {
             return Ok(());
         };
-        let is_ours = |ended: &&ExitRecord| !is_helper(ended) && !state.is_watched(ended);
-        let is_unplanned = |ended: &&ExitRecord| {
-            let fault = killed.iter().position(|service| *service == ended.service);
+        let is_ours = |exited: &&ExitRecord| !is_helper(exited) && !state.is_watched(exited);
+        let is_unplanned = |exited: &&ExitRecord| {
+            let fault = killed.iter().position(|service| *service == exited.service);
             fault.map(|at| killed.swap_remove(at)).is_none()
         };
         match state
-            .seen
+            .unexpected
             .iter()
             .filter(is_ours)
             .find(is_unplanned)
@@ -128,33 +130,37 @@ impl Exits {
         }
     }
 
-    /// How a program exited, if it has.
-    pub fn of(&self, node: &str, service: &str) -> Option<String> {
+    /// The exit status or signal of a service, if it has exited.
+    pub fn exit_status(&self, node: &str, service: &str) -> Option<String> {
         let state = self.0.lock().ok()?;
-        let ended = state
-            .seen
+        let exited = state
+            .unexpected
             .iter()
-            .find(|ended| ended.node == node && ended.service == service)?;
-        Some(ended.how.clone())
+            .find(|exited| exited.node == node && exited.service == service)?;
+        Some(exited.how.clone())
     }
 
-    pub(super) fn first(&self) -> Option<ExitRecord> {
+    pub(super) fn first_service_exit(&self) -> Option<ExitRecord> {
         let state = self.0.lock().ok()?;
-        state.seen.iter().find(|ended| !is_helper(ended)).cloned()
+        state
+            .unexpected
+            .iter()
+            .find(|exited| !is_helper(exited))
+            .cloned()
     }
 }
 
-/// Whether it is a program that only helps to look at the system, and may come and go.
-fn is_helper(ended: &ExitRecord) -> bool {
-    HELPERS.contains(&ended.service.as_str())
+/// Whether the exit is that of a helper of the harness, which may exit at any time.
+fn is_helper(exited: &ExitRecord) -> bool {
+    HELPERS.contains(&exited.service.as_str())
 }
 
-/// An event that an observer saw on a node.
-pub(super) fn observed(f: &str, node: &str, value: Value) -> Event {
+/// An observer event for a node.
+pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
     Event::new(0, Process::observer(), Kind::Info, f, value).with_node(node)
 }
 
-/// Listens to the agents' reports of services that ended.
+/// Starts a task that tracks the service exits that agents report.
 pub fn watch_exits(cluster: &Cluster) -> Exits {
     let exits = Exits::default();
     let own = exits.clone();
@@ -165,7 +171,7 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
                 service, exit, pid, ..
             } = event.kind
             {
-                own.note(
+                own.handle_exit(
                     ExitRecord {
                         node: event.node,
                         service,
@@ -179,16 +185,16 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
     exits
 }
 
-/// The first node whose agent is lost, and with it all that ran there. Taking the cluster down is
-/// seen as that, too.
+/// Receives the name of the first node whose agent is lost. Destroying the cluster also counts as a
+/// loss.
 pub fn watch_losses(cluster: &Cluster) -> oneshot::Receiver<String> {
-    let (tell, lost) = oneshot::channel();
+    let (sender, lost) = oneshot::channel();
     let mut events = cluster.events();
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             if let NodeEventKind::AgentLost { .. } = event.kind {
-                // Nobody may want to know any more.
-                let _ = tell.send(event.node);
+                // Ignore failure: the receiver may have been dropped.
+                let _ = sender.send(event.node);
                 return;
             }
         }

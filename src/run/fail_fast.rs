@@ -18,38 +18,38 @@ use tokio::sync::oneshot;
 use crate::check;
 use crate::suite::{Cell, Expect};
 
-/// How often it looks at least.
-const EVERY: Duration = Duration::from_secs(1);
-/// Between two looks lies this many times as long as the first of them took.
-const REST: u32 = 20;
-/// A look that takes longer is given up.
-const WITHIN: Duration = Duration::from_secs(5);
-/// For reading the history, and then for each checker.
+/// The minimum interval between checks.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The pause after a check is at least this many times as long as the check.
+const IDLE_FACTOR: u32 = 20;
+/// The time limit of one check.
+const CHECK_WITHIN: Duration = Duration::from_secs(5);
+/// The memory limit for reading the history, and for each checker.
 const BYTES_MAX: u64 = 256 << 20;
-/// The least of all priorities.
+/// The lowest scheduling priority.
 const NICE: i32 = 19;
 
-/// Who looks at the history of a run.
+/// Checks the growing history of a run for violations.
 pub struct FailFast {
     path: PathBuf,
     checkers: Vec<&'static dyn Checker>,
 }
 
 impl FailFast {
-    /// Looks for what a cell asserts and does not expect to be violated. What is known does not end
-    /// a run: it may hide what is not.
-    pub fn of(cell: &Cell, path: &Path) -> FailFast {
+    /// Selects the asserted checkers of a cell that expects no violation. Properties in `known`
+    /// never stop a run, because stopping could hide a new violation.
+    pub fn new(cell: &Cell, path: &Path) -> FailFast {
         let is_known = |name: &str| {
             let known = cell.known.iter();
             let mut properties = known.filter_map(|known| known.fingerprint.split(':').next());
             properties.any(|property| property == name)
         };
         let expects_none = matches!(cell.expect, None | Some(Expect::Valid));
-        // What logs must say may be said late.
+        // A required log line may appear late in the run.
         let needs_the_end = cell.checker_params.contains_key(log_pattern::MUST);
         let wanted = |name: &&String| !is_known(name) && !cell.custom_checkers.contains_key(*name);
-        let names: Vec<String> = cell.asserts.iter().filter(wanted).cloned().collect();
-        let mut checkers = check::select(&names).unwrap_or_default();
+        let checker_names: Vec<String> = cell.asserts.iter().filter(wanted).cloned().collect();
+        let mut checkers = check::select(&checker_names).unwrap_or_default();
         checkers.retain(|checker| {
             expects_none && !needs_the_end && checker.laws().contains(&Law::Lasting)
         });
@@ -59,42 +59,41 @@ impl FailFast {
         }
     }
 
-    /// Waits until a property is seen to be violated, and says which; for ever if none is.
-    pub async fn sees(&self) -> &'static str {
-        let mut pause = EVERY;
+    /// Waits for a violation, and returns its property. Never returns if there is none.
+    pub async fn wait_for_violation(&self) -> &'static str {
+        let mut pause = CHECK_EVERY;
         while !self.checkers.is_empty() {
             tokio::time::sleep(pause).await;
             let clock = Clock::start();
-            match self.look().await {
+            match self.check_once().await {
                 Ok(None) => {}
                 Ok(Some(property)) => return property,
-                // It only grows.
+                // The history only grows, so later checks would fail too.
                 Err(HistoryTooLargeError) => break,
             }
-            pause = EVERY.max(REST * Duration::from_nanos(clock.now()));
+            pause = CHECK_EVERY.max(IDLE_FACTOR * Duration::from_nanos(clock.now()));
         }
         std::future::pending().await
     }
 
-    /// Looks once.
-    async fn look(&self) -> Result<Option<&'static str>, HistoryTooLargeError> {
-        let look = CheckGuard(Arc::new(Budget::new(u64::MAX, BYTES_MAX).on_threads(1)));
-        let (path, checkers, budget) = (self.path.clone(), self.checkers.clone(), look.0.clone());
-        let (tell, mut told) = oneshot::channel();
+    async fn check_once(&self) -> Result<Option<&'static str>, HistoryTooLargeError> {
+        let guard = CheckGuard(Arc::new(Budget::new(u64::MAX, BYTES_MAX).on_threads(1)));
+        let (path, checkers, budget) = (self.path.clone(), self.checkers.clone(), guard.0.clone());
+        let (sender, mut receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("lookout".to_owned());
         let started = thread.spawn(move || {
-            // Who is refused a low priority has it already. It holds for this thread alone.
+            // Ignore failure: the priority is already low. This affects only the current thread.
             let _ = rustix::process::setpriority_process(None, NICE);
-            let _ = tell.send(violated(&path, &checkers, &budget));
+            let _ = sender.send(first_violation(&path, &checkers, &budget));
         });
         if started.is_err() {
             return Ok(None);
         }
-        if let Ok(seen) = tokio::time::timeout(WITHIN, &mut told).await {
-            return seen.unwrap_or(Ok(None));
+        if let Ok(result) = tokio::time::timeout(CHECK_WITHIN, &mut receiver).await {
+            return result.unwrap_or(Ok(None));
         }
-        look.0.cancel();
-        told.await.unwrap_or(Ok(None))
+        guard.0.cancel();
+        receiver.await.unwrap_or(Ok(None))
     }
 }
 
@@ -111,8 +110,8 @@ impl Drop for CheckGuard {
 #[derive(Debug, PartialEq, Eq)]
 struct HistoryTooLargeError;
 
-/// The first of the properties that is violated in what was written so far.
-fn violated(
+/// The first property that the history so far violates.
+fn first_violation(
     path: &Path,
     checkers: &[&'static dyn Checker],
     budget: &Budget,
@@ -124,7 +123,7 @@ fn violated(
     let history = match history::read_path_with(path, &options) {
         Ok(read) => read.history,
         Err(history::Error::TooLarge { .. }) => return Err(HistoryTooLargeError),
-        // Whatever it is, it is told when the run is over.
+        // The final check reports other read errors.
         Err(_) => return Ok(None),
     };
     let is_violated = |checker: &&&dyn Checker| {
@@ -151,9 +150,9 @@ mod tests {
         suite.cells.remove(0)
     }
 
-    fn names(more: &str) -> Vec<&'static str> {
-        let lookout = FailFast::of(&cell(more), Path::new("x"));
-        lookout
+    fn checker_names(more: &str) -> Vec<&'static str> {
+        let fail_fast = FailFast::new(&cell(more), Path::new("x"));
+        fail_fast
             .checkers
             .iter()
             .map(|checker| checker.name())
@@ -161,22 +160,22 @@ mod tests {
     }
 
     #[test]
-    fn only_what_lasts_and_nobody_expects_ends_a_run() {
-        assert!(names("").contains(&"unique-ids"));
-        assert!(!names("").contains(&"availability"));
-        assert!(names("expect = \"invalid:unique-ids\"").is_empty());
-        assert!(names("checker-params = { log_must = [\"x\"] }").is_empty());
+    fn only_lasting_and_unexpected_violations_stop_a_run() {
+        assert!(checker_names("").contains(&"unique-ids"));
+        assert!(!checker_names("").contains(&"availability"));
+        assert!(checker_names("expect = \"invalid:unique-ids\"").is_empty());
+        assert!(checker_names("checker-params = { log_must = [\"x\"] }").is_empty());
         let known = "known = { fingerprint = \"unique-ids:x\", issue = \"https://x\", owner = \"x\", \
                      expires = 2026-12-31 }";
-        assert!(!names(known).contains(&"unique-ids"));
+        assert!(!checker_names(known).contains(&"unique-ids"));
     }
 
     #[test]
-    fn a_violation_is_seen_in_a_history_that_has_no_end_yet() {
+    fn violation_is_found_in_an_unfinished_history() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
         let checkers = check::select(&["unique-ids".to_owned()]).unwrap();
-        let sees = |ids: &[u64]| {
+        let violation_in = |ids: &[u64]| {
             let header = Header::new("ids", &[]).with_end();
             let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();
             for &id in ids {
@@ -186,12 +185,12 @@ mod tests {
                 }
             }
             let mut so_far = writer.into_inner().unwrap();
-            // Of the next event only a part is written.
+            // The next event is only partly written.
             so_far.extend(b"{\"i\":");
             std::fs::write(&path, so_far).unwrap();
-            violated(&path, &checkers, &Budget::unlimited()).unwrap()
+            first_violation(&path, &checkers, &Budget::unlimited()).unwrap()
         };
-        assert_eq!(sees(&[7, 8]), None);
-        assert_eq!(sees(&[7, 8, 7]), Some("unique-ids"));
+        assert_eq!(violation_in(&[7, 8]), None);
+        assert_eq!(violation_in(&[7, 8, 7]), Some("unique-ids"));
     }
 }

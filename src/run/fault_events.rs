@@ -28,7 +28,7 @@ pub struct FaultEvents {
 
 impl FaultEvents {
     /// The translator for the faults of a plan.
-    pub fn of(plan: &[PlannedFault]) -> FaultEvents {
+    pub fn for_plan(plan: &[PlannedFault]) -> FaultEvents {
         let instant = (1..)
             .zip(plan)
             .filter(|(_, planned)| planned.fault.is_instant(&planned.params));

@@ -1,4 +1,4 @@
-//! The header of a run's history: everything that a checker may need to know besides the events.
+//! Builds the header of a run's history, with the parameters that checkers need besides the events.
 
 use checkers::log_pattern::{MUST_NOT, RESOURCE_MUST_NOT};
 use history::{FUNCTIONS, Header, Meaning};
@@ -14,7 +14,6 @@ use super::context::RunContext;
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
 
-/// The header of the history.
 pub(super) fn history_header(
     run: &RunContext,
     placement: Placement,
@@ -33,7 +32,7 @@ pub(super) fn history_header(
     let lease_ms = map.get("ttl_ms").and_then(Value::as_u64);
     if let Some(election_ms) = election_ms {
         map.insert(ELECTION_TIMEOUT_MS.to_owned(), json!(election_ms));
-        // A leader's lease is as long as an election timeout where the system has no other.
+        // Without a declared lease, a leader's lease is one election timeout.
         let bound_ms = lease_ms.unwrap_or(election_ms) + election_ms;
         map.entry("bound_ms").or_insert(json!(bound_ms));
     }
@@ -65,7 +64,7 @@ pub(super) fn history_header(
             json!(random_fault_ids(run)),
         );
     }
-    let functions = functions(cell.workload, params);
+    let functions = explicit_meanings(cell.workload, params);
     if !functions.is_empty() {
         map.insert(FUNCTIONS.to_owned(), Value::Object(functions));
     }
@@ -76,7 +75,7 @@ pub(super) fn history_header(
     map.insert("min_ok".to_owned(), json!(cell.min_ok));
     map.insert(
         "required".to_owned(),
-        json!(required(&map, &cell.required())),
+        json!(merge_required(&map, &cell.required())),
     );
     let threads = placement.client_nodes * placement.processes_per_node;
     map.insert("threads".to_owned(), json!(threads));
@@ -93,11 +92,11 @@ pub(super) fn history_header(
         patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
     }
     header.params = map;
-    crate::check::custom::record(&mut header, &cell.custom_checkers);
+    crate::check::custom::add_to_header(&mut header, &cell.custom_checkers);
     header
 }
 
-/// The ids of the faults that the suite does not list itself.
+/// The ids of the randomly drawn faults.
 fn random_fault_ids(run: &RunContext) -> Vec<u64> {
     let kind = |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
     let listed: Vec<_> = run.suite_cell.faults.iter().map(kind).collect();
@@ -106,8 +105,8 @@ fn random_fault_ids(run: &RunContext) -> Vec<u64> {
     drawn.map(|(id, _)| id).collect()
 }
 
-/// What the functions of a workload do, where their names do not say it.
-fn functions(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
+/// The meanings of the workload's functions that their names do not imply.
+fn explicit_meanings(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
     let functions = workload.functions(params).into_iter();
     functions
         .filter(|&(name, meaning)| Meaning::of_name(name) != meaning)
@@ -115,8 +114,9 @@ fn functions(workload: &dyn Workload, params: &Params) -> Map<String, Value> {
         .collect()
 }
 
-/// What must be seen: what the workload requires of every run, and what the cell requires besides.
-fn required(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
+/// The functions and faults that must occur: those that the workload requires, and those of the
+/// cell.
+fn merge_required(workload: &Map<String, Value>, cell: &[String]) -> Vec<String> {
     let own = workload
         .get("required")
         .and_then(Value::as_array)

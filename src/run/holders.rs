@@ -16,7 +16,7 @@ const WRITE_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default)]
 pub struct HolderBoard {
     state: Arc<Mutex<State>>,
-    /// The lease of the first grant in nanoseconds; 0 if it is as long as was asked.
+    /// The lease of the first grant in nanoseconds; 0 if the client reported none.
     granted_ttl: watch::Sender<Option<u64>>,
 }
 
@@ -33,7 +33,7 @@ struct State {
 #[derive(Debug, Default)]
 struct Lock {
     holder: Option<Holder>,
-    /// The client nodes that have asked for it.
+    /// The client nodes that have tried to acquire the lock.
     contenders: BTreeSet<String>,
 }
 
@@ -54,10 +54,10 @@ struct LeaseRequest {
     ttl_ns: Option<u64>,
 }
 
-/// A fault that waits for a write. If this is dropped, it waits for another one.
+/// A fault that waits for a write. If this is dropped, the fault waits for the next write.
 #[derive(Debug)]
 pub struct WaitingFault {
-    /// What it will do to the holder.
+    /// The fault's effect on the holder.
     pub effect: Effect,
     start: oneshot::Sender<(String, Duration)>,
 }
@@ -71,14 +71,14 @@ impl WaitingFault {
 }
 
 impl State {
-    /// The request that a reply completes; `None` if the thread has given it up for another.
+    /// The request that a reply completes; `None` if the thread has abandoned it for a newer one.
     fn request_of(&self, thread: usize, reply: &Event) -> Option<&LeaseRequest> {
         self.requests
             .get(&thread)
             .filter(|request| request.process == reply.process)
     }
 
-    /// The holders worth a fault: those with a rival, if any lock is contended.
+    /// The holders that faults should target: those of contended locks, if there are any.
     fn targets(&self) -> impl Iterator<Item = (&String, &Holder)> {
         let is_contended = |lock: &Lock| lock.contenders.len() > 1;
         let any_contended = self.locks.values().any(is_contended);
@@ -100,7 +100,7 @@ impl HolderBoard {
     }
 
     /// Waits briefly for a holder to start a write, and returns its node.
-    pub async fn at_next_write(&self, effect: Effect) -> Option<String> {
+    pub async fn holder_at_next_write(&self, effect: Effect) -> Option<String> {
         let mut write = std::pin::pin!(async {
             loop {
                 let (start, started) = oneshot::channel();
@@ -134,7 +134,7 @@ impl HolderBoard {
             .unwrap_or(0)
     }
 
-    /// Forgets the locks of a client program that has exited.
+    /// Forgets the locks of a client process that has exited.
     pub fn remove(&self, client: &str) {
         for lock in self.state().locks.values_mut() {
             lock.holder.take_if(|holder| holder.client == client);
@@ -152,21 +152,22 @@ impl HolderBoard {
         let key = key_of(write);
         let (_, holder) = state
             .targets()
-            .find(|(held, holder)| **held == key && holder.is(client, write))?;
+            .find(|(held, holder)| **held == key && holder.matches_event(client, write))?;
         let expiry_ns = holder.renewed_ns.saturating_add(holder.ttl_ns);
         Some((state.waiting.remove(0), expiry_ns))
     }
 
-    /// Takes a recorded event of a client thread. Returns whether the thread became a holder.
+    /// Updates the holders from a recorded event of a client thread. Returns whether the thread
+    /// became a holder.
     pub fn observe(&self, client: &str, thread: usize, meaning: Meaning, event: &Event) -> bool {
         match (meaning, event.kind) {
             (Meaning::Acquire | Meaning::Renew, Kind::Invoke) => {
-                self.request(client, thread, meaning, event)
+                self.observe_request(client, thread, meaning, event)
             }
             (Meaning::Acquire, Kind::Ok) if workloads::is_grant(&event.value) => {
-                return self.grant(client, thread, event);
+                return self.observe_grant(client, thread, event);
             }
-            (Meaning::Renew, Kind::Ok) => self.renew(thread, event),
+            (Meaning::Renew, Kind::Ok) => self.observe_renew(thread, event),
             (Meaning::Renew | Meaning::Guarded, Kind::Fail)
                 if event.error.as_deref().is_some_and(workloads::is_loss) =>
             {
@@ -178,7 +179,7 @@ impl HolderBoard {
         false
     }
 
-    fn request(&self, client: &str, thread: usize, meaning: Meaning, event: &Event) {
+    fn observe_request(&self, client: &str, thread: usize, meaning: Meaning, event: &Event) {
         let mut state = self.state();
         let request = LeaseRequest {
             process: event.process.clone(),
@@ -193,7 +194,7 @@ impl HolderBoard {
         }
     }
 
-    fn grant(&self, client: &str, thread: usize, event: &Event) -> bool {
+    fn observe_grant(&self, client: &str, thread: usize, event: &Event) -> bool {
         let mut state = self.state();
         let Some(request) = state.request_of(thread, event) else {
             return false;
@@ -214,7 +215,7 @@ impl HolderBoard {
         true
     }
 
-    fn renew(&self, thread: usize, event: &Event) {
+    fn observe_renew(&self, thread: usize, event: &Event) {
         let mut state = self.state();
         if let Some(&LeaseRequest { invoked_ns, .. }) = state.request_of(thread, event)
             && let Some(lock) = state.locks.get_mut(&key_of(event))
@@ -228,7 +229,8 @@ impl HolderBoard {
 
     fn end_hold(&self, client: &str, event: &Event) {
         if let Some(lock) = self.state().locks.get_mut(&key_of(event)) {
-            lock.holder.take_if(|holder| holder.is(client, event));
+            lock.holder
+                .take_if(|holder| holder.matches_event(client, event));
         }
     }
 
@@ -238,8 +240,8 @@ impl HolderBoard {
 }
 
 impl Holder {
-    /// Whether an event of a client is about this hold, and not an earlier one.
-    fn is(&self, client: &str, event: &Event) -> bool {
+    /// Whether a client's event concerns this hold, and not an earlier one.
+    fn matches_event(&self, client: &str, event: &Event) -> bool {
         let token = &event.value["token"];
         self.client == client && (token.is_null() || *token == self.token)
     }
@@ -319,7 +321,7 @@ mod tests {
                 .map(|(fault, _)| fault.start(client.to_owned(), Duration::ZERO))
                 .is_some()
         };
-        let (writer, started) = tokio::join!(board.at_next_write(Effect::Frozen), async {
+        let (writer, started) = tokio::join!(board.holder_at_next_write(Effect::Frozen), async {
             [
                 write("c1", "L0", 6),
                 write("c3", "L1", 4),

@@ -18,46 +18,46 @@ use nix::unistd::geteuid;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-/// How often the agents are asked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A node whose agent does not answer so long is asked again later.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A program of which a thread waits for a processor for a larger part of the time than this cannot
-/// be held to any bound.
+/// The interval at which agents are polled.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// The timeout of a poll. An agent that misses it is polled again later.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
+/// A process is starved, and exempt from time bounds, if one of its threads waits for a CPU for
+/// more than this share of the time.
 const STARVED_PERCENT: u64 = 50;
-/// What is waited for a smaller part of the time is usual, and changes no bound.
+/// CPU waits below this share of the time are normal, and are not recorded.
 const NOTED_PERCENT: u64 = 5;
-/// A disk with less room is full: the next write of a few pages fails.
-const ROOM_BYTES_MIN: u64 = 64 * 1024;
+/// A disk with less free space counts as full: a write of a few pages would fail.
+const FREE_BYTES_MIN: u64 = 64 * 1024;
 
-/// How well the machine let a run work.
+/// Stalls and CPU starvation during a run.
 #[derive(Debug, Clone, Default)]
 pub struct HostHealth {
-    /// The longest time in which somebody did not run, in nanoseconds, and who.
-    longest_pause: Option<(u64, String)>,
-    /// How long servers waited for a processor, and how long they were watched, in nanoseconds.
+    /// The longest stall in nanoseconds, and the node or harness that stalled.
+    longest_stall: Option<(u64, String)>,
+    /// How long servers waited for a CPU, and how long they were monitored, in nanoseconds.
     waited: u64,
     watched: u64,
     /// Whether the disk was full at some time.
     pub disk_was_full: bool,
-    /// How far off times of nodes on other machines may have been.
+    /// The maximum error of timestamps from other hosts.
     clocks_within: Duration,
 }
 
 impl HostHealth {
-    fn pause(&mut self, ns: u64, who: &str) {
+    fn record_stall(&mut self, ns: u64, who: &str) {
         if self
-            .longest_pause
+            .longest_stall
             .as_ref()
             .is_none_or(|(longest, _)| ns > *longest)
         {
-            self.longest_pause = Some((ns, who.to_owned()));
+            self.longest_stall = Some((ns, who.to_owned()));
         }
     }
 
-    /// In one line.
+    /// A one-line summary for the result.
     pub fn describe(&self) -> String {
-        let pause = match &self.longest_pause {
+        let pause = match &self.longest_stall {
             None => "no stalls".to_owned(),
             Some((ns, who)) => {
                 let ms = ns / 1_000_000;
@@ -73,63 +73,69 @@ impl HostHealth {
     }
 }
 
-/// A watch that goes on until it is finished.
-pub struct Watch {
+/// A handle to the task that monitors host health.
+pub struct HostMonitor {
     stop: oneshot::Sender<()>,
     task: tokio::task::JoinHandle<HostHealth>,
 }
 
-impl Watch {
-    /// Begins to watch a cluster whose data lies in `dir`.
+impl HostMonitor {
+    /// Starts monitoring a cluster whose data is stored in `dir`.
     pub fn start(
         cluster: &Cluster,
         servers: &[String],
         dir: &Path,
         clock: Clock,
         sink: mpsc::UnboundedSender<Event>,
-    ) -> Watch {
+    ) -> HostMonitor {
         let began_ns = cluster::clock::monotonic_ns().saturating_sub(clock.now());
         let watched = cluster.nodes().iter().map(|node| NodeMonitor {
             node: node.clone(),
             guest: cluster.guests().get(node.index()).cloned(),
             is_server: servers.iter().any(|server| server == node.name()),
-            looked_ns: began_ns,
+            polled_ns: began_ns,
             waited_ns: None,
             oom_kills: 0,
         });
-        let records = Records { began_ns, sink };
-        let mut watcher = Watcher {
+        let problems = ProblemLog { began_ns, sink };
+        let mut monitor = MonitorTask {
             nodes: watched.collect(),
-            own: Arc::new(Mutex::new(HarnessMonitor::new(dir, records.clone()))),
-            records,
-            comfort: HostHealth::default(),
+            own: Arc::new(Mutex::new(HarnessMonitor::new(dir, problems.clone()))),
+            problems,
+            health: HostHealth::default(),
         };
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
-            watcher.keep(stopped).await;
-            watcher.comfort
+            monitor.run_until_stopped(stopped).await;
+            monitor.health
         });
-        Watch { stop, task }
+        HostMonitor { stop, task }
     }
 
-    /// Looks a last time, and says how it was.
+    /// Polls the agents once more, and returns the summary.
     pub async fn finish(self) -> HostHealth {
         drop(self.stop);
         self.task.await.unwrap_or_default()
     }
 }
 
-/// Where troubles are recorded.
+/// Records host problems in the history.
 #[derive(Clone)]
-struct Records {
+struct ProblemLog {
     /// When the run began, by `CLOCK_MONOTONIC`.
     began_ns: u64,
     sink: mpsc::UnboundedSender<Event>,
 }
 
-impl Records {
-    /// Records one; times are those of `CLOCK_MONOTONIC`.
-    fn trouble(&self, node: Option<&str>, why: &str, (from_ns, until_ns): (u64, u64), more: Value) {
+impl ProblemLog {
+    /// Records a host problem. Times are those of `CLOCK_MONOTONIC`.
+    fn record_problem(
+        &self,
+        node: Option<&str>,
+        why: &str,
+        (from_ns, until_ns): (u64, u64),
+        more: Value,
+    ) {
         let mut value = json!({
             "why": why,
             "from_ns": from_ns.saturating_sub(self.began_ns),
@@ -144,28 +150,28 @@ impl Records {
         let _ = self.sink.send(event);
     }
 
-    /// Records when somebody did not run, and returns for how long.
-    fn gap(&self, node: Option<&str>, gap: Gap) -> u64 {
+    /// Records a stall, and returns its duration in nanoseconds.
+    fn record_stall(&self, node: Option<&str>, gap: Gap) -> u64 {
         let span = (gap.from_ns, gap.until_ns);
         if gap.suspended_ns > 0 {
             let more = json!({ "suspended_ns": gap.suspended_ns });
-            self.trouble(node, "suspended", span, more);
+            self.record_problem(node, "suspended", span, more);
         } else {
-            self.trouble(node, "stopped", span, Value::Null);
+            self.record_problem(node, "stopped", span, Value::Null);
         }
         gap.until_ns - gap.from_ns + gap.suspended_ns
     }
 }
 
-struct Watcher {
+struct MonitorTask {
     nodes: Vec<NodeMonitor>,
     own: Arc<Mutex<HarnessMonitor>>,
-    records: Records,
-    comfort: HostHealth,
+    problems: ProblemLog,
+    health: HostHealth,
 }
 
-impl Watcher {
-    async fn keep(&mut self, mut stopped: oneshot::Receiver<()>) {
+impl MonitorTask {
+    async fn run_until_stopped(&mut self, mut stopped: oneshot::Receiver<()>) {
         let own = Arc::clone(&self.own);
         let beats = tokio::spawn(async move {
             loop {
@@ -175,31 +181,31 @@ impl Watcher {
                 }
             }
         });
-        // Whoever holds the other end lets go of it, and sends nothing.
-        while tokio::time::timeout(LOOK_EVERY, &mut stopped)
+        // The handle stops this loop by dropping the sender.
+        while tokio::time::timeout(POLL_EVERY, &mut stopped)
             .await
             .is_err()
         {
-            self.look().await;
+            self.poll_agents().await;
         }
-        self.look().await;
+        self.poll_agents().await;
         beats.abort();
         if let Ok(mut own) = self.own.lock() {
-            own.end();
-            self.comfort.disk_was_full = own.was_full;
+            own.end_disk_full_period();
+            self.health.disk_was_full = own.was_full;
             if own.longest_ns > 0 {
-                self.comfort.pause(own.longest_ns, "the harness");
+                self.health.record_stall(own.longest_ns, "the harness");
             }
         }
     }
 
-    /// Asks every agent, all at once.
-    async fn look(&mut self) {
-        let answers: Vec<_> = self
+    /// Polls all agents concurrently.
+    async fn poll_agents(&mut self) {
+        let responses: Vec<_> = self
             .nodes
             .iter()
             .map(|watched| {
-                let (node, after_ns) = (watched.node.clone(), watched.looked_ns);
+                let (node, after_ns) = (watched.node.clone(), watched.polled_ns);
                 let is_suspended = watched
                     .suspensions()
                     .last()
@@ -209,16 +215,18 @@ impl Watcher {
                     if is_suspended {
                         return None;
                     }
-                    tokio::time::timeout(ANSWER_WITHIN, node.vitals(after_ns))
+                    tokio::time::timeout(RESPONSE_WITHIN, node.vitals(after_ns))
                         .await
                         .ok()
                 })
             })
             .collect();
-        for (watched, answer) in self.nodes.iter_mut().zip(answers) {
-            match answer.await {
-                Ok(Some(Ok(vitals))) => watched.take(&vitals, &self.records, &mut self.comfort),
-                Ok(Some(Err(cluster::Error::Closed(_)))) => watched.lost(&self.records),
+        for (watched, response) in self.nodes.iter_mut().zip(responses) {
+            match response.await {
+                Ok(Some(Ok(vitals))) => {
+                    watched.apply_vitals(&vitals, &self.problems, &mut self.health)
+                }
+                Ok(Some(Err(cluster::Error::Closed(_)))) => watched.record_loss(&self.problems),
                 _ => {}
             }
         }
@@ -230,7 +238,7 @@ struct NodeMonitor {
     node: Node,
     guest: Option<Guest>,
     is_server: bool,
-    looked_ns: u64,
+    polled_ns: u64,
     waited_ns: Option<BTreeMap<String, u64>>,
     oom_kills: u64,
 }
@@ -243,25 +251,30 @@ impl NodeMonitor {
             .unwrap_or_default()
     }
 
-    /// Its agent is gone, and what ran there has ended since it was last heard.
-    fn lost(&mut self, records: &Records) {
+    /// Records the time since the last poll as a stall, because the node's agent is gone.
+    fn record_loss(&mut self, problems: &ProblemLog) {
         let now_ns = cluster::clock::monotonic_ns();
-        let span = (self.looked_ns, now_ns);
-        records.trouble(Some(self.node.name()), "stopped", span, Value::Null);
-        self.looked_ns = now_ns;
+        let span = (self.polled_ns, now_ns);
+        problems.record_problem(Some(self.node.name()), "stopped", span, Value::Null);
+        self.polled_ns = now_ns;
     }
 
-    fn take(&mut self, vitals: &cluster::Vitals, records: &Records, comfort: &mut HostHealth) {
+    fn apply_vitals(
+        &mut self,
+        vitals: &cluster::Vitals,
+        problems: &ProblemLog,
+        health: &mut HostHealth,
+    ) {
         let name = self.node.name();
-        comfort.clocks_within = comfort.clocks_within.max(self.node.clock_within());
-        let span = (self.looked_ns, vitals.at_ns);
+        health.clocks_within = health.clocks_within.max(self.node.clock_within());
+        let span = (self.polled_ns, vitals.at_ns);
         let injected = self.suspensions();
         let gaps = vitals.gaps.iter().filter(|gap| gap.until_ns > span.0);
-        for gap in gaps.flat_map(|&gap| unexplained(gap, &injected)) {
-            let ns = records.gap(Some(name), gap);
-            comfort.pause(ns, name);
+        for gap in gaps.flat_map(|&gap| outside_suspensions(gap, &injected)) {
+            let ns = problems.record_stall(Some(name), gap);
+            health.record_stall(ns, name);
         }
-        // What was waited before the run is nobody's concern.
+        // Waits from before the run do not count.
         let since = |(service, &ns): (&String, &u64)| {
             let before = self.waited_ns.as_ref()?.get(service).copied();
             Some(ns.saturating_sub(before.unwrap_or(0)))
@@ -279,8 +292,8 @@ impl NodeMonitor {
             .map(|ns| ns.checked_sub(injected_ns).unwrap_or(ns))
             .max()
             .unwrap_or(0);
-        let looked_ns = span.1.saturating_sub(span.0 + injected_ns);
-        let waited = |percent: u64| waited_ns * 100 > looked_ns * percent;
+        let polled_ns = span.1.saturating_sub(span.0 + injected_ns);
+        let waited = |percent: u64| waited_ns * 100 > polled_ns * percent;
         if waited(NOTED_PERCENT) {
             let why = match waited(STARVED_PERCENT) {
                 true => "starved",
@@ -288,26 +301,26 @@ impl NodeMonitor {
             };
             let last = injected.iter().rfind(|range| overlap(range) > 0);
             let span = (last.map_or(span.0, |range| range.end.min(span.1)), span.1);
-            records.trouble(Some(name), why, span, json!({ "waited_ns": waited_ns }));
+            problems.record_problem(Some(name), why, span, json!({ "waited_ns": waited_ns }));
         }
         if self.is_server {
-            // Waits and looks end at slightly different times.
-            comfort.waited += waited_ns.min(looked_ns);
-            comfort.watched += looked_ns;
+            // Waits and polls end at slightly different times.
+            health.waited += waited_ns.min(polled_ns);
+            health.watched += polled_ns;
         }
         let kills = vitals.oom_kills.unwrap_or(0);
         if kills > self.oom_kills {
-            records.trouble(Some(name), "out-of-memory", span, Value::Null);
+            problems.record_problem(Some(name), "out-of-memory", span, Value::Null);
         }
-        self.looked_ns = vitals.at_ns;
+        self.polled_ns = vitals.at_ns;
         self.waited_ns = Some(vitals.waited_ns.clone());
         self.oom_kills = kills;
     }
 }
 
-/// The parts of a gap outside the injected suspensions, which are in order. A remainder of less
-/// than two heartbeats is no stall.
-fn unexplained(mut gap: Gap, injected: &[Range<u64>]) -> Vec<Gap> {
+/// The parts of a gap outside the injected suspensions, which are sorted. A remainder of less than
+/// two heartbeats is not a stall.
+fn outside_suspensions(mut gap: Gap, injected: &[Range<u64>]) -> Vec<Gap> {
     let mut parts = Vec::new();
     for range in injected {
         if range.start < gap.until_ns && gap.from_ns < range.end {
@@ -328,19 +341,19 @@ fn unexplained(mut gap: Gap, injected: &[Range<u64>]) -> Vec<Gap> {
 /// Detects stalls of the harness and a full results disk.
 struct HarnessMonitor {
     rhythm: Rhythm,
-    records: Records,
+    problems: ProblemLog,
     dir: PathBuf,
-    /// Since when the disk has been full: the last time that it was not.
+    /// While the disk is full, the last time at which it was not.
     full_since_ns: Option<u64>,
     was_full: bool,
     longest_ns: u64,
 }
 
 impl HarnessMonitor {
-    fn new(dir: &Path, records: Records) -> HarnessMonitor {
+    fn new(dir: &Path, problems: ProblemLog) -> HarnessMonitor {
         HarnessMonitor {
             rhythm: Rhythm::default(),
-            records,
+            problems,
             dir: dir.to_owned(),
             full_since_ns: None,
             was_full: false,
@@ -352,36 +365,37 @@ impl HarnessMonitor {
         let last_ns = self.rhythm.last_ns();
         self.rhythm.beat();
         for &gap in self.rhythm.gaps_after(last_ns) {
-            let ns = self.records.gap(None, gap);
+            let ns = self.problems.record_stall(None, gap);
             self.longest_ns = self.longest_ns.max(ns);
         }
-        if is_full(&self.dir) {
+        if is_disk_full(&self.dir) {
             self.was_full = true;
             self.full_since_ns.get_or_insert(last_ns);
         } else {
-            self.end();
+            self.end_disk_full_period();
         }
     }
 
-    /// Records the time in which the disk was full, if it was.
-    fn end(&mut self) {
+    /// Records the current period with a full disk, if there is one.
+    fn end_disk_full_period(&mut self) {
         if let Some(since_ns) = self.full_since_ns.take() {
             let span = (since_ns, self.rhythm.last_ns());
-            self.records.trouble(None, "disk-full", span, Value::Null);
+            self.problems
+                .record_problem(None, "disk-full", span, Value::Null);
         }
     }
 }
 
-/// Whether this user can write next to nothing there. Where that is not known, there is room.
-fn is_full(dir: &Path) -> bool {
+/// Whether the file system has almost no space for this user. False if that is unknown.
+fn is_disk_full(dir: &Path) -> bool {
     let Ok(disk) = statvfs(dir) else { return false };
     let free = if geteuid().is_root() {
         disk.blocks_free()
     } else {
         disk.blocks_available()
     };
-    // Some file systems have no blocks that they could count.
-    disk.blocks() > 0 && free * disk.fragment_size() < ROOM_BYTES_MIN
+    // Some file systems report no block counts.
+    disk.blocks() > 0 && free * disk.fragment_size() < FREE_BYTES_MIN
 }
 
 #[cfg(test)]
@@ -389,9 +403,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_harness_missed_is_recorded_in_the_time_of_the_run() {
+    fn stalls_are_recorded_relative_to_the_start_of_the_run() {
         let (sink, mut events) = mpsc::unbounded_channel();
-        let records = Records {
+        let problems = ProblemLog {
             began_ns: 1_000,
             sink,
         };
@@ -400,12 +414,12 @@ mod tests {
             until_ns: 3_000,
             suspended_ns: 0,
         };
-        assert_eq!(records.gap(None, gap), 2_500);
+        assert_eq!(problems.record_stall(None, gap), 2_500);
         let suspended = Gap {
             suspended_ns: 7,
             ..gap
         };
-        assert_eq!(records.gap(Some("n1"), suspended), 2_507);
+        assert_eq!(problems.record_stall(Some("n1"), suspended), 2_507);
         let mut next = || events.try_recv().unwrap();
         let stopped = next();
         assert_eq!((stopped.f.as_str(), stopped.node), ("host", None));
@@ -427,34 +441,37 @@ mod tests {
             suspended_ns: 0,
         };
         let injected = [1000 * MS..5000 * MS, 9000 * MS..u64::MAX];
-        assert_eq!(unexplained(gap(960, 5010), &injected), []);
-        assert_eq!(unexplained(gap(6000, 6100), &injected), [gap(6000, 6100)]);
+        assert_eq!(outside_suspensions(gap(960, 5010), &injected), []);
         assert_eq!(
-            unexplained(gap(500, 9500), &injected),
+            outside_suspensions(gap(6000, 6100), &injected),
+            [gap(6000, 6100)]
+        );
+        assert_eq!(
+            outside_suspensions(gap(500, 9500), &injected),
             [gap(500, 1000), gap(5000, 9000)]
         );
     }
 
     #[test]
-    fn there_is_room_here() {
-        assert!(!is_full(Path::new("/")) && !is_full(Path::new("/proc")));
+    fn root_and_proc_do_not_count_as_full() {
+        assert!(!is_disk_full(Path::new("/")) && !is_disk_full(Path::new("/proc")));
     }
 
     #[test]
-    fn how_it_was_is_one_line() {
-        let mut comfort = HostHealth {
+    fn summary_names_the_longest_stall_and_the_cpu_wait() {
+        let mut health = HostHealth {
             waited: 3,
             watched: 100,
             ..HostHealth::default()
         };
         assert_eq!(
-            comfort.describe(),
+            health.describe(),
             "no stalls; servers waited for CPU 3 % of the time"
         );
-        comfort.pause(4_000_000_000, "the harness");
-        comfort.pause(1_000_000_000, "n1");
+        health.record_stall(4_000_000_000, "the harness");
+        health.record_stall(1_000_000_000, "n1");
         assert!(
-            comfort
+            health
                 .describe()
                 .starts_with("the harness stalled for 4000 ms at most;")
         );

@@ -14,11 +14,12 @@ use super::journal::Journal;
 use crate::backend;
 use crate::events::CellEvent;
 
-/// Some programs load a virtual machine first.
+/// The time limit of a probe. It is long because some programs must start a JVM first.
 const WITHIN: Duration = Duration::from_secs(20);
-/// What stands between the version and the digests.
-const THEN: &str = "-- programs --";
-/// What a node runs besides shells and this program, and what a virtual machine runs.
+/// Separates the version from the digests in the probe's output.
+const SEPARATOR: &str = "-- programs --";
+/// A script that prints the digests of a node's running executables and open JAR files, except for
+/// shells and schism.
 const DIGESTS: &str = r#"
 exes=$(readlink /proc/[0-9]*/exe)
 jars=$(readlink /proc/[0-9]*/fd/* | grep '\.jar$')
@@ -113,13 +114,13 @@ impl SystemFacts {
         let exe = deploy::executable_on(cluster).unwrap_or_default();
         let line = run.cell.system.version_line(&run.cell.system_params, &exe);
         let line = line.ok().flatten().unwrap_or_else(|| ":".to_owned());
-        let script = format!("(\n{line}\n)\necho '{THEN}'{DIGESTS}");
-        let said = run_on_first_server(run, cluster, &script).await;
-        let (version, programs) = said.split_once(THEN).unwrap_or((&said, ""));
+        let script = format!("(\n{line}\n)\necho '{SEPARATOR}'{DIGESTS}");
+        let output = run_on_first_server(run, cluster, &script).await;
+        let (version, programs) = output.split_once(SEPARATOR).unwrap_or((&output, ""));
         if let Some(version) = systems::look::version_in(version) {
             self.version = version;
         }
-        self.programs.extend(digests_in(programs));
+        self.programs.extend(parse_digests(programs));
     }
 }
 
@@ -149,25 +150,25 @@ async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut
     }
 }
 
-/// What a line of shell prints on the first server; nothing if it takes too long.
+/// Runs a script on the first server, and returns its output; empty after a timeout.
 async fn run_on_first_server(run: &RunContext, cluster: &Cluster, line: &str) -> String {
     let first = run.layout.servers.first();
     let Some(node) = first.and_then(|name| cluster.node(name)) else {
         return String::new();
     };
     let secrets = run.cell.system.secrets();
-    let said = async {
-        let mut said = Vec::new();
-        let program = deploy::shell(deploy::VERSION, line, secrets);
+    let output = async {
+        let mut output = Vec::new();
+        let program = deploy::shell_service(deploy::VERSION, line, secrets);
         if let Ok(mut program) = node.spawn(&program).await {
             while let Some(bytes) = program.stdout.read().await {
-                said.extend_from_slice(&bytes);
+                output.extend_from_slice(&bytes);
             }
         }
-        String::from_utf8_lossy(&said).into_owned()
+        String::from_utf8_lossy(&output).into_owned()
     };
-    let said = tokio::time::timeout(WITHIN, said).await;
-    said.unwrap_or_default()
+    let output = tokio::time::timeout(WITHIN, output).await;
+    output.unwrap_or_default()
 }
 
 /// The settings of an image that take effect only through `entrypoint`.
@@ -181,9 +182,9 @@ fn entrypoint_settings(image: &Image) -> Vec<String> {
         .collect()
 }
 
-/// The digests that `sha256sum` printed, by the names of the files.
-fn digests_in(said: &str) -> BTreeMap<String, String> {
-    let lines = said.lines().filter_map(|line| line.split_once("  "));
+/// Parses the output of `sha256sum` into digests by file name.
+fn parse_digests(output: &str) -> BTreeMap<String, String> {
+    let lines = output.lines().filter_map(|line| line.split_once("  "));
     let files = lines.filter_map(|(digest, path)| {
         let name = Path::new(path).file_name()?.to_string_lossy().into_owned();
         Some((name, digest.to_owned()))
@@ -194,9 +195,9 @@ fn digests_in(said: &str) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn programs_are_called_by_their_names() {
-        let said = "ab12  /usr/bin/etcd\nsha256sum: /x: No such file\ncd34  /opt/my jars/a.jar\n";
-        let digests = super::digests_in(said);
+    fn digests_are_keyed_by_file_name() {
+        let output = "ab12  /usr/bin/etcd\nsha256sum: /x: No such file\ncd34  /opt/my jars/a.jar\n";
+        let digests = super::parse_digests(output);
         let expected = [("a.jar", "cd34"), ("etcd", "ab12")];
         assert!(
             digests

@@ -29,7 +29,7 @@ use super::logs::expected::{Excuse, ExpectedErrors};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
 use crate::suite::Cell;
-pub use member_reads::Recording;
+pub use member_reads::LiveHistory;
 
 const POLL: Duration = Duration::from_millis(100);
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
@@ -38,12 +38,12 @@ type SharedObserver = Arc<tokio::sync::Mutex<Observer>>;
 
 /// A deployed system.
 pub struct LiveSystem {
-    /// Where faults explain fatal errors in the logs.
+    /// The parts of the logs in which faults explain fatal errors.
     pub expected_errors: ExpectedErrors,
     /// The faults of the run, once they are fitted to the granted lease.
     pub plan: OnceLock<Vec<PlannedFault>>,
     /// The history, for reading members before their removal.
-    pub recording: OnceLock<Recording>,
+    pub recording: OnceLock<LiveHistory>,
     cell: Cell,
     nodes: BTreeMap<String, Node>,
     executable: String,
@@ -79,7 +79,7 @@ impl LiveSystem {
         sink: mpsc::UnboundedSender<Event>,
     ) -> Result<LiveSystem, StageError> {
         let layout = Layout::new(cell);
-        let members = layout.server_view(cluster);
+        let members = layout.template_servers(cluster);
         let params = layout
             .system_nodes()
             .map(|node| (node.clone(), cell.system_params.clone()));
@@ -105,7 +105,7 @@ impl LiveSystem {
             }),
         };
         for (server, observer) in members.iter().zip(observers) {
-            system.watch(&server.name, observer.clone()).await;
+            system.start_observing(&server.name, observer.clone()).await;
         }
         system.follow_logs()?;
         Ok(system)
@@ -121,7 +121,7 @@ impl LiveSystem {
         self.state().watches.abort_all();
     }
 
-    /// A service of a node that has no process, if there is one.
+    /// The first service of a node that has no running process.
     pub async fn exited_service(&self, node: &str) -> Option<String> {
         for service in self.services(node) {
             if self.nodes[node]
@@ -139,11 +139,11 @@ impl LiveSystem {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn watch(&self, node: &str, observer: SharedObserver) {
+    async fn start_observing(&self, node: &str, observer: SharedObserver) {
         self.state()
             .observers
             .insert(node.to_owned(), observer.clone());
-        if observer.lock().await.knows_status() {
+        if observer.lock().await.supports_status() {
             self.state()
                 .watches
                 .spawn(observe::watch(observer, self.clock, self.sink.clone()));
@@ -188,7 +188,6 @@ impl LiveSystem {
         deploy::service_names(&self.cell, node)
     }
 
-    /// What starts its services.
     pub fn supervisor(&self) -> &Supervisor {
         self.exits.supervisor()
     }
@@ -197,8 +196,8 @@ impl LiveSystem {
         self.state().params.get(node).cloned().unwrap_or_default()
     }
 
-    /// The system on a node, with these parameters and the current members.
-    fn on_node(&self, node: &str, params: Params) -> NodeDefinition {
+    /// The system's definition on a node, with these parameters and the current members.
+    fn definition_on(&self, node: &str, params: Params) -> NodeDefinition {
         NodeDefinition {
             node: self.nodes[node].clone(),
             system: self.cell.system.clone(),
@@ -216,18 +215,18 @@ impl LiveSystem {
         params: Params,
         previous: &[Service],
     ) -> Result<(), String> {
-        let definition = self.on_node(node, params.clone());
-        let services = definition.services().map_err(text)?;
+        let definition = self.definition_on(node, params.clone());
+        let services = definition.services().map_err(error_text)?;
         for file @ (path, content) in services.iter().flat_map(|service| &service.files) {
             if !previous.iter().any(|service| service.files.contains(file)) {
                 self.nodes[node]
                     .put_file(path, content.clone(), 0o644)
                     .await
-                    .map_err(text)?;
+                    .map_err(error_text)?;
             }
         }
         self.supervisor()
-            .configure(definition.policies().map_err(text)?);
+            .configure(definition.policies().map_err(error_text)?);
         self.state().params.insert(node.to_owned(), params);
         Ok(())
     }
@@ -239,9 +238,9 @@ impl LiveSystem {
         member: Option<&Server>,
         params: &Params,
     ) -> Result<String, String> {
-        self.on_node(node, params.merged(&self.params(node)))
+        self.definition_on(node, params.merged(&self.params(node)))
             .hook(hook, member)
-            .map_err(text)
+            .map_err(error_text)
     }
 
     /// The version that the system reports on a node with these parameters.
@@ -265,7 +264,7 @@ impl LiveSystem {
                 timeout,
             })
             .await
-            .map_err(text)?;
+            .map_err(error_text)?;
         match output.succeeded() {
             true => Ok(output.stdout),
             false => Err(format!("on {node}, it {output}")),
@@ -273,7 +272,7 @@ impl LiveSystem {
     }
 }
 
-fn text(error: impl ToString) -> String {
+fn error_text(error: impl ToString) -> String {
     error.to_string()
 }
 
@@ -329,7 +328,7 @@ impl Deployment for LiveSystem {
         self.expected_errors
             .set(&self.nodes[node], Some(fault), expected.then_some(excuse))
             .await
-            .map_err(text)
+            .map_err(error_text)
     }
 
     fn roles(&self) -> Vec<(Vec<String>, usize)> {
@@ -386,7 +385,10 @@ impl Deployment for LiveSystem {
                 *params = params.merged(changes);
             }
         }
-        let previous = self.on_node(node, before).services().map_err(text)?;
+        let previous = self
+            .definition_on(node, before)
+            .services()
+            .map_err(error_text)?;
         self.configure(node, after, &previous).await
     }
 

@@ -1,5 +1,5 @@
-//! What lock workloads add to the driver: numbers for grants without fencing tokens, and faults that
-//! begin at a holder's write.
+//! The driver's extension for lock workloads: numbers grants without fencing tokens, and starts
+//! faults at a holder's write.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub struct LockInterceptor {
     holders: HolderBoard,
     /// How long holders sleep between their check and their write.
     write_pause_ns: u64,
-    /// How many locks without fencing tokens were granted.
+    /// The number of grants without fencing tokens so far.
     numbered: u64,
 }
 
@@ -53,7 +53,7 @@ impl Interceptor for LockInterceptor {
         self.header.param_str("holder") == Some("deadline") && supports_barrier(client)
     }
 
-    fn invoked(&mut self, client: &ClientLink, event: &Event) -> Delivery {
+    fn on_invoke(&mut self, client: &ClientLink, event: &Event) -> Delivery {
         if self.header.meaning(&event.f) != Meaning::Guarded {
             return Delivery::Normal;
         }
@@ -82,7 +82,7 @@ impl Interceptor for LockInterceptor {
     }
 
     /// Numbers a grant without a fencing token, so that stale writes can be identified.
-    fn succeeded(&mut self, f: &str, result: &mut Value) -> Result<(), &'static str> {
+    fn on_success(&mut self, f: &str, result: &mut Value) -> Result<(), &'static str> {
         let is_grant = self.header.meaning(f) == Meaning::Acquire && workloads::is_grant(result);
         if !is_grant || !result["token"].is_null() {
             return Ok(());

@@ -21,33 +21,33 @@ use tokio::sync::mpsc;
 
 use super::deploy::{self, Layout};
 use super::error::StageError;
-use super::exits::observed;
+use super::exits::observer_event;
 use crate::suite::{Cell, VAULT};
 use expected::{Excuse, ExpectedErrors};
 
-/// How long reading one log may take.
+/// The time limit for reading one log.
 const READ_WITHIN: Duration = Duration::from_secs(20);
-/// How many different lines are recorded for one pattern in one log.
+/// The maximum number of distinct lines recorded for one pattern in one log.
 const KINDS_MAX: usize = 50;
-/// Of a line that was found so many characters are recorded.
+/// The maximum number of characters recorded of a matching line.
 const TEXT_CHARS: usize = 400;
-/// A longer line is looked through in pieces, so that a server may write one without end.
-const PIECE_BYTES: usize = 1 << 20;
-/// How much of a piece belongs to the next one, too: what is looked for may lie between them.
+/// Longer lines are scanned in chunks of this size, so that an endless line needs bounded memory.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The overlap between chunks, so that a match across their boundary is found.
 const OVERLAP_BYTES: usize = 4 << 10;
 
-/// What to look for.
+/// The patterns to search for.
 pub struct Patterns {
     texts: Vec<String>,
     set: RegexSet,
 }
 
 impl Patterns {
-    /// Those that the header of a history names for the checker.
+    /// The patterns in these parameters of a history's header.
     ///
     /// # Errors
-    /// One is no regular expression.
-    fn of(header: &Header, params: &[&str]) -> Result<Patterns, StageError> {
+    /// If a pattern is not a valid regular expression.
+    fn from_header(header: &Header, params: &[&str]) -> Result<Patterns, StageError> {
         let named = |param| header.params.get(param).and_then(Value::as_array);
         let named = params.iter().copied().filter_map(named).flatten();
         Patterns::new(named.filter_map(Value::as_str).map(str::to_owned).collect())
@@ -59,12 +59,12 @@ impl Patterns {
     }
 }
 
-/// Looks through the logs of all servers and the resource, those of their services and all others below their
-/// folders, and reports each as an event of the history.
+/// Scans all `.log` files in the directories of the servers and the resource, and records one event
+/// for each.
 ///
 /// # Errors
-/// Which log could not be read, and why. The others were looked through.
-pub async fn look(
+/// The last log that could not be read. The others are still scanned.
+pub async fn scan(
     cluster: &Cluster,
     cell: &Cell,
     layout: &Layout,
@@ -72,11 +72,11 @@ pub async fn look(
     expected_errors: &ExpectedErrors,
     sink: &mpsc::UnboundedSender<Event>,
 ) -> Result<(), StageError> {
-    let mut trouble = Ok(());
-    // What our own programs say on a server is not said by the system.
+    let mut result = Ok(());
+    // The logs of the harness's helpers are not the system's.
     let ours = deploy::HELPERS.map(deploy::log_of);
-    let of_servers = Patterns::of(header, &[MUST_NOT, MUST])?;
-    let of_resource = Patterns::of(header, &[RESOURCE_MUST_NOT])?;
+    let of_servers = Patterns::from_header(header, &[MUST_NOT, MUST])?;
+    let of_resource = Patterns::from_header(header, &[RESOURCE_MUST_NOT])?;
     let servers = layout.system_nodes().filter_map(|name| cluster.node(name));
     let resource = cluster.node(VAULT).map(|node| (node, &of_resource));
     for (node, patterns) in servers.map(|node| (node, &of_servers)).chain(resource) {
@@ -86,17 +86,21 @@ pub async fn look(
             let definition = cell.definition(node.name());
             let read = tokio::time::timeout(
                 READ_WITHIN,
-                read(node, &file, patterns, definition, &expected),
+                scan_log(node, &file, patterns, definition, &expected),
             )
             .await;
             match read {
                 Ok(Ok(log)) => {
-                    // The recorder outlives this.
-                    let _ = sink.send(observed("log", node.name(), log.value(&file)));
+                    // Ignore failure: the recorder outlives the scan.
+                    let _ = sink.send(observer_event(
+                        "log",
+                        node.name(),
+                        log.to_event_value(&file),
+                    ));
                 }
-                Ok(Err(error)) => trouble = Err(StageError::service(node, &file)(error)),
+                Ok(Err(error)) => result = Err(StageError::service(node, &file)(error)),
                 Err(_) => {
-                    trouble = Err(StageError::LogTimeout {
+                    result = Err(StageError::LogTimeout {
                         node: node.name().to_owned(),
                         file: file.clone(),
                         within: READ_WITHIN,
@@ -105,31 +109,31 @@ pub async fn look(
             }
         }
     }
-    trouble
+    result
 }
 
 /// Scans one log. Within the `expected` byte ranges, the excused matches of the system's
 /// patterns are recorded separately.
-async fn read<'p>(
+async fn scan_log<'p>(
     node: &Node,
     file: &str,
     patterns: &'p Patterns,
     system: &'p System,
     expected: &[(Range<u64>, Excuse)],
-) -> Result<Log<'p>, Error> {
-    let mut log = Log::new(patterns);
+) -> Result<LogScan<'p>, Error> {
+    let mut log = LogScan::new(patterns);
     let mut offset = 0;
     loop {
-        let mut piece = node.fetch_from(file, offset).await?;
-        if piece.is_empty() {
-            log.end();
+        let mut chunk = node.fetch_from(file, offset).await?;
+        if chunk.is_empty() {
+            log.end_line();
             return Ok(log);
         }
         let bounds = expected
             .iter()
             .flat_map(|(range, _)| [range.start, range.end]);
         if let Some(next) = bounds.filter(|&bound| bound > offset).min() {
-            piece.truncate((next - offset) as usize);
+            chunk.truncate((next - offset) as usize);
         }
         let current = expected.iter().filter(|(range, _)| range.contains(&offset));
         log.excused = match current.map(|(_, excuse)| excuse).max() {
@@ -137,23 +141,23 @@ async fn read<'p>(
             Some(Excuse::FatalErrors) => system.own_bad_log(),
             None => &[],
         };
-        offset += piece.len() as u64;
-        log.take(&piece);
+        offset += chunk.len() as u64;
+        log.feed(&chunk);
     }
 }
 
-/// What was found in a log so far.
-struct Log<'p> {
+/// The state of the scan of one log.
+struct LogScan<'p> {
     patterns: &'p Patterns,
-    /// The patterns whose matches a fault explains at this place in the log.
+    /// The patterns whose matches a fault explains at the current offset.
     excused: &'p [String],
     excused_matches: u64,
     first_excused: Option<String>,
     lines: u64,
     found: Vec<Option<PatternMatches>>,
-    /// The beginning of a line of which the rest has not been read.
-    begun: Vec<u8>,
-    /// Whether that was preceded by other pieces of the same line.
+    /// The start of a line whose end has not been read yet.
+    partial_line: Vec<u8>,
+    /// Whether earlier chunks of the current line have been scanned.
     continued: bool,
 }
 
@@ -161,16 +165,16 @@ struct Log<'p> {
 #[derive(Default)]
 struct PatternMatches {
     count: u64,
-    /// The last line in which it was found.
+    /// The number of the last matching line.
     last: u64,
     /// The number and text of the first of each kind of matching line, and of the newest match.
     lines: Vec<(u64, String)>,
-    /// The normalized text of all of them but the newest, which may continue on the next line.
+    /// The normalized text of all `lines` but the newest, which may continue on the next line.
     kinds: BTreeSet<String>,
 }
 
 impl PatternMatches {
-    /// The lines without the newest if that repeats an earlier kind.
+    /// The recorded lines, without the newest if it repeats an earlier kind.
     fn distinct(&self) -> &[(u64, String)] {
         match self.lines.split_last() {
             Some(((_, newest), earlier)) if self.kinds.contains(&normalize(newest)) => earlier,
@@ -184,76 +188,76 @@ impl PatternMatches {
         if self.kinds.len() < KINDS_MAX {
             self.lines
                 .pop_if(|(_, newest)| !self.kinds.insert(normalize(newest)));
-            self.lines.push((number, clipped(line)));
+            self.lines.push((number, truncate_line(line)));
         }
     }
 }
 
-impl<'p> Log<'p> {
-    fn new(patterns: &'p Patterns) -> Log<'p> {
-        Log {
+impl<'p> LogScan<'p> {
+    fn new(patterns: &'p Patterns) -> LogScan<'p> {
+        LogScan {
             patterns,
             excused: &[],
             excused_matches: 0,
             first_excused: None,
             lines: 0,
             found: patterns.texts.iter().map(|_| None).collect(),
-            begun: Vec::new(),
+            partial_line: Vec::new(),
             continued: false,
         }
     }
 
-    /// Takes what comes next in the file.
-    fn take(&mut self, mut piece: &[u8]) {
-        while let Some(end) = piece.iter().position(|&byte| byte == b'\n') {
-            let (rest, next) = (&piece[..end], &piece[end + 1..]);
-            if self.begun.is_empty() && rest.len() <= PIECE_BYTES {
-                self.line(rest);
+    /// Scans the next bytes of the file.
+    fn feed(&mut self, mut chunk: &[u8]) {
+        while let Some(end) = chunk.iter().position(|&byte| byte == b'\n') {
+            let (rest, next) = (&chunk[..end], &chunk[end + 1..]);
+            if self.partial_line.is_empty() && rest.len() <= CHUNK_BYTES {
+                self.scan_line(rest);
             } else {
-                self.begin(rest);
-                self.end();
+                self.extend_line(rest);
+                self.end_line();
             }
-            piece = next;
+            chunk = next;
         }
-        self.begin(piece);
+        self.extend_line(chunk);
     }
 
-    /// Takes more of a line that has not ended.
-    fn begin(&mut self, mut more: &[u8]) {
-        while self.begun.len() + more.len() > PIECE_BYTES {
-            let (now, later) = more.split_at(PIECE_BYTES - self.begun.len());
-            self.begun.extend_from_slice(now);
-            let piece = std::mem::take(&mut self.begun);
-            self.line(&piece);
-            self.begun = piece[piece.len() - OVERLAP_BYTES..].to_vec();
+    /// Appends bytes to the unfinished line, and scans each full chunk.
+    fn extend_line(&mut self, mut more: &[u8]) {
+        while self.partial_line.len() + more.len() > CHUNK_BYTES {
+            let (now, later) = more.split_at(CHUNK_BYTES - self.partial_line.len());
+            self.partial_line.extend_from_slice(now);
+            let chunk = std::mem::take(&mut self.partial_line);
+            self.scan_line(&chunk);
+            self.partial_line = chunk[chunk.len() - OVERLAP_BYTES..].to_vec();
             self.continued = true;
             more = later;
         }
-        self.begun.extend_from_slice(more);
+        self.partial_line.extend_from_slice(more);
     }
 
-    /// Ends a line that has begun.
-    fn end(&mut self) {
-        let line = std::mem::take(&mut self.begun);
+    /// Scans the unfinished line, if there is one.
+    fn end_line(&mut self) {
+        let line = std::mem::take(&mut self.partial_line);
         if !line.is_empty() {
-            self.line(&line);
+            self.scan_line(&line);
         }
         self.continued = false;
     }
 
-    /// Looks through a line, or the next piece of one.
-    fn line(&mut self, line: &[u8]) {
+    /// Scans a line, or the next chunk of one.
+    fn scan_line(&mut self, line: &[u8]) {
         if self.continued {
-            // From the second byte on, for a piece does not begin where its line does.
+            // Start at the second byte, so that `^` does not match in the middle of a line.
             return self.search(line, 1);
         }
-        // A panic of Rust says where it was, a colon, and on the next line why.
+        // A Rust panic prints its location and a colon, and its message on the next line.
         for found in self.found.iter_mut().flatten() {
             if let Some((number, text)) = found.lines.last_mut()
                 && *number == self.lines
                 && text.ends_with(':')
             {
-                *text = format!("{text} {}", clipped(line));
+                *text = format!("{text} {}", truncate_line(line));
             }
         }
         self.lines += 1;
@@ -264,7 +268,8 @@ impl<'p> Log<'p> {
         for pattern in &self.patterns.set.matches_at(line, from) {
             if self.excused.contains(&self.patterns.texts[pattern]) {
                 self.excused_matches += 1;
-                self.first_excused.get_or_insert_with(|| clipped(line));
+                self.first_excused
+                    .get_or_insert_with(|| truncate_line(line));
                 continue;
             }
             let found = self.found[pattern].get_or_insert_default();
@@ -274,8 +279,8 @@ impl<'p> Log<'p> {
         }
     }
 
-    /// The value of the observer's event `log`.
-    fn value(&self, file: &str) -> Value {
+    /// The value of the observer event `log`.
+    fn to_event_value(&self, file: &str) -> Value {
         let found = self.patterns.texts.iter().zip(&self.found);
         let found = found.filter_map(|(pattern, found)| {
             let found = found.as_ref()?;
@@ -304,7 +309,7 @@ impl<'p> Log<'p> {
     }
 }
 
-fn clipped(line: &[u8]) -> String {
+fn truncate_line(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
     text.chars().take(TEXT_CHARS).collect()
 }
@@ -313,19 +318,19 @@ fn clipped(line: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn looked(patterns: &[&str], text: &str, piece: usize) -> Value {
+    fn scan_text(patterns: &[&str], text: &str, chunk: usize) -> Value {
         let patterns = patterns.iter().map(|&pattern| pattern.to_owned());
         let patterns = Patterns::new(patterns.collect()).unwrap();
-        let mut log = Log::new(&patterns);
-        for piece in text.as_bytes().chunks(piece) {
-            log.take(piece);
+        let mut log = LogScan::new(&patterns);
+        for chunk in text.as_bytes().chunks(chunk) {
+            log.feed(chunk);
         }
-        log.end();
-        log.value("db.log")
+        log.end_line();
+        log.to_event_value("db.log")
     }
 
     #[test]
-    fn lines_are_the_same_however_they_arrive() {
+    fn matches_do_not_depend_on_chunk_boundaries() {
         let text = "ready\n\nthread 'a' panicked at x:\nfor a reason: \nthread 'b' panicked at y:\nhalf a li";
         let expected = json!({
             "file": "db.log",
@@ -339,25 +344,25 @@ mod tests {
                 {"pattern": "li$", "count": 1, "line": 6, "text": "half a li"},
             ],
         });
-        for piece in 1..=text.len() {
-            let looked = looked(&["panicked at", "^ready$", "gone", "li$"], text, piece);
-            assert_eq!(looked, expected, "in pieces of {piece}");
+        for chunk in 1..=text.len() {
+            let scanned = scan_text(&["panicked at", "^ready$", "gone", "li$"], text, chunk);
+            assert_eq!(scanned, expected, "in pieces of {chunk}");
         }
-        assert_eq!(looked(&["a"], "", 1)["lines"], 0);
+        assert_eq!(scan_text(&["a"], "", 1)["lines"], 0);
     }
 
     #[test]
-    fn a_line_without_end_is_looked_through_and_not_kept() {
-        let filler = "x".repeat(PIECE_BYTES - 4);
+    fn overlong_line_is_scanned_in_bounded_memory() {
+        let filler = "x".repeat(CHUNK_BYTES - 4);
         let text = format!("{filler}panic: here{filler}{filler}\npanic: there\n");
         let patterns = ["panic: here", "^panic", "^x"].map(str::to_owned);
         let patterns = Patterns::new(patterns.to_vec()).unwrap();
-        let mut log = Log::new(&patterns);
-        for piece in text.as_bytes().chunks(300_000) {
-            log.take(piece);
-            assert!(log.begun.len() <= PIECE_BYTES);
+        let mut log = LogScan::new(&patterns);
+        for chunk in text.as_bytes().chunks(300_000) {
+            log.feed(chunk);
+            assert!(log.partial_line.len() <= CHUNK_BYTES);
         }
-        let value = log.value("db.log");
+        let value = log.to_event_value("db.log");
         let found = value["found"].as_array().unwrap().iter();
         let found: Vec<_> = found
             .map(|one| (one["count"].clone(), one["line"].clone()))
@@ -369,10 +374,10 @@ mod tests {
         );
     }
 
-    /// Lines as the systems wrote them: what is reported, and what stands in the log of a server
-    /// that does well, or is only under a fault.
+    /// Real log lines: those that must be reported, and those of a server that is healthy or only
+    /// under a fault.
     #[test]
-    fn the_patterns_of_the_systems_tell_last_words_from_others() {
+    fn built_in_patterns_match_only_fatal_lines() {
         let cases: &[(&str, &[&str], &[&str])] = &[
             (
                 "conclave",
@@ -399,11 +404,12 @@ mod tests {
                 ],
             ),
         ];
-        for (name, last_words, others) in cases {
+        for (name, fatal_lines, others) in cases {
             let system = systems::find(name).unwrap();
             let patterns: Vec<&str> = system.bad_log().iter().map(String::as_str).collect();
-            let is_found = |line: &str| looked(&patterns, line, line.len())["found"] != json!([]);
-            for line in *last_words {
+            let is_found =
+                |line: &str| scan_text(&patterns, line, line.len())["found"] != json!([]);
+            for line in *fatal_lines {
                 assert!(is_found(line), "{name}: {line}");
             }
             for line in *others {

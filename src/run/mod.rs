@@ -66,7 +66,7 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
     let mutation_score = spec.mutation_score.take();
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
-    let (facts, collected) = match run.suite_cell.drawn(run.seed) {
+    let (facts, collected) = match run.suite_cell.with_drawn_plan(run.seed) {
         Ok(cell) => {
             run.cell = cell;
             let permissions = std::fs::metadata(&run.dir).map(|dir| dir.permissions());

@@ -23,7 +23,7 @@ use super::deploy;
 use super::error::StageError;
 use super::fault_events::FaultEvents;
 use super::holders::HolderBoard;
-use super::live_system::{LiveSystem, Recording};
+use super::live_system::{LiveHistory, LiveSystem};
 use super::observe::LeaderBoard;
 use super::observed::ObservedLog;
 use super::state::RunState;
@@ -32,29 +32,23 @@ use crate::suite::{Cell, VAULT};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// What the nemesis is given.
+/// The arguments of [`NemesisTask::start`].
 pub struct Setup<'a> {
-    /// The cell.
     pub cell: &'a Cell,
-    /// The system under test.
     pub system: Arc<LiveSystem>,
-    /// The cluster.
     pub cluster: &'a Cluster,
-    /// What runs on its nodes.
     pub programs: deploy::Programs,
-    /// The clock of the run.
     pub clock: Clock,
-    /// Decides where targets leave a choice.
+    /// The seed for choosing among possible targets.
     pub seed: u64,
-    /// Where the ledger goes.
+    /// The path of the fault ledger.
     pub ledger: &'a Path,
-    /// What targets and triggers read.
+    /// The state that targets and triggers read.
     pub state: RunState,
     /// The operations of an observed application.
     pub application: Option<ObservedLog>,
-    /// Where events of the history go.
+    /// The channel to the recorder.
     pub sink: mpsc::UnboundedSender<Event>,
-    /// Where it is shown how the run goes.
     pub events: CellEvents,
 }
 
@@ -64,7 +58,7 @@ type Refusals = Vec<(u64, String)>;
 /// A handle to the running nemesis.
 pub struct NemesisTask {
     time_limit: Arc<AtomicU64>,
-    /// The nemesis, if the time limit waits for it.
+    /// The nemesis, if the time limit is derived and so waits for it.
     elastic: Option<Arc<Nemesis>>,
     fault_events: Arc<Mutex<FaultEvents>>,
     stop: Option<oneshot::Sender<()>>,
@@ -74,19 +68,18 @@ pub struct NemesisTask {
 /// The fault outcomes and errors of the nemesis after healing.
 #[derive(Default)]
 pub struct NemesisReport {
-    /// What the faults killed, and the events that are still to be recorded.
+    /// The victims of the faults, and the events that are still to be recorded.
     pub events: FaultEvents,
-    /// Each fault.
     pub outcomes: Vec<FaultOutcome>,
-    /// What is not as it was; the run has failed then.
-    pub trouble: Option<String>,
+    /// The faults that could not be healed, or a ledger error. Either fails the run.
+    pub heal_error: Option<String>,
 }
 
 impl NemesisTask {
-    /// Readies the plan and sets the nemesis to work.
+    /// Builds the plan and starts the nemesis.
     ///
     /// # Errors
-    /// If the ledger cannot be written, or the plan cannot be put together.
+    /// If the ledger cannot be created, or the plan is invalid.
     pub fn start(setup: Setup<'_>) -> Result<NemesisTask, StageError> {
         let cell = setup.cell;
         let faults = cell.faults.clone();
@@ -101,12 +94,12 @@ impl NemesisTask {
         setup
             .system
             .recording
-            .get_or_init(|| Recording::new(history, setup.state.clone()));
+            .get_or_init(|| LiveHistory::new(history, setup.state.clone()));
         let run_clock = setup.clock;
         let access = OnCluster::new(setup.cluster, setup.system.clone(), &clock);
         let mut processes = setup.programs;
         processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
-        let fault_events = Arc::new(Mutex::new(FaultEvents::of(plan.faults())));
+        let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
         let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
         let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
         let targets = LiveTargets {
@@ -148,19 +141,22 @@ impl NemesisTask {
                 }
                 let mut translator = translator.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Some(event) = translator.translate(event) {
-                    // The recorder outlives the nemesis, but for a run that is being torn down.
+                    // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(event);
                 }
             }),
         );
-        setup.system.supervisor().defer_to(nemesis.keeps_down());
+        setup
+            .system
+            .supervisor()
+            .set_keeps_down(nemesis.keeps_down());
         let nemesis = Arc::new(nemesis.with_system(setup.system, setup.state.occurrences));
         let elastic = cell.schedule.derives_time_limit.then(|| nemesis.clone());
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
             let outcome = nemesis
                 .run_until(async {
-                    // A sender that is gone says the same as one that sends.
+                    // Dropping the sender stops the nemesis too.
                     let _ = stopped.await;
                 })
                 .await;
@@ -179,8 +175,8 @@ impl NemesisTask {
         })
     }
 
-    /// When the workload stops. A derived limit moves when a fault begins late, or is still
-    /// being injected or healed.
+    /// The time at which the workload stops. A derived limit moves when a fault begins late, or is
+    /// still being injected or healed.
     pub fn time_limit(&self, now_ns: u64) -> u64 {
         if self
             .elastic
@@ -195,7 +191,7 @@ impl NemesisTask {
         self.time_limit.load(Ordering::Relaxed)
     }
 
-    /// Stops the nemesis and waits until everything is undone.
+    /// Stops the nemesis and waits until all faults are healed.
     pub async fn heal(&mut self) -> NemesisReport {
         drop(self.stop.take());
         let joined = match self.task.take() {
@@ -209,35 +205,39 @@ impl NemesisTask {
                 .unwrap_or_else(PoisonError::into_inner),
         );
         match joined {
-            Ok((finished, refused)) => healed(finished, &refused, events),
+            Ok((finished, refused)) => healing_report(finished, &refused, events),
             Err(why) => NemesisReport {
                 events,
                 outcomes: Vec::new(),
-                trouble: Some(why),
+                heal_error: Some(why),
             },
         }
     }
 }
 
-fn healed(finished: NemesisOutcome, refused: &Refusals, events: FaultEvents) -> NemesisReport {
-    let mut trouble: Vec<String> = finished
+fn healing_report(
+    finished: NemesisOutcome,
+    refused: &Refusals,
+    events: FaultEvents,
+) -> NemesisReport {
+    let mut heal_error: Vec<String> = finished
         .unhealed
         .iter()
         .map(|left| format!("{}: {}", left.what, left.reason))
         .collect();
-    trouble.extend(
+    heal_error.extend(
         finished
             .ledger
             .map(|error| format!("faults.jsonl: {error}")),
     );
-    let outcomes: Vec<FaultOutcome> = finished.outcomes.into_iter().map(outcome).collect();
+    let outcomes: Vec<FaultOutcome> = finished.outcomes.into_iter().map(convert_outcome).collect();
     let is_ours = |fault: &&FaultOutcome| refused.iter().all(|(id, _)| *id != fault.id);
     for fault in outcomes
         .iter()
         .filter(|fault| !fault.healed)
         .filter(is_ours)
     {
-        trouble.push(format!(
+        heal_error.push(format!(
             "fault {} was not healed: {}",
             fault.id, fault.evidence
         ));
@@ -245,11 +245,11 @@ fn healed(finished: NemesisOutcome, refused: &Refusals, events: FaultEvents) -> 
     NemesisReport {
         events,
         outcomes,
-        trouble: (!trouble.is_empty()).then(|| trouble.join("; ")),
+        heal_error: (!heal_error.is_empty()).then(|| heal_error.join("; ")),
     }
 }
 
-fn outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
+fn convert_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome {
     FaultOutcome {
         id: outcome.id,
         fault: outcome.fault,
@@ -275,7 +275,7 @@ struct LiveTargets {
 impl Targets for LiveTargets {
     async fn leader(&self) -> Option<String> {
         match &self.application {
-            Some(application) if !self.leaders.was_ever() => application.holder(),
+            Some(application) if !self.leaders.has_ever_had_leader() => application.holder(),
             _ => self.leaders.leader(),
         }
     }
@@ -299,7 +299,7 @@ impl Targets for LiveTargets {
                 }
                 application.holder()
             }
-            None => self.holder.at_next_write(effect).await,
+            None => self.holder.holder_at_next_write(effect).await,
         }
     }
 

@@ -23,47 +23,47 @@ use tokio::sync::mpsc;
 pub use self::board::LeaderBoard;
 use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
-use super::clients::{ClientError, greet};
+use super::clients::{ClientError, start_and_handshake};
 
-/// How often each node is asked.
+/// The interval at which each node is polled.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// The name of the client program on a server node.
+const RESPONSE_WITHIN: Duration = Duration::from_millis(500);
+/// The service name of the client process on a server node.
 pub const OBSERVER: &str = "observer";
-/// The function that it is asked.
+/// The client function that reports readiness and the leader.
 pub const STATUS: &str = "status";
 
 /// Why a status request or readiness check failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StatusError {
-    /// It says so itself.
+    /// The client reported an error, a malformed status, or a server that is not ready.
     #[error("{0}")]
     Refused(String),
-    /// Its client program said nothing.
+    /// The client did not respond.
     #[error(transparent)]
     CallError(#[from] CallError),
-    /// The client program cannot be used.
+    /// The client could not be restarted.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Its port accepts no connections.
+    /// The server's port accepts no connections.
     #[error(transparent)]
     Node(#[from] cluster::Error),
 }
 
-/// The client program of the system on one server node.
+/// The system's client on one server node.
 pub struct Observer {
     node: Node,
     spec: ServiceSpec,
     hello: Hello,
     port: SocketAddr,
-    talk: ClientSession,
+    session: ClientSession,
 }
 
 impl Observer {
-    /// Starts it. `port` is where the server accepts clients.
+    /// Starts the client on a node. `port` is the server's client address.
     ///
     /// # Errors
-    /// [`ClientError`], if it does not answer the hello.
+    /// [`ClientError`], if the handshake fails.
     pub async fn start(
         node: &Node,
         spec: ServiceSpec,
@@ -71,17 +71,17 @@ impl Observer {
         port: SocketAddr,
         within: Duration,
     ) -> Result<Observer, ClientError> {
-        let talk = ClientSession::new(greet(node, &spec, &hello, within).await?);
+        let session = ClientSession::new(start_and_handshake(node, &spec, &hello, within).await?);
         Ok(Observer {
             node: node.clone(),
             spec,
             hello,
             port,
-            talk,
+            session,
         })
     }
 
-    /// Starts the same client on a spare node, which it is told about as one more server.
+    /// Starts the same client on a spare node, and adds that node to the servers in its handshake.
     ///
     /// # Errors
     /// As [`Observer::start`].
@@ -99,34 +99,33 @@ impl Observer {
         async move { Observer::start(&node, spec, hello, port, within).await }
     }
 
-    /// Its node.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Whether it can say who leads.
-    pub fn knows_status(&self) -> bool {
-        self.talk.can(STATUS)
+    /// Whether the client supports `status`.
+    pub fn supports_status(&self) -> bool {
+        self.session.can(STATUS)
     }
 
     /// Performs an operation of the workload.
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn ask(
+    pub async fn call(
         &mut self,
         request: &Request<'_>,
         within: Duration,
     ) -> Result<Response, CallError> {
-        self.talk.ask(request, within).await
+        self.session.call(request, within).await
     }
 
-    /// Whether clients can use the server.
+    /// Checks that the server is ready for clients.
     ///
     /// # Errors
-    /// Why it seems that they cannot.
+    /// Why the server does not seem ready.
     pub async fn is_ready(&mut self, within: Duration) -> Result<(), StatusError> {
-        if self.knows_status() {
+        if self.supports_status() {
             let status = self.status(true, within).await?;
             return match status.node.ready {
                 Some(false) => Err(StatusError::Refused(
@@ -141,16 +140,16 @@ impl Observer {
         }
     }
 
-    /// Who leads, as the server sees it; with `ready`, also whether it can be used.
+    /// Requests the server's view of the leader, and with `ready`, also its readiness.
     ///
     /// # Errors
-    /// Why nothing is known.
+    /// If the request fails, or its response is malformed.
     pub async fn status(
         &mut self,
         ready: bool,
         within: Duration,
     ) -> Result<StatusReport, StatusError> {
-        let question = Request {
+        let request = Request {
             thread: 0,
             node: Some(self.node.name()),
             f: STATUS,
@@ -162,14 +161,15 @@ impl Observer {
             },
             timeout: within,
         };
-        match self.talk.ask(&question, within).await {
+        match self.session.call(&request, within).await {
             Ok(Response::Ok(value)) => StatusReport::parse(value)
                 .map_err(|error| StatusError::Refused(format!("{MALFORMED_STATUS}: {error}"))),
             Ok(Response::Fail(why) | Response::Info(why)) => Err(StatusError::Refused(why)),
             Err(CallError::Ended) => {
-                // The kernel may have ended it. The next question finds another.
-                let greeted = greet(&self.node, &self.spec, &self.hello, within).await?;
-                self.talk = ClientSession::new(greeted);
+                // The kernel may have killed the client. Start another for the next request.
+                let greeted =
+                    start_and_handshake(&self.node, &self.spec, &self.hello, within).await?;
+                self.session = ClientSession::new(greeted);
                 Err(CallError::Ended.into())
             }
             Err(error) => Err(error.into()),
@@ -177,7 +177,7 @@ impl Observer {
     }
 }
 
-/// Asks one server for as long as the task lives, and reports every answer.
+/// Polls one server until the task is aborted, and records every response.
 pub async fn watch(
     observer: Arc<tokio::sync::Mutex<Observer>>,
     clock: Clock,
@@ -191,11 +191,14 @@ pub async fn watch(
         ticks.tick().await;
         let mut observer = observer.lock().await;
         let asked_ns = clock.now();
-        let answer = observer.status(false, ANSWER_WITHIN).await;
+        let response = observer.status(false, RESPONSE_WITHIN).await;
         drop(observer);
-        let (status, error) = match answer {
+        let (status, error) = match response {
             Ok(status) => (status, None),
-            Err(error) => (StatusReport::silent(&groups), Some(error.to_string())),
+            Err(error) => (
+                StatusReport::missing_reply(&groups),
+                Some(error.to_string()),
+            ),
         };
         for (group, mut value) in status.observations(&mut groups) {
             value["asked_ns"] = asked_ns.into();

@@ -33,14 +33,14 @@ const SILENCE_HINT: &str = "check that the application has work, and that `[even
 
 /// The running event sources of a cluster.
 pub struct Application {
-    /// What they have reported.
+    /// The operations that the sources have reported.
     pub log: ObservedLog,
     stop: watch::Sender<bool>,
     sources: JoinSet<()>,
 }
 
 impl Application {
-    /// Starts the sources, and waits until the application works. `None` without `[events]`.
+    /// Starts the sources, and waits for the application's first work. `None` without `[events]`.
     pub async fn start(
         cell: &Cell,
         cluster: &Cluster,
@@ -62,9 +62,9 @@ impl Application {
         let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
         while log.last_work_ns().is_none() && (needs_work || log.holder().is_none()) {
             log.check()?;
-            deploy::none_ended(cluster, exits).await?;
+            deploy::ensure_no_exits(cluster, exits).await?;
             if Instant::now() >= deadline {
-                let logs = deploy::last_words(cell, &layout, cluster).await;
+                let logs = deploy::log_tails(cell, &layout, cluster).await;
                 let mut hint = match log.holder() {
                     Some(_) => "check that `[events]` converts the application's writes, or assert only `mutual-exclusion`",
                     None => SILENCE_HINT,
@@ -72,7 +72,11 @@ impl Application {
                 if let Some(file) = events.follow.as_ref().filter(|_| !log.state().has_input) {
                     hint = format!("{file} is missing or empty: check `follow` and `on`");
                 }
-                let hint = exits.supervisor().restart_loops().pop().unwrap_or(hint);
+                let hint = exits
+                    .supervisor()
+                    .restart_loop_notes()
+                    .pop()
+                    .unwrap_or(hint);
                 return Err(StageError::NotReady {
                     within: params::format_ns(cell.start_within),
                     why: format!(

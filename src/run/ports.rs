@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use super::deploy::Layout;
 use crate::suite::Cell;
 
-/// A host connects to itself, so that only a firewall or a full backlog takes this long.
+/// The host connects to itself, so only a firewall or a full backlog takes this long.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// Checks the declared ports of the system on all servers, and those of the protected resource.

@@ -13,18 +13,18 @@ use history::{Event, Header, HistoryWriter};
 
 use super::state::RunState;
 
-/// How long an event may wait in memory before it is handed to the system, in nanoseconds.
+/// How long an event may stay buffered before it is written, in nanoseconds.
 const FLUSH_EVERY: u64 = 20_000_000;
 
 /// Writes the history of a run.
 pub struct Recorder {
     writer: HistoryWriter<File>,
-    /// Sees every event.
+    /// The live state, which is updated from every event.
     pub state: RunState,
     clock: Clock,
     flushed_at: u64,
     last: u64,
-    trouble: Option<io::Error>,
+    write_error: Option<io::Error>,
 }
 
 impl Recorder {
@@ -38,52 +38,52 @@ impl Recorder {
             clock,
             flushed_at: 0,
             last: 0,
-            trouble: None,
+            write_error: None,
         })
     }
 
-    /// Stamps an event with the present time, appends it, and returns the time.
+    /// Sets an event's time to now, appends it, and returns that time.
     pub fn record(&mut self, event: &mut Event) -> u64 {
         event.time = self.clock.now();
         self.last = event.time;
         self.state.observe(event);
         let result = self.writer.append(event);
-        self.note(result.map(|_| ()));
+        self.keep_error(result.map(|_| ()));
         event.time
     }
 
-    /// Hands events to the system if they have waited long enough.
+    /// Flushes the buffered events if the flush interval has passed.
     pub fn tick(&mut self) {
         if self.clock.now().saturating_sub(self.flushed_at) >= FLUSH_EVERY {
             self.flush();
         }
     }
 
-    /// Hands all events so far to the system, so that whoever reads the file finds them.
+    /// Writes all buffered events, so that readers of the file see them.
     pub fn flush(&mut self) {
         self.flushed_at = self.clock.now();
         let result = self.writer.flush();
-        self.note(result);
+        self.keep_error(result);
     }
 
-    /// Whether the file could not be written at some time.
-    pub fn trouble(&self) -> Option<&io::Error> {
-        self.trouble.as_ref()
+    /// The latest write error, if there has been one.
+    pub fn write_error(&self) -> Option<&io::Error> {
+        self.write_error.as_ref()
     }
 
-    /// Ends the history, at the time of its last event, and writes everything to the disk.
+    /// Appends the end marker, at the time of the last event, and syncs the file.
     ///
     /// # Errors
-    /// What the system said, now or, if it never recovered, earlier.
+    /// If the buffered events cannot be written or synced.
     pub fn finish(mut self) -> io::Result<()> {
-        // Where it does not fit, the next flush tries again.
+        // Ignore failure: the event stays buffered, and the sync retries it.
         let _ = self.writer.append(&Event::end(self.last));
         self.writer.sync()
     }
 
-    fn note(&mut self, result: io::Result<()>) {
+    fn keep_error(&mut self, result: io::Result<()>) {
         if let Err(error) = result {
-            self.trouble = Some(error);
+            self.write_error = Some(error);
         }
     }
 }

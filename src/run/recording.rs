@@ -15,7 +15,7 @@ use super::deploy::{self, Observers};
 use super::drive::{self, Driver};
 use super::exits::Exits;
 use super::header::history_header;
-use super::host::Watch;
+use super::host::HostMonitor;
 use super::journal::{Abort, Journal, failure_of};
 use super::live_system::LiveSystem;
 use super::locks::LockInterceptor;
@@ -27,7 +27,7 @@ use super::testbed::Testbed;
 /// An open history, with the sources of its events.
 pub(super) struct Recording<'a> {
     pub driver: Driver,
-    pub host_monitor: Watch,
+    pub host_monitor: HostMonitor,
     pub shared: Shared<'a>,
     pub header: Header,
     pub application: Option<Application>,
@@ -70,7 +70,7 @@ impl<'a> Recording<'a> {
         let placement = run.cell.workload.placement(&run.cell.workload_params);
         let renews = clients.links.last().and_then(|link| link.hello.renews);
         let header = history_header(run, placement, &facts.version, renews);
-        let (sink, outside) = mpsc::unbounded_channel::<Event>();
+        let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
         if run.cell.has_vault() {
@@ -89,7 +89,7 @@ impl<'a> Recording<'a> {
         let shared = Shared {
             cluster,
             exits,
-            programs: deploy::running(&run.cell, &run.layout),
+            programs: deploy::programs_by_node(&run.cell, &run.layout),
             application: application
                 .as_ref()
                 .map(|application| application.log.clone()),
@@ -103,7 +103,7 @@ impl<'a> Recording<'a> {
             log.begin(clock, shared.state.clone(), shared.ok.clone());
         }
         exits.report_to(shared.sink.clone(), shared.programs.clone());
-        let host_monitor = Watch::start(
+        let host_monitor = HostMonitor::start(
             cluster,
             &[&run.layout.servers[..], &run.layout.roles].concat(),
             &run.dir,
@@ -115,7 +115,7 @@ impl<'a> Recording<'a> {
             recorder,
             clients: clients.links,
             incoming: clients.incoming,
-            outside,
+            external,
             threads: placement.threads(),
             servers: run.layout.servers.clone(),
             op_timeout: run.cell.op_timeout,

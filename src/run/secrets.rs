@@ -9,10 +9,11 @@ use report::result::FaultOutcome;
 use super::context::RunContext;
 use super::journal::Journal;
 
-/// Signs that a service runs as another user, who must be able to reach its node's directory.
+/// Commands that suggest that a service runs as another user, who must be able to reach its node's
+/// directory.
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 
-/// Fetches the secrets. Until they are masked, only this user can open the run's directory.
+/// Fetches the secrets. Until they are redacted, only this user can open the run's directory.
 pub(super) async fn fetch(run: &RunContext) -> Result<(), String> {
     let systems = [&run.cell.system, &run.cell.resource];
     let mut has_secrets = false;
@@ -27,14 +28,14 @@ pub(super) async fn fetch(run: &RunContext) -> Result<(), String> {
         && nix::unistd::geteuid().is_root()
         && systems.iter().any(|system| system.mentions(USER_CHANGES));
     if has_secrets && !has_other_users {
-        // Some file systems have no modes.
+        // Ignore failure: some file systems have no permissions.
         let _ = fs::set_permissions(&run.dir, Permissions::from_mode(0o700));
     }
     Ok(())
 }
 
-/// Masks the secrets in all files and messages so far, from which everything else is derived.
-/// If that succeeds, the directory gets its `permissions` back.
+/// Redacts the secrets in all files and messages so far, from which the result is derived. If that
+/// succeeds, restores the directory's `permissions`.
 pub(super) fn redact(
     run: &RunContext,
     journal: &mut Journal,

@@ -18,9 +18,9 @@ use super::recording::{Recording, Shared};
 use super::workload::Healed;
 use crate::check;
 
-/// How long a server that lacks something is left alone before it is asked again.
+/// The pause before a lagging server is read again.
 const CATCH_UP: Duration = Duration::from_millis(200);
-/// In nanoseconds.
+/// The time limit of one round of final reads on a recovered cluster, in nanoseconds.
 const FINAL_WITHIN: u64 = 60_000_000_000;
 
 /// Final reads may be large, so a shortened default `op-timeout` does not apply to them.
@@ -45,12 +45,12 @@ pub(super) async fn settle_and_read(
         driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let recovery = await_recovery(run, shared, observers, application.as_ref(), healed);
-    let recovery = driver.idle(recovery).await;
+    let recovery = driver.record_while(recovery).await;
     journal.interrupted |= run.is_cancelled();
-    driver.record_outside(recovery.to_event());
+    driver.record_external(recovery.to_event());
     let is_ready = recovery == Recovery::Ready;
     if is_ready {
-        probe(run, driver).await;
+        probe_until_serving(run, driver).await;
     }
     journal.record_success("settle");
     let round_ns = if is_ready {
@@ -59,16 +59,17 @@ pub(super) async fn settle_and_read(
         run.cell.settle
     };
     final_reads(run, driver, round_ns, journal).await;
-    journal.interrupted |= driver.driven().cancelled;
+    journal.interrupted |= driver.stats().cancelled;
     if journal.stopped_by.is_none() && !journal.interrupted {
         driver
-            .idle(outlast_rivals(run, &shared.state.leaders))
+            .record_while(observe_rival_leaders(run, &shared.state.leaders))
             .await;
     }
 }
 
-/// Keeps observing while two nodes claim to lead, until one yields or they have persisted.
-async fn outlast_rivals(run: &RunContext, leaders: &LeaderBoard) {
+/// Keeps observing while two nodes claim to lead, until one steps down or the conflict has lasted
+/// long enough to count.
+async fn observe_rival_leaders(run: &RunContext, leaders: &LeaderBoard) {
     let limit_ns = checkers::rival_leaders_limit(run.cell.system_timing().election_timeout);
     let clock = Clock::start();
     // The margin makes up for polling intervals and short host stalls.
@@ -100,7 +101,7 @@ async fn await_recovery(
         return Recovery::NoQuorum;
     }
     let settled = async {
-        deploy::settle(
+        deploy::wait_until_recovered(
             &run.cell,
             observers,
             &shared.state.leaders,
@@ -128,15 +129,15 @@ async fn await_recovery(
 }
 
 /// Sends the workload's recovery probe until the history shows the system serving requests.
-async fn probe(run: &RunContext, driver: &mut Driver) {
+async fn probe_until_serving(run: &RunContext, driver: &mut Driver) {
     let clock = Clock::start();
     while let Some(probe) = run.cell.workload.recovery_probe(&run.cell.workload_params) {
-        driver.write_down();
+        driver.flush_history();
         let path = run.history_path();
         let is_needed = tokio::task::spawn_blocking(move || {
             history::read_path(&path).is_ok_and(|read| !policy::is_serving(&read.history))
         });
-        let is_needed = driver.idle(is_needed).await.unwrap_or(false);
+        let is_needed = driver.record_while(is_needed).await.unwrap_or(false);
         if !is_needed || clock.now() > run.cell.settle || run.is_cancelled() {
             return;
         }
@@ -162,7 +163,7 @@ async fn final_reads(run: &RunContext, driver: &mut Driver, round_ns: u64, journ
     journal.announce("final-reads");
     let clock = Clock::start();
     loop {
-        let before = driver.driven().ok;
+        let before = driver.stats().ok;
         driver
             .run(
                 reads.clone().time_limit(round_ns).boxed(),
@@ -172,36 +173,37 @@ async fn final_reads(run: &RunContext, driver: &mut Driver, round_ns: u64, journ
         if clock.now() > run.cell.settle || run.is_cancelled() {
             break;
         }
-        driver.write_down();
-        let is_answered = driver.driven().ok > before;
-        if is_answered && !driver.idle(lacks_something(run)).await {
+        driver.flush_history();
+        let is_answered = driver.stats().ok > before;
+        if is_answered && !driver.record_while(final_reads_miss_data(run)).await {
             break;
         }
-        driver.idle(tokio::time::sleep(CATCH_UP)).await;
+        driver.record_while(tokio::time::sleep(CATCH_UP)).await;
     }
     journal.record_success("final-reads");
 }
 
-/// Whether final reads lack what should be there, as far as the history is written.
-async fn lacks_something(run: &RunContext) -> bool {
+/// Whether the final reads recorded so far miss data that the checkers expect.
+async fn final_reads_miss_data(run: &RunContext) -> bool {
     let names = run.cell.checkers().into_iter();
     let names = names.filter(|name| checkers::needs(name, Situation::CaughtUp));
     let names: Vec<String> = names.map(str::to_owned).collect();
-    lacks(&run.history_path(), &names).await
+    finds_missing_data(&run.history_path(), &names).await
 }
 
-/// Whether one of these checkers misses something in a history that is still being written.
-async fn lacks(path: &Path, checkers: &[String]) -> bool {
+/// Whether one of these checkers finds missing data in a history that is still being written.
+async fn finds_missing_data(path: &Path, checkers: &[String]) -> bool {
     let (Ok(selected), Ok(read)) = (check::select(checkers), history::read_path(path)) else {
         return false;
     };
-    let looked = tokio::task::spawn_blocking(move || {
+    let task = tokio::task::spawn_blocking(move || {
         let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
-        // Asked themselves: a history without an end proves nothing to others.
+        // Call the checkers directly: `checkers::run` would discount a history without its end
+        // marker.
         let mut found = selected
             .iter()
             .map(|checker| checker.check(&read.history, &budget));
-        // A node that a host problem delayed needs the time most.
+        // A node that a host problem delayed needs more time too.
         found.any(|checked| {
             matches!(
                 checked.verdict,
@@ -209,7 +211,7 @@ async fn lacks(path: &Path, checkers: &[String]) -> bool {
             )
         })
     });
-    looked.await.unwrap_or(false)
+    task.await.unwrap_or(false)
 }
 
 #[cfg(test)]
@@ -220,7 +222,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_node_that_lags_is_seen_before_the_history_ends() {
+    async fn lagging_node_is_detected_before_the_history_ends() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let header = Header::new("set", &[]).with_end();
         let mut writer = HistoryWriter::new(file.reopen().unwrap(), &header).unwrap();
@@ -234,10 +236,10 @@ mod tests {
         let checkers = ["lost-writes".to_owned()];
         call("add", "n1", json!(1));
         call("final-read", "n1", json!([1]));
-        assert!(!lacks(file.path(), &checkers).await);
+        assert!(!finds_missing_data(file.path(), &checkers).await);
         call("final-read", "n2", json!([]));
-        assert!(lacks(file.path(), &checkers).await);
+        assert!(finds_missing_data(file.path(), &checkers).await);
         call("final-read", "n2", json!([1]));
-        assert!(!lacks(file.path(), &checkers).await);
+        assert!(!finds_missing_data(file.path(), &checkers).await);
     }
 }

@@ -9,7 +9,7 @@ use super::holders::HolderBoard;
 use super::logs::follow::LOG_MATCH;
 use super::observe::LeaderBoard;
 
-/// What the history so far says about the cluster. Clones share it.
+/// The cluster's state according to the history so far. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct RunState {
     /// Each server's view of the leader.
@@ -20,11 +20,11 @@ pub struct RunState {
     pub holders: HolderBoard,
     /// Notified when the invocation of a process outside the driver has been recorded.
     pub named_invocation: Arc<tokio::sync::Notify>,
-    /// Absent in workloads without locks, whose operations are not inspected.
+    /// `None` in workloads without locks, whose operations are not inspected.
     locks: Option<Arc<LockWorkload>>,
 }
 
-/// What is needed to interpret the operations of a lock workload.
+/// The context for interpreting the operations of a lock workload.
 #[derive(Debug)]
 struct LockWorkload {
     header: Header,
@@ -62,7 +62,7 @@ impl RunState {
         }
     }
 
-    /// Takes an event that was just recorded.
+    /// Updates the state from an event that was just recorded.
     pub fn observe(&self, event: &Event) {
         if let Process::Number(process) = event.process {
             return self.observe_client(process, event);

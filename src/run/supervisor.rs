@@ -11,21 +11,21 @@ use systems::System;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::deploy::{log_of, shell};
+use super::deploy::{log_of, shell_service};
 use crash_loops::{ExitLog, ExpectedExit};
 
 /// The pause between two attempts of a hook.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A service that exits at once is restarted at this interval.
 const RESTART_EVERY: Duration = Duration::from_millis(500);
-/// This many expected exits of a service are worth a note.
+/// The number of expected exits of a service at which the result gets a note.
 const LOOP_EXITS: usize = 3;
 /// The time limit of one attempt of `after-start`.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
 /// How long a restart waits for `after-start`, which may need another fault to be healed first.
 const HOOK_WITHIN: Duration = Duration::from_secs(10);
 
-/// How one service of one node is run.
+/// How one service on one node is started and restarted.
 #[derive(Clone)]
 pub struct ServicePolicy {
     pub node: Node,
@@ -49,9 +49,9 @@ type KeepsDown = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 #[derive(Default)]
 struct State {
     policies: BTreeMap<Key, ServicePolicy>,
-    /// Each is locked while its service starts.
+    /// Each entry is locked while its service starts.
     starts: BTreeMap<Key, Arc<tokio::sync::Mutex<LatestStart>>>,
-    /// Why a service is not yet fully started.
+    /// The reason why each service is not yet fully started.
     pending: BTreeMap<Key, String>,
     /// When each service was last started.
     started: BTreeMap<Key, Instant>,
@@ -74,13 +74,13 @@ impl Supervisor {
         self.state().policies.extend(entries);
     }
 
-    /// Lets `after-start` hooks run: they wait for `setup`.
-    pub fn set_up(&self) {
+    /// Marks `setup` as complete, which lets `after-start` hooks run.
+    pub fn mark_setup_done(&self) {
         self.state().is_set_up = true;
     }
 
-    /// Leaves services alone while the nemesis keeps them down.
-    pub fn defer_to(&self, keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
+    /// Suspends the restarts of services while the nemesis keeps them down.
+    pub fn set_keeps_down(&self, keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
         self.state().keeps_down = Some(Arc::new(keeps_down));
     }
 
@@ -91,7 +91,7 @@ impl Supervisor {
     }
 
     /// Why a service outside the `down` nodes is not fully started, if there is one.
-    pub fn pending(&self, down: &[String]) -> Option<String> {
+    pub fn pending_reason(&self, down: &[String]) -> Option<String> {
         let state = self.state();
         let ((node, service), why) = state
             .pending
@@ -113,19 +113,21 @@ impl Supervisor {
     }
 
     /// Why a service outside the `down` nodes may be in a crash loop, if there is one.
-    pub fn crash_loop(&self, down: &[String]) -> Option<String> {
+    pub fn crash_loop_reason(&self, down: &[String]) -> Option<String> {
         let (state, now) = (self.state(), Instant::now());
         let mut restartable = state.started.iter().filter(|(key, _)| {
             let policy = state.policies.get(*key);
             !down.contains(&key.0) && policy.is_some_and(|policy| !policy.expected_exits.is_empty())
         });
         restartable.find_map(|((node, service), started)| {
-            state.expected.instability((node, service), *started, now)
+            state
+                .expected
+                .instability_reason((node, service), *started, now)
         })
     }
 
     /// One sentence for each service that may be in a restart loop.
-    pub fn restart_loops(&self) -> Vec<String> {
+    pub fn restart_loop_notes(&self) -> Vec<String> {
         let mut counts: BTreeMap<Key, usize> = BTreeMap::new();
         for exit in &self.state().expected.exits {
             *counts.entry(key(&exit.node, &exit.service)).or_default() += 1;
@@ -141,7 +143,7 @@ impl Supervisor {
             .await
     }
 
-    /// Starts a service, and waits a while for its hook.
+    /// Starts a service, and waits up to [`HOOK_WITHIN`] for its hook.
     pub async fn restart(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
         self.start(node, service).await?;
         let deadline = Instant::now() + HOOK_WITHIN;
@@ -151,8 +153,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Takes an exit. If the service's policy expects it, schedules a restart and returns true.
-    pub fn exited(&self, node: &str, service: &str, pid: i32, how: &str) -> bool {
+    /// Handles an exit. If the service's policy expects it, schedules a restart and returns true.
+    pub fn restart_if_expected(&self, node: &str, service: &str, pid: i32, how: &str) -> bool {
         let (key, mut state) = (key(node, service), self.state());
         let policy = state.policies.get(&key);
         let Some(policy) =
@@ -174,11 +176,13 @@ impl Supervisor {
             uptime,
         });
         while state.tasks.try_join_next().is_some() {}
-        state.tasks.spawn(self.clone().revive(key, node, pid));
+        state
+            .tasks
+            .spawn(self.clone().restart_after_exit(key, node, pid));
         true
     }
 
-    async fn revive(self, key: Key, node: Node, pid: i32) {
+    async fn restart_after_exit(self, key: Key, node: Node, pid: i32) {
         let Some((_, started)) = *self.latest_start(&key).await else {
             return;
         };
@@ -207,7 +211,7 @@ impl Supervisor {
         let policy = self.state().policies.get(key).cloned();
         let policy = policy
             .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
-        let spec = shell(&policy.name, &policy.script, policy.system.secrets());
+        let spec = shell_service(&policy.name, &policy.script, policy.system.secrets());
         self.state().started.insert(key.clone(), Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));

@@ -50,8 +50,8 @@ pub(super) async fn start(
         .await
         .map_err(&failure)?;
     let dir = run.dir.join(cell.system_dir());
-    let client =
-        deploy::client(&cell.system, &cell.system_params, &dir, cluster).map_err(&failure)?;
+    let client = deploy::client_script(&cell.system, &cell.system_params, &dir, cluster)
+        .map_err(&failure)?;
     let lost_node = exits::watch_losses(cluster);
     let hello = attached::attach(cell, cluster, &client, hello(run, cluster), journal);
     let hello = hello.await.map_err(&failure)?;
@@ -117,7 +117,7 @@ fn hello(run: &RunContext, cluster: &Cluster) -> Hello {
     Hello {
         protocol: PROTOCOL,
         system: run.cell.system.name().to_owned(),
-        nodes: run.layout.client_view(&run.cell, cluster),
+        nodes: run.layout.server_addrs(&run.cell, cluster),
         workload: run.cell.workload.name().to_owned(),
         seed: 0,
         params: run.cell.workload.header_params(&run.cell.workload_params),

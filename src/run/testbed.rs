@@ -49,7 +49,7 @@ impl Testbed {
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
             _ => CLUSTER_WITHIN,
         };
-        let needs = crate::backend::needs(&run.suite_cell);
+        let needs = crate::backend::node_needs(&run.suite_cell);
         let created = async {
             match run.cell.attach {
                 Some(_) => {
@@ -64,7 +64,7 @@ impl Testbed {
         let cluster = created.map_err(timed_out)?.map_err(failure_of("cluster"))?;
         journal.record_success("cluster");
         let facts = SystemFacts::of_cluster(run, &cluster);
-        deploy::locate(&run.cell, &run.dir, &cluster);
+        deploy::bind_to_cluster(&run.cell, &run.dir, &cluster);
         Ok(Testbed {
             exits: watch_exits(&cluster),
             cluster,
@@ -85,7 +85,9 @@ impl Testbed {
             cluster,
             exits,
         } = self;
-        journal.notes.extend(exits.supervisor().restart_loops());
+        journal
+            .notes
+            .extend(exits.supervisor().restart_loop_notes());
         exits.supervisor().shut_down();
         if let Some(abort) = abort {
             journal.record_abort(abort);
@@ -138,6 +140,6 @@ fn copy_systems(run: &RunContext) -> Result<Vec<PathBuf>, StageError> {
             .map_err(StageError::file(&path))?;
     }
     system_copies(&run.cell)
-        .map(|(system, dir)| deploy::copy(system, &run.dir.join(dir)))
+        .map(|(system, dir)| deploy::copy_system(system, &run.dir.join(dir)))
         .collect()
 }

@@ -24,7 +24,7 @@ use super::nemesis;
 use super::recording::{Recording, Shared};
 use crate::events::{CellEvent, CellEvents};
 
-/// How long a fault that needs a holder waits for the first grant beyond its own time.
+/// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
 const FIRST_GRANT_WITHIN: u64 = 2_000_000_000;
 
 /// The faults of a run after healing.
@@ -64,32 +64,34 @@ async fn run_workload(
         .cell
         .workload
         .generator(&run.cell.workload_params, &run.generator_setup());
-    let lookout = FailFast::of(&run.cell, &run.history_path());
-    let (mut nemesis, mut ran, mut cancel) = (RecoveryPhase::default(), Ok(()), run.cancel.clone());
-    let alarm = super::attached::alarm(run.cell.attach.clone(), shared.cluster);
-    let enough = async {
+    let fail_fast = FailFast::new(&run.cell, &run.history_path());
+    let (mut nemesis, mut result, mut cancel) =
+        (RecoveryPhase::default(), Ok(()), run.cancel.clone());
+    let interference =
+        super::attached::wait_for_interference(run.cell.attach.clone(), shared.cluster);
+    let stop = async {
         tokio::select! {
-            injected = inject_faults(run, shared, &mut nemesis, journal) => ran = injected,
-            error = alarm => ran = Err(error),
-            property = lookout.sees() => journal.stopped_by = Some(property),
-            Some(()) = async { shared.application.as_ref()?.failed().await; Some(()) } => {}
-            Ok(node) = lost => ran = Err(lost_node_error(run, &node)),
+            injected = inject_faults(run, shared, &mut nemesis, journal) => result = injected,
+            error = interference => result = Err(error),
+            property = fail_fast.wait_for_violation() => journal.stopped_by = Some(property),
+            Some(()) = async { shared.application.as_ref()?.wait_for_failure().await; Some(()) } => {}
+            Ok(node) = lost => result = Err(lost_node_error(run, &node)),
         }
     };
-    driver.run_until(generator, &mut cancel, enough).await;
-    let asked = json!({ "until_ns": driver.driven().asked_until.min(run.cell.time_limit) });
-    driver.record_outside(Event::new(
+    driver.run_until(generator, &mut cancel, stop).await;
+    let asked = json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.time_limit) });
+    driver.record_external(Event::new(
         0,
         Process::observer(),
         Kind::Info,
         "asked",
         asked,
     ));
-    driver.record_outside(run.cell.obligations().to_event());
+    driver.record_external(run.cell.obligations().to_event());
     if let Some(window) = nemesis.window {
-        driver.record_outside(window.to_event());
+        driver.record_external(window.to_event());
     }
-    (nemesis, ran)
+    (nemesis, result)
 }
 
 /// Starts the nemesis, heals at the time limit, and returns when the workload has recovered.
@@ -147,7 +149,11 @@ async fn fit_plan_to_lease(run: &mut RunContext, shared: &Shared<'_>, journal: &
             .ok(),
     };
     let Some(ttl_ns) = granted else { return };
-    match run.suite_cell.with_granted_ttl(ttl_ns).drawn(run.seed) {
+    match run
+        .suite_cell
+        .with_granted_ttl(ttl_ns)
+        .with_drawn_plan(run.seed)
+    {
         Ok(fitted) => {
             run.cell.faults = fitted.faults;
             run.cell.time_limit = fitted.time_limit;
@@ -159,7 +165,7 @@ async fn fit_plan_to_lease(run: &mut RunContext, shared: &Shared<'_>, journal: &
     }
 }
 
-/// Why a node is lost, as far as anybody knows.
+/// The error for a lost node, with the last line of its agent's log.
 fn lost_node_error(run: &RunContext, node: &str) -> StageError {
     let log = run.dir.join("nodes").join(format!("{node}.agent.log"));
     let log = std::fs::read_to_string(log).unwrap_or_default();
@@ -179,14 +185,14 @@ pub(super) async fn heal(
 ) -> Healed {
     let Recording { driver, shared, .. } = recording;
     journal.announce("heal");
-    let healed = driver.idle(nemesis.healed()).await;
+    let healed = driver.record_while(nemesis.finish_healing()).await;
     for fault in healed.outcomes.iter().filter(|fault| !fault.landed) {
         let (id, reason) = (fault.id, fault.evidence.clone());
-        driver.record_outside(MissedFault { id, reason }.to_event());
+        driver.record_external(MissedFault { id, reason }.to_event());
     }
     driver.drain(&run.cancel).await;
-    journal.interrupted |= driver.driven().cancelled;
-    match healed.trouble {
+    journal.interrupted |= driver.stats().cancelled;
+    match healed.heal_error {
         None => journal.record_success("heal"),
         Some(why) => journal.record_failure("heal", why),
     }

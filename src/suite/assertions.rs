@@ -6,13 +6,13 @@ use params::{SpecError, did_you_mean};
 use policy::Known;
 use toml::Spanned;
 
-use super::context::{Context, json};
+use super::context::{Context, toml_to_json};
 use super::raw::{RawCell, RawKnown, RawKnowns, RawParams};
 use super::usage::Usage;
 use super::{Cell, Expect};
 
 /// The checkers that run in this scope.
-fn in_scope(scope: Scope) -> impl Iterator<Item = &'static str> {
+fn checkers_in_scope(scope: Scope) -> impl Iterator<Item = &'static str> {
     let names = checkers::CHECKERS.iter().map(|checker| checker.name());
     names.filter(move |name| checkers::declaration(name).is_some_and(|all| all.scope == scope))
 }
@@ -23,21 +23,25 @@ impl Cell {
     pub fn checkers(&self) -> Vec<&'static str> {
         let mut names = self.workload.checkers(&self.workload_params);
         if !self.declaration().operations.functions.is_empty() {
-            let missing: Vec<_> = in_scope(Scope::Clients)
+            let missing: Vec<_> = checkers_in_scope(Scope::Clients)
                 .filter(|name| !names.contains(name))
                 .collect();
             names.extend(missing);
         }
-        names.extend(in_scope(Scope::Always));
+        names.extend(checkers_in_scope(Scope::Always));
         for checker in self.asserts.iter().filter_map(|name| checkers::find(name)) {
             if !names.contains(&checker.name()) {
                 names.push(checker.name());
             }
         }
         for param in self.checker_params.keys() {
-            if !names.iter().any(|name| self.reads(name, param)) {
-                let mut general = in_scope(Scope::Configured).chain(in_scope(Scope::Clients));
-                names.extend(general.find(|name| self.reads(name, param)));
+            if !names
+                .iter()
+                .any(|name| self.checker_reads_param(name, param))
+            {
+                let mut general =
+                    checkers_in_scope(Scope::Configured).chain(checkers_in_scope(Scope::Clients));
+                names.extend(general.find(|name| self.checker_reads_param(name, param)));
             }
         }
         names
@@ -65,7 +69,7 @@ impl Cell {
     pub(super) fn configures(&self, checker: &str) -> bool {
         self.checker_params
             .keys()
-            .any(|param| self.reads(checker, param))
+            .any(|param| self.checker_reads_param(checker, param))
     }
 
     /// The limits of a checker that cannot fail because the cell sets none of them.
@@ -74,7 +78,7 @@ impl Cell {
         (!limits.is_empty() && !self.configures(checker)).then_some(limits)
     }
 
-    fn reads(&self, checker: &str, param: &str) -> bool {
+    fn checker_reads_param(&self, checker: &str, param: &str) -> bool {
         let mut header = Header::new(self.workload.name(), &[]);
         header.params.clone_from(&self.checker_params);
         let params = checkers::find(checker).map(|checker| checker.params_of(&header));
@@ -86,14 +90,14 @@ impl Cell {
 }
 
 impl Context<'_> {
-    /// Fills in what the cell asserts, expects and knows.
-    pub(super) fn assertions(
+    /// Resolves the cell's `asserts`, `expect`, `known` and `checker-params`.
+    pub(super) fn resolve_assertions(
         &self,
         raw: &RawCell,
         cell: &mut Cell,
         usage: &mut Usage,
     ) -> Result<(), SpecError> {
-        self.log_patterns(&raw.checker_params)?;
+        self.check_log_patterns(&raw.checker_params)?;
         cell.checker_params = self.checker_params(&raw.checker_params)?;
         if let Some(asserts) = &raw.asserts {
             cell.asserts = self.checker_names(asserts, cell)?;
@@ -112,7 +116,7 @@ impl Context<'_> {
             cell.asserts = names.into_iter().map(str::to_owned).collect();
             cell.asserts.extend(cell.custom_checkers.keys().cloned());
         }
-        cell.expect = self.expect(raw.expect.as_ref(), cell)?;
+        cell.expect = self.resolve_expect(raw.expect.as_ref(), cell)?;
         if let (Some(text), Some(expect)) = (&raw.expect, &cell.expect)
             && let Some(name) = expect
                 .violations()
@@ -127,11 +131,11 @@ impl Context<'_> {
                 "add it to `asserts`, or expect one of: {}",
                 cell.asserts.join(", ")
             );
-            return Err(self.at(text.span(), message).help(help));
+            return Err(self.error_at(text.span(), message).help(help));
         }
         if let Some(version) = &raw.fixed_in {
             if version_numbers(version.get_ref()).is_empty() {
-                return Err(self.at(version.span(), "expected a version such as \"2.9.21\""));
+                return Err(self.error_at(version.span(), "expected a version such as \"2.9.21\""));
             }
             let is_used = matches!(cell.expect, Some(Expect::Invalid(_)));
             usage.record(version.span(), is_used, || {
@@ -139,12 +143,12 @@ impl Context<'_> {
             });
             cell.fixed_in = is_used.then(|| version.get_ref().clone());
         }
-        cell.known = self.known(raw.known.as_ref(), cell)?;
-        drop_unused(raw, cell, usage);
+        cell.known = self.resolve_known(raw.known.as_ref(), cell)?;
+        drop_unused_params(raw, cell, usage);
         Ok(())
     }
 
-    fn expect(
+    fn resolve_expect(
         &self,
         raw: Option<&Spanned<String>>,
         cell: &Cell,
@@ -153,14 +157,14 @@ impl Context<'_> {
         Expect::parse_with(text.get_ref(), cell.custom_checkers.keys())
             .map(Some)
             .map_err(|error| {
-                let mut error = self.at(text.span(), error.to_string());
+                let mut error = self.error_at(text.span(), error.to_string());
                 error.help =
                     Some("use \"valid\", or \"invalid:\" followed by property names".to_owned());
                 error
             })
     }
 
-    fn known(&self, raw: Option<&RawKnowns>, cell: &Cell) -> Result<Vec<Known>, SpecError> {
+    fn resolve_known(&self, raw: Option<&RawKnowns>, cell: &Cell) -> Result<Vec<Known>, SpecError> {
         let entries = raw.into_iter().flat_map(|RawKnowns(entries)| entries);
         let known = |raw: &RawKnown| {
             let fingerprint = raw.fingerprint.get_ref();
@@ -168,7 +172,7 @@ impl Context<'_> {
             let span = || raw.fingerprint.span();
             let Some(canonical) = cell.property_name(name) else {
                 let message = format!("`{fingerprint}` does not begin with a property");
-                let error = self.at(span(), message);
+                let error = self.error_at(span(), message);
                 return Err(error.help("copy the fingerprint from the report of a run"));
             };
             let fingerprint = fingerprint.replacen(name, canonical, 1);
@@ -176,39 +180,39 @@ impl Context<'_> {
             if matches!(&cell.expect, Some(Expect::Invalid(names)) if names.iter().any(|other| other == name))
             {
                 let message = format!("`{name}` cannot appear in both `expect` and `known`");
-                return Err(self.at(span(), message));
+                return Err(self.error_at(span(), message));
             }
             if !raw.issue.get_ref().starts_with("http") {
                 let message = "expected an issue URL: https://...";
-                return Err(self.at(raw.issue.span(), message));
+                return Err(self.error_at(raw.issue.span(), message));
             }
-            let expires = json(raw.expires.get_ref());
+            let expires = toml_to_json(raw.expires.get_ref());
             let expires = expires.as_str().and_then(|day| day.parse().ok());
             Ok(Known {
                 fingerprint,
                 issue: raw.issue.get_ref().clone(),
                 owner: raw.owner.clone(),
                 expires: expires.ok_or_else(|| {
-                    self.at(raw.expires.span(), "expected a date such as 2026-12-31")
+                    self.error_at(raw.expires.span(), "expected a date such as 2026-12-31")
                 })?,
             })
         };
         entries.map(known).collect()
     }
 
-    /// Logs are looked through when everything else is over; a wrong pattern is told before.
-    fn log_patterns(&self, params: &RawParams) -> Result<(), SpecError> {
+    /// Validates the log patterns now, because logs are scanned only at the end of a run.
+    fn check_log_patterns(&self, params: &RawParams) -> Result<(), SpecError> {
         let is_pattern = |name: &str| matches!(name, log_pattern::MUST | log_pattern::MUST_NOT);
         for (name, value) in params.iter().filter(|(name, _)| is_pattern(name.get_ref())) {
             let patterns = value.get_ref().as_array();
             let texts = patterns.and_then(|all| all.iter().map(toml::Value::as_str).collect());
             let texts: Vec<&str> = texts.ok_or_else(|| {
                 let message = format!("`{}` takes a list of regular expressions", name.get_ref());
-                self.at(value.span(), message)
+                self.error_at(value.span(), message)
             })?;
             for text in texts {
                 regex::Regex::new(text)
-                    .map_err(|error| self.at(value.span(), error.to_string()))?;
+                    .map_err(|error| self.error_at(value.span(), error.to_string()))?;
             }
         }
         Ok(())
@@ -224,7 +228,7 @@ impl Context<'_> {
             let found = cell.property_name(name).map(str::to_owned);
             found.ok_or_else(|| {
                 let known = checkers::CHECKERS.iter().map(|checker| checker.name());
-                let mut error = self.at(names.span(), format!("unknown property `{name}`"));
+                let mut error = self.error_at(names.span(), format!("unknown property `{name}`"));
                 error.help = did_you_mean(
                     name,
                     known.chain(cell.custom_checkers.keys().map(String::as_str)),
@@ -237,12 +241,12 @@ impl Context<'_> {
 }
 
 /// Removes the parameters that none of the cell's checkers reads.
-fn drop_unused(raw: &RawCell, cell: &mut Cell, usage: &mut Usage) {
+fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut Usage) {
     let checked = cell.checkers();
     for name in raw.checker_params.keys() {
         let is_read = checked
             .iter()
-            .any(|checker| cell.reads(checker, name.get_ref()));
+            .any(|checker| cell.checker_reads_param(checker, name.get_ref()));
         let why_not = || {
             format!(
                 "no checker of cell `{}` reads `{name}`; it runs {}",
@@ -258,7 +262,8 @@ fn drop_unused(raw: &RawCell, cell: &mut Cell, usage: &mut Usage) {
     if let Some(param) = declared.find(|param| param.name == "notice-bound")
         && let Some(value) = raw.workload_params.get(param.name)
     {
-        let is_read = checked.contains(&"loss-notice") || json(value.get_ref()) == param.default();
+        let is_read =
+            checked.contains(&"loss-notice") || toml_to_json(value.get_ref()) == param.default();
         let why_not = || {
             "`notice-bound` needs `holder = \"deadline\"`, or `loss-notice` in `asserts`".to_owned()
         };

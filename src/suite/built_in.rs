@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// Each by its name, which is that of its file in `suites/`, with its text.
+/// The name and text of each suite. The name is that of its file in `suites/`.
 pub static SUITES: &[(&str, &str)] = &[
     ("first", include_str!("../../suites/first.toml")),
     ("lessons", include_str!("../../suites/lessons.toml")),
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::suite;
 
-    /// They need folders beside them, or were never run.
+    /// Suites that need directories next to them, or have never been run.
     const LEFT_OUT: &[&str] = &[
         "examples",
         "incidents",
@@ -90,9 +90,9 @@ mod tests {
     ];
 
     #[test]
-    fn the_folder_and_the_list_have_the_same_suites_and_each_can_be_read_anywhere() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/suites");
-        let files = std::fs::read_dir(folder).unwrap().flatten();
+    fn built_in_suites_match_their_directory_and_load_by_name() {
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/suites");
+        let files = std::fs::read_dir(dir).unwrap().flatten();
         let mut names: Vec<String> = files
             .filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".toml")?.to_owned()))
             .filter(|name| !LEFT_OUT.contains(&name.as_str()))

@@ -1,4 +1,4 @@
-//! One test of a suite.
+//! A cell: one test case of a suite.
 
 use std::sync::Arc;
 
@@ -14,30 +14,25 @@ use super::Expect;
 use super::schedule::Schedule;
 use crate::attach::target::Attach;
 
-/// One test, with everything explicit.
+/// One test case, with every setting resolved.
 #[derive(Clone)]
 pub struct Cell {
-    /// The suite that it belongs to.
+    /// The name of the cell's suite.
     pub suite: String,
-    /// Stable id.
+    /// An id that is stable across runs.
     pub id: String,
-    /// The workload.
     pub workload: &'static dyn Workload,
-    /// Its parameters.
     pub workload_params: Params,
     /// The system under test.
     pub system: Arc<System>,
-    /// Its parameters.
     pub system_params: Params,
-    /// What the locks of the workload protect, if it has any.
+    /// The resource that the workload's locks protect; unused without locks.
     pub resource: Arc<System>,
-    /// Its parameters.
     pub resource_params: Params,
-    /// How many server nodes.
+    /// The number of servers.
     pub nodes: usize,
-    /// How many further nodes membership faults may add.
+    /// The number of further nodes that membership faults may add.
     pub spares: usize,
-    /// What nodes are made of.
     pub backend: Backend,
     /// The `image` that the suite names.
     pub image: Option<String>,
@@ -49,35 +44,33 @@ pub struct Cell {
     pub time_limit: u64,
     /// How long one operation may take, in nanoseconds.
     pub op_timeout: u64,
-    /// How long the cluster may take to be whole again after the faults, in nanoseconds.
+    /// How long the cluster may take to recover after the faults, in nanoseconds.
     pub settle: u64,
-    /// The seed; drawn when the run starts if the spec gives none.
+    /// The seed; if the suite gives none, one is drawn when the run starts.
     pub seed: Option<u64>,
-    /// The faults, in the order of their time.
+    /// The faults, sorted by start time once the plan is drawn.
     pub faults: Vec<PlannedFault>,
-    /// Families of faults to draw a plan from; empty for none.
+    /// The names of the faults to draw a random plan from.
     pub random_faults: Vec<String>,
-    /// At most so many servers are harmed at once.
+    /// The maximum number of servers that faults affect at once.
     pub max_harmed: Option<usize>,
-    /// The result that must come out, if that is not "every asserted property passed".
+    /// The expected verdict, if it is not that every asserted property holds.
     pub expect: Option<Expect>,
     /// The first version of the system to which `expect` does not apply.
     pub fixed_in: Option<String>,
-    /// Violations that are known, and not red until their day has passed.
+    /// Known violations, which do not fail the run until they expire.
     pub known: Vec<Known>,
-    /// The properties that the cell asserts. Violations of others are reported, and no more.
+    /// The properties that the cell asserts. Violations of others are only reported.
     pub asserts: Vec<String>,
-    /// Whether nobody chose them: they are all that the workload shows, as far as it can be seen.
+    /// Whether `asserts` is the default: all properties that the workload can check.
     pub asserts_all: bool,
-    /// Operations that must be done at least for a verdict to mean something.
+    /// The minimum number of successful operations for a conclusive verdict.
     pub min_ok: u64,
-    /// Functions and faults that must be seen, in addition to every planned fault.
+    /// Functions and faults that must occur, in addition to every planned fault.
     pub required: Option<Vec<String>>,
-    /// Parameters for the checkers.
     pub checker_params: Map<String, Value>,
-    /// Its custom checkers.
     pub custom_checkers: crate::check::custom::CustomCheckers,
-    /// Which of its times are derived.
+    /// Which of the cell's times are derived.
     pub schedule: Schedule,
 }
 
@@ -91,7 +84,7 @@ impl std::fmt::Debug for Cell {
 }
 
 impl Cell {
-    /// The nodes of the cell by what they are for.
+    /// The nodes of the cell, by role.
     pub fn roster(&self) -> Roster {
         let clients = self.workload.placement(&self.workload_params).client_nodes;
         Roster {
@@ -128,7 +121,7 @@ impl Cell {
         }
     }
 
-    /// Where a run keeps its copy of the system, relative to its directory.
+    /// The directory of a run's copy of the system, relative to the run directory.
     pub fn system_dir(&self) -> String {
         match self.system.name() {
             "nodes" => "nodes.system/nodes".to_owned(),
@@ -136,7 +129,7 @@ impl Cell {
         }
     }
 
-    /// The same for the resource, which may have the same name as the system.
+    /// The directory of a run's copy of the resource, which may have the same name as the system.
     pub fn resource_dir(&self) -> String {
         let name = self.resource.name();
         match name == "nodes" || name.eq_ignore_ascii_case(self.system.name()) {
@@ -145,17 +138,17 @@ impl Cell {
         }
     }
 
-    /// Functions and faults that must be seen.
+    /// The functions and faults that must occur.
     pub fn required(&self) -> Vec<String> {
         self.required.clone().unwrap_or_default()
     }
 
-    /// Whether its locks protect something.
+    /// Whether the workload has a protected resource.
     pub fn has_vault(&self) -> bool {
         self.workload.vault(&self.workload_params).is_some()
     }
 
-    /// Whether its operations come from the system's `[events]` instead of clients.
+    /// Whether the operations come from the system's `[events]` instead of from clients.
     pub fn is_observed(&self) -> bool {
         self.workload.name() == workloads::OBSERVED
     }
@@ -175,7 +168,8 @@ impl Cell {
         nodes.filter(|node| self.system.is_on(on, node)).collect()
     }
 
-    /// The same cell with instances of its definitions, for one cluster.
+    /// The cell with its own instances of the system and resource definitions, for use with one
+    /// cluster.
     pub fn instance(&self) -> Cell {
         let is_default = Arc::ptr_eq(&self.resource, &systems::VAULT);
         Cell {
@@ -211,7 +205,7 @@ impl Cell {
         }
     }
 
-    /// The lease that clients ask for, and the system's timeouts.
+    /// The lease that clients request, and the system's timeouts.
     pub fn timing(&self) -> Timing {
         let header = self.workload.header_params(&self.workload_params);
         let system = self.system_timing();
@@ -231,5 +225,5 @@ impl Cell {
     }
 }
 
-/// The name of the vault's node.
+/// The name of the protected resource's node.
 pub const VAULT: &str = "vault";

@@ -15,13 +15,13 @@ use toml::Spanned;
 use super::names::CellIds;
 use super::raw::RawParams;
 
-/// The text of a spec.
+/// The source text of a suite file, and the state for resolving its cells.
 pub(super) struct Context<'a> {
     pub(super) path: &'a str,
     pub(super) source: &'a str,
     /// The ids of the cells so far.
     pub(super) ids: RefCell<CellIds>,
-    /// The systems that they use, by directory.
+    /// The custom systems loaded so far, by directory.
     pub(super) systems: RefCell<BTreeMap<PathBuf, Arc<System>>>,
     /// The warnings about each valid configuration so far. Cells share few, and rendering is slow.
     reviews: RefCell<BTreeMap<Configuration, Vec<String>>>,
@@ -43,12 +43,12 @@ impl<'a> Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
+    pub(super) fn error_at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
         SpecError::at(self.path, self.source, span, message)
     }
 
     /// Validates the templates of a system, and returns its warnings.
-    pub(super) fn review(
+    pub(super) fn validate_system(
         &self,
         system: &Arc<System>,
         nodes: usize,
@@ -76,39 +76,40 @@ impl Context<'_> {
         names: impl Iterator<Item = &'a str> + Clone,
     ) -> Result<T, SpecError> {
         found.ok_or_else(|| {
-            let mut error = self.at(name.span(), format!("unknown {what} `{}`", name.get_ref()));
+            let mut error =
+                self.error_at(name.span(), format!("unknown {what} `{}`", name.get_ref()));
             let known = || format!("known: {}", names.clone().collect::<Vec<_>>().join(", "));
             error.help = did_you_mean(name.get_ref(), names.clone()).or_else(|| Some(known()));
             error
         })
     }
 
-    /// A duration of the spec in nanoseconds, within its bounds.
+    /// Reads a duration in nanoseconds, and checks its bounds.
     pub(super) fn duration(
         &self,
         text: Option<&Spanned<String>>,
         field: &Param,
     ) -> Result<u64, SpecError> {
-        let value = self.field(
+        let value = self.check_field(
             text.map(|text| (text.get_ref().clone(), text.span())),
             field,
         )?;
         let text = value.as_str().unwrap_or_default();
-        parse_duration(text).map_err(|error| self.at(0..0, error.to_string()))
+        parse_duration(text).map_err(|error| self.error_at(0..0, error.to_string()))
     }
 
-    /// A number of things in the spec, within its bounds.
+    /// Reads a count, and checks its bounds.
     pub(super) fn count(
         &self,
         count: Option<&Spanned<u64>>,
         field: &Param,
     ) -> Result<usize, SpecError> {
-        let value = self.field(count.map(|count| (*count.get_ref(), count.span())), field)?;
+        let value = self.check_field(count.map(|count| (*count.get_ref(), count.span())), field)?;
         let count = value.as_u64().unwrap_or_default();
         Ok(usize::try_from(count).unwrap_or(usize::MAX))
     }
 
-    fn field(
+    fn check_field(
         &self,
         given: Option<(impl Into<Value>, Range<usize>)>,
         field: &Param,
@@ -117,10 +118,10 @@ impl Context<'_> {
             return Ok(field.default());
         };
         let value = field.check(&value.into());
-        value.map_err(|error| self.at(span, error.to_string()))
+        value.map_err(|error| self.error_at(span, error.to_string()))
     }
 
-    /// Checks a table of parameters against what is declared; an error points to the entry.
+    /// Validates a table of parameters against their declarations. An error points to the entry.
     pub(super) fn params(
         &self,
         declared: &[Param],
@@ -128,7 +129,7 @@ impl Context<'_> {
     ) -> Result<Params, SpecError> {
         let mut values = Vec::new();
         for (name, value) in given {
-            let entry = (name.get_ref().clone(), json(value.get_ref()));
+            let entry = (name.get_ref().clone(), toml_to_json(value.get_ref()));
             Params::resolve(declared, [entry.clone()]).map_err(|error| {
                 let unknown = matches!(error, params::Error::Unknown { .. });
                 let span = if unknown { name.span() } else { value.span() };
@@ -136,11 +137,15 @@ impl Context<'_> {
                     .iter()
                     .find(|param| param.name == entry.0)
                     .map(Param::default);
-                suggest_unit(self.at(span, error.to_string()), default.as_ref(), &entry.1)
+                suggest_unit(
+                    self.error_at(span, error.to_string()),
+                    default.as_ref(),
+                    &entry.1,
+                )
             })?;
             values.push(entry);
         }
-        Params::resolve(declared, values).map_err(|error| self.at(0..0, error.to_string()))
+        Params::resolve(declared, values).map_err(|error| self.error_at(0..0, error.to_string()))
     }
 
     /// Checks the parameters of a system, which are declared by their defaults.
@@ -151,13 +156,13 @@ impl Context<'_> {
     ) -> Result<Params, SpecError> {
         let mut values = Vec::new();
         for (name, value) in given {
-            let entry = (name.get_ref().clone(), json(value.get_ref()));
+            let entry = (name.get_ref().clone(), toml_to_json(value.get_ref()));
             system.params([entry.clone()]).map_err(|error| {
                 let unknown = matches!(error, params::Error::Unknown { .. });
                 let span = if unknown { name.span() } else { value.span() };
                 let default = system.defaults().iter().find(|(name, _)| *name == entry.0);
                 let shown = suggest_unit(
-                    self.at(span, error.to_string()),
+                    self.error_at(span, error.to_string()),
                     default.map(|(_, value)| value),
                     &entry.1,
                 );
@@ -169,37 +174,37 @@ impl Context<'_> {
             values.push(entry);
         }
         let params = system.params(values);
-        params.map_err(|error| self.at(0..0, error.to_string()))
+        params.map_err(|error| self.error_at(0..0, error.to_string()))
     }
 
-    /// Checks parameters for checkers, which may be there for any of them: a suite has defaults for
-    /// all its cells.
+    /// Validates parameters against all checkers, because a suite's defaults apply to cells with
+    /// different ones.
     pub(super) fn checker_params(
         &self,
         given: &RawParams,
     ) -> Result<Map<String, Value>, SpecError> {
         let mut taken = Map::new();
         for (name, value) in given {
-            let plain = json(value.get_ref());
+            let plain = toml_to_json(value.get_ref());
             checkers::params::take(name.get_ref(), &plain).map_err(|error| {
                 let span = match &error {
                     ParamError::Name { .. } | ParamError::Unused { .. } => name.span(),
                     ParamError::Value { .. } => value.span(),
                 };
-                self.at(span, error.to_string())
+                self.error_at(span, error.to_string())
             })?;
             taken.insert(name.get_ref().clone(), plain);
         }
         Ok(taken)
     }
 
-    pub(super) fn required<'r>(
+    pub(super) fn require_key<'r>(
         &self,
         field: &str,
         value: Option<&'r Spanned<String>>,
         span: &Range<usize>,
     ) -> Result<&'r Spanned<String>, SpecError> {
-        value.ok_or_else(|| self.at(span.clone(), format!("the cell has no `{field}`")))
+        value.ok_or_else(|| self.error_at(span.clone(), format!("the cell has no `{field}`")))
     }
 }
 
@@ -217,18 +222,18 @@ fn suggest_unit(error: SpecError, default: Option<&Value>, given: &Value) -> Spe
 }
 
 /// A TOML value as JSON; dates become text.
-pub(super) fn json(value: &toml::Value) -> Value {
+pub(super) fn toml_to_json(value: &toml::Value) -> Value {
     match value {
         toml::Value::String(text) => Value::from(text.as_str()),
         toml::Value::Integer(int) => Value::from(*int),
         toml::Value::Float(float) => Value::from(*float),
         toml::Value::Boolean(bool) => Value::from(*bool),
         toml::Value::Datetime(date) => Value::from(date.to_string()),
-        toml::Value::Array(items) => items.iter().map(json).collect(),
+        toml::Value::Array(items) => items.iter().map(toml_to_json).collect(),
         toml::Value::Table(table) => Value::Object(
             table
                 .iter()
-                .map(|(key, value)| (key.clone(), json(value)))
+                .map(|(key, value)| (key.clone(), toml_to_json(value)))
                 .collect(),
         ),
     }

@@ -10,7 +10,7 @@ use super::context::Context;
 use super::raw::RawParams;
 use crate::check::custom::{CustomChecker, CustomCheckers, is_inside};
 
-/// Every plan and history stores a copy.
+/// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
 
 #[derive(Default, Deserialize)]
@@ -37,13 +37,13 @@ impl Context<'_> {
                     .chars()
                     .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
             {
-                return Err(self.at(
+                return Err(self.error_at(
                     key.span(),
                     "a checker name may contain only letters, digits, - and _",
                 ));
             }
             if checkers::find(name).is_some() {
-                return Err(self.at(
+                return Err(self.error_at(
                     key.span(),
                     format!("`{name}` is a built-in checker: choose another name"),
                 ));
@@ -59,7 +59,8 @@ impl Context<'_> {
             };
             custom.insert(
                 name.clone(),
-                raw.resolve(dir).map_err(|why| self.at(value.span(), why))?,
+                raw.resolve(dir)
+                    .map_err(|why| self.error_at(value.span(), why))?,
             );
         }
         Ok(custom)

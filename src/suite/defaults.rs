@@ -10,7 +10,7 @@ use workloads::Declaration;
 use super::raw::RawCell;
 use super::{Cell, Expect, VAULT};
 
-/// More client nodes than this must be asked for.
+/// The maximum derived number of client nodes.
 const CLIENTS_MAX: u64 = 24;
 /// A low rate does not raise the time limit above this.
 const LOW_RATE_SECONDS_MAX: u64 = 120;
@@ -102,8 +102,9 @@ impl Cell {
         }
     }
 
-    /// Lets clients wait out a pause of the resource, whose replies show which writes it accepted.
-    pub(super) fn outwait_paused_resource(&mut self) {
+    /// Extends `op-timeout` by the longest pause of the resource, whose replies show which writes
+    /// it accepted.
+    pub(super) fn extend_op_timeout_for_resource_pause(&mut self) {
         let pauses = self
             .faults
             .iter()
@@ -114,7 +115,7 @@ impl Cell {
         self.op_timeout = (self.op_timeout + longest.unwrap_or(0)).min(3_600_000_000_000);
     }
 
-    /// Whether the cell is about clients that compete for a lock.
+    /// Whether the cell's properties need clients that compete for a lock.
     pub(super) fn needs_contention(&self) -> bool {
         let subject = match &self.expect {
             Some(Expect::Invalid(names)) => names,
@@ -126,7 +127,7 @@ impl Cell {
                 .any(|name| checkers::needs(name, Situation::Contention))
     }
 
-    /// What the workload declares about itself.
+    /// The workload's declaration for the cell's parameters.
     pub fn declaration(&self) -> Declaration {
         let declaration = self.workload.declaration(&self.workload_params);
         declaration.unwrap_or_default()

@@ -9,11 +9,11 @@ use super::fields;
 
 /// A key of a spec file.
 enum Key {
-    /// With a default and bounds.
+    /// A key with a default and bounds.
     Bounded(&'static Param),
-    /// With bounds, and what it is if it is not given.
+    /// A key with bounds, and a description of its default.
     Within(&'static Param, &'static str),
-    /// Its name, an example, what it is if it is not given, and what it says.
+    /// A key's name, example value, default and description.
     Plain(&'static str, &'static str, &'static str, &'static str),
 }
 
@@ -22,15 +22,15 @@ use Key::{Bounded, Plain, Within};
 impl Key {
     fn row(&self) -> String {
         match self {
-            Bounded(param) => Key::bounds(param, &format!("`{}`", param.default())),
-            Within(param, default) => Key::bounds(param, default),
+            Bounded(param) => Key::bounded_row(param, &format!("`{}`", param.default())),
+            Within(param, default) => Key::bounded_row(param, default),
             Plain(name, example, default, about) => {
                 format!("| `{name} = {example}` | {default} | {about} |")
             }
         }
     }
 
-    fn bounds(param: &Param, default: &str) -> String {
+    fn bounded_row(param: &Param, default: &str) -> String {
         let (name, about, takes) = (param.name, param.about, param.expects());
         format!("| `{name}` | {default} | {about}: {takes} |")
     }
@@ -328,7 +328,7 @@ const TABLES: &[(&str, &[Key])] = &[
     ("Coverage", COVERAGE),
 ];
 
-/// What the page begins with; the example is a suite that runs.
+/// The introduction of the page. A test parses the example that follows it.
 const BEGIN: &str = "\
 # Suites
 
@@ -404,7 +404,7 @@ Each table is a dimension, and every combination of one entry per table is a cel
 `[without]` excludes cells by id or id prefix, with a reason that reports show.
 "#;
 
-/// The page as Markdown.
+/// Renders the page as Markdown.
 pub fn markdown() -> String {
     let mut page = format!("{BEGIN}```toml\n{EXAMPLE}```\n{END}");
     for (of, keys) in TABLES {
@@ -424,8 +424,8 @@ mod tests {
     use super::*;
     use crate::suite;
 
-    /// The keys that the grammar knows, as it says when it meets another.
-    fn known<T: DeserializeOwned>() -> Vec<String> {
+    /// The keys of a table in the grammar, taken from its error for an unknown key.
+    fn grammar_keys<T: DeserializeOwned>() -> Vec<String> {
         let error = toml::from_str::<T>("no-such-key = 1")
             .err()
             .unwrap()
@@ -436,24 +436,24 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_the_grammar_has_its_row_and_no_other() {
+    fn documented_keys_match_the_grammar() {
         let grammar = [
-            known::<RawSuite>(),
-            known::<RawCell>(),
-            known::<RawFault>(),
-            known::<RawRandom>(),
-            known::<RawKnown>(),
-            known::<RawCoverage>(),
+            grammar_keys::<RawSuite>(),
+            grammar_keys::<RawCell>(),
+            grammar_keys::<RawFault>(),
+            grammar_keys::<RawRandom>(),
+            grammar_keys::<RawKnown>(),
+            grammar_keys::<RawCoverage>(),
         ];
         for ((of, keys), mut known) in TABLES.iter().zip(grammar) {
             let name = |key: &Key| match key {
                 Bounded(param) | Within(param, _) => param.name,
                 Plain(name, ..) => name,
             };
-            let mut told: Vec<&str> = keys.iter().map(name).collect();
-            told.sort_unstable();
+            let mut documented: Vec<&str> = keys.iter().map(name).collect();
+            documented.sort_unstable();
             known.sort_unstable();
-            assert_eq!(told, known, "{of}");
+            assert_eq!(documented, known, "{of}");
         }
     }
 

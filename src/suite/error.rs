@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 use params::SpecError;
 
-/// The error with its line, for a terminal; plain text if `styled` is false.
+/// Renders the error with its source line; as plain text if `styled` is false.
 pub fn render(error: &SpecError, styled: bool) -> String {
     let end = error.span.end.clamp(error.span.start, error.source.len());
     let start = error.span.start.min(end);

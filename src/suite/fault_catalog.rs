@@ -105,7 +105,7 @@ impl Cell {
         actions
     }
 
-    /// How many spare nodes its faults can use at once.
+    /// The number of spare nodes that the cell's faults can use at once.
     pub(super) fn spares_needed(&self) -> usize {
         let adds = |fault: &dyn Fault| fault.requirements().contains(&Requirement::Spare);
         let written = self.faults.iter().filter(|planned| adds(planned.fault));
@@ -123,8 +123,11 @@ impl Cell {
     }
 }
 
-/// What a system's definition lacks for a fault, and the remedy.
-pub(super) fn unmet(fault: &dyn Fault, system: &System) -> Option<(String, &'static str)> {
+/// The error and remedy if a system's definition lacks a requirement of a fault.
+pub(super) fn unmet_requirement(
+    fault: &dyn Fault,
+    system: &System,
+) -> Option<(String, &'static str)> {
     let (what, remedy) = fault
         .requirements()
         .iter()

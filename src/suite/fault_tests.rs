@@ -68,9 +68,12 @@ fn a_fault_that_cannot_happen_is_refused() {
 fn a_stored_plan_keeps_triggers_and_changed_parameters() {
     let faults = "faults = [{ fault = 'upgrade', name = 'a', system-params = { election-timeout = '2s' } }, \
         { fault = 'kill', on = { log = 'x' }, delay = '1s', repeat = 3 }, { fault = 'cut', on = { start = 'a' } }]";
-    let plan = cell("register", faults).drawn(1).unwrap().to_toml(1, &[]);
+    let plan = cell("register", faults)
+        .with_drawn_plan(1)
+        .unwrap()
+        .to_toml(1, &[]);
     let again = parse("plan.toml", &plan).unwrap().cells[0]
-        .drawn(1)
+        .with_drawn_plan(1)
         .unwrap();
     assert_eq!(again.to_toml(1, &[]), plan);
     assert_eq!(
@@ -89,7 +92,7 @@ fn random_plans_keep_their_rate_vary_parameters_and_damage_one_server() {
     let rest =
         "time-limit = '10m'\nrandom-faults = { faults = ['kill', 'slow', 'wipe'], rate = 20 }";
     for seed in 0..20 {
-        let faults = cell("register", rest).drawn(seed).unwrap().faults;
+        let faults = cell("register", rest).with_drawn_plan(seed).unwrap().faults;
         assert!((190..=205).contains(&faults.len()), "{}", faults.len());
         let of = |name| {
             faults
@@ -115,10 +118,10 @@ fn version_3_draws_the_same_plan_in_every_release() {
     let rest = "time-limit = '1h'\nrandom-faults = { faults = ['freeze', 'kill', 'restart', 'cut', 'slow', 'lossy', 'clock', \
         'clock-drift', 'duplicate', 'reorder', 'bandwidth', 'reset', 'power-loss', 'disk-slow', 'disk-error', 'disk-full', \
         'corrupt', 'wipe', 'rollback', 'rolling-restart'] }";
-    let faults = cell("register", rest).drawn(7).unwrap().faults;
+    let faults = cell("register", rest).with_drawn_plan(7).unwrap().faults;
     let lines = faults.iter().map(|fault| {
         // A new parameter must not change the digest.
-        let defaults = crate::preflight::defaults(fault.fault);
+        let defaults = crate::preflight::default_params(fault.fault);
         let mut raw = fault.to_raw();
         raw.params.retain(|name, value| {
             defaults

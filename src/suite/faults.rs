@@ -9,8 +9,8 @@ use nemeses::{
 use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
-use super::context::{Context, json};
-use super::fault_catalog::unmet;
+use super::context::{Context, toml_to_json};
+use super::fault_catalog::unmet_requirement;
 use super::raw::{RawCell, RawFault, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::Usage;
@@ -19,8 +19,8 @@ use crate::run::clients::CLIENT_SERVICE;
 use crate::run::deploy::service_names;
 
 impl Context<'_> {
-    /// Checks the faults one by one, each error pointing to its place, and then together.
-    pub(super) fn faults(
+    /// Resolves and validates each fault, with errors at its entry, and then the plan as a whole.
+    pub(super) fn resolve_faults(
         &self,
         raw: &RawCell,
         cell: &mut Cell,
@@ -32,9 +32,9 @@ impl Context<'_> {
         let mut origins = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let raw = entry.get_ref();
-            let mut planned = self.fault(entry, cell, usage)?;
+            let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
-            planned.trigger = self.trigger(raw, index, cell)?;
+            planned.trigger = self.resolve_trigger(raw, index, cell)?;
             planned.system_params = self.changed_params(entry, &planned, cell)?;
             self.check_system(entry, &planned, cell)?;
             self.check_process(entry, &planned, cell)?;
@@ -58,18 +58,18 @@ impl Context<'_> {
         }
         cell.derive_times();
         if raw.op_timeout.is_none() {
-            cell.outwait_paused_resource();
+            cell.extend_op_timeout_for_resource_pause();
         }
         let roster = cell.roster();
         let all = entries.first().map_or(0, |first| first.span().start)
             ..entries.last().map_or(0, |last| last.span().end);
         Plan::new(roster.clone(), 0, cell.faults.clone(), cell.max_harmed)
-            .map_err(|error| self.nemesis(&error, all))?;
+            .map_err(|error| self.nemesis_error(&error, all))?;
         for (entry, planned) in origins.into_iter().zip(&cell.faults) {
-            self.can_strike(entry, planned, &roster, cell.time_limit, cell.has_holders())?;
+            self.check_injectable(entry, planned, &roster, cell.time_limit, cell.has_holders())?;
         }
         if let Some(random) = &raw.random_faults {
-            self.random(random, cell)?;
+            self.resolve_random_faults(random, cell)?;
         }
         cell.spares = cell.spares_needed();
         if let Some(spares) = &raw.spares {
@@ -112,7 +112,7 @@ impl Context<'_> {
             return Ok(Params::default());
         };
         if planned.fault.name() != "rolling-restart" {
-            return Err(self.at(first.span(), "only `rolling-restart` takes `system-params`"));
+            return Err(self.error_at(first.span(), "only `rolling-restart` takes `system-params`"));
         }
         let all = self.system_params(&cell.system, given)?;
         let is_given = |name: &str| {
@@ -127,7 +127,7 @@ impl Context<'_> {
         let valid = cell
             .system
             .validate(cell.nodes, &cell.system_params.merged(&changed));
-        valid.map_err(|error| self.at(first.span(), error.message))?;
+        valid.map_err(|error| self.error_at(first.span(), error.message))?;
         Ok(changed)
     }
 
@@ -147,7 +147,7 @@ impl Context<'_> {
         if (needs(Requirement::Servers) && (on_clients || on_resource))
             || (needs(Requirement::DataDir) && on_clients)
         {
-            let error = self.at(
+            let error = self.error_at(
                 entry.span(),
                 format!("`{}` cannot target `{target}`", fault.name()),
             );
@@ -158,12 +158,12 @@ impl Context<'_> {
         } else {
             &cell.system
         };
-        if let Some((message, remedy)) = unmet(fault, system) {
-            return Err(self.at(entry.span(), message).help(remedy));
+        if let Some((message, remedy)) = unmet_requirement(fault, system) {
+            return Err(self.error_at(entry.span(), message).help(remedy));
         }
         let removes = needs(Requirement::Membership) && fault.name() != "add-member";
         if removes && (target == "all" || target.split(',').count() >= cell.nodes) {
-            return Err(self.at(
+            return Err(self.error_at(
                 entry.span(),
                 "cannot remove every member: target fewer servers, or raise `nodes`",
             ));
@@ -177,7 +177,7 @@ impl Context<'_> {
             &planned.params.merged(&cell.system_params),
         );
         valid.map_err(|error| {
-            self.at(entry.span(), error.message)
+            self.error_at(entry.span(), error.message)
                 .help(format!("see {}", error.path))
         })
     }
@@ -227,20 +227,20 @@ impl Context<'_> {
                 continue;
             }
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            let place = match nodes[..] {
+            let subject = match nodes[..] {
                 [node] => node.clone(),
                 _ => format!("the target `{}`", planned.target()),
             };
             let help = did_you_mean(wanted, names.iter().copied())
                 .unwrap_or_else(|| format!("set `process` to one of: {}", names.join(", ")));
             return Err(self
-                .at(span, format!("{place} has no process `{wanted}`"))
+                .error_at(span, format!("{subject} has no process `{wanted}`"))
                 .help(help));
         }
         Ok(())
     }
 
-    fn fault(
+    fn resolve_fault(
         &self,
         entry: &Spanned<RawFault>,
         cell: &Cell,
@@ -268,23 +268,24 @@ impl Context<'_> {
             params: raw
                 .params
                 .iter()
-                .map(|(name, value)| (name.get_ref().clone(), json(value.get_ref())))
+                .map(|(name, value)| (name.get_ref().clone(), toml_to_json(value.get_ref())))
                 .collect(),
         };
         if let (Some(hit), None) = (&raw.hit, &raw.target) {
             let message = "`hit` only records the resolved target of an earlier run; set `target`";
-            return Err(self.at(hit.span(), message));
+            return Err(self.error_at(hit.span(), message));
         }
         let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
         let planned = PlannedFault::of(fault, plain, roster, &cell.timing())
-            .map_err(|error| self.nemesis(&error, span))?;
+            .map_err(|error| self.nemesis_error(&error, span))?;
         for param in fault
             .params()
             .iter()
             .filter(|param| matches!(param.name, "down" | "up"))
         {
             if let Some(value) = raw.params.get(param.name) {
-                let is_used = planned.is_flapping() || json(value.get_ref()) == param.default();
+                let is_used =
+                    planned.is_flapping() || toml_to_json(value.get_ref()) == param.default();
                 usage.record(value.span(), is_used, || {
                     format!(
                         "`{}` needs a flapping target, such as \"flapping {}\"",
@@ -297,8 +298,9 @@ impl Context<'_> {
         Ok(planned)
     }
 
-    /// Refuses a fault that this run could never see.
-    fn can_strike(
+    /// Refuses a fault that starts after the time limit, or needs a holder in a workload without
+    /// one.
+    fn check_injectable(
         &self,
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
@@ -310,13 +312,14 @@ impl Context<'_> {
         if planned.at_ns >= time_limit {
             let limit = params::format_ns(time_limit);
             let message = format!("the run ends after {limit}, before this fault is injected");
-            let mut error = self.at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
+            let mut error =
+                self.error_at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
             error.help = Some("lower `at`, or raise `time-limit`".to_owned());
             return Err(error);
         }
         if planned.needs_holder(roster) && !has_holders {
             let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
-            let mut error = self.at(span, "this workload has no lock holders");
+            let mut error = self.error_at(span, "this workload has no lock holders");
             let with_holders = workloads::WORKLOADS.iter().filter(|workload| {
                 let params = Params::resolve(workload.params(), []);
                 params.is_ok_and(|params| workload.vault(&params).is_some())
@@ -331,13 +334,17 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn nemesis(&self, error: &nemeses::Error, span: Range<usize>) -> SpecError {
-        let mut shown = self.at(span, error.to_string());
+    fn nemesis_error(&self, error: &nemeses::Error, span: Range<usize>) -> SpecError {
+        let mut shown = self.error_at(span, error.to_string());
         shown.selects_nothing = matches!(error, nemeses::Error::MatchesNothing { .. });
         shown
     }
 
-    fn random(&self, raw: &Spanned<RawRandom>, cell: &mut Cell) -> Result<(), SpecError> {
+    fn resolve_random_faults(
+        &self,
+        raw: &Spanned<RawRandom>,
+        cell: &mut Cell,
+    ) -> Result<(), SpecError> {
         let RawRandom {
             faults,
             version,
@@ -345,8 +352,8 @@ impl Context<'_> {
         } = raw.get_ref();
         for name in faults {
             let fault = self.find_fault(name, cell)?;
-            if let Some((message, remedy)) = unmet(fault, &cell.system) {
-                return Err(self.at(name.span(), message).help(remedy));
+            if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
+                return Err(self.error_at(name.span(), message).help(remedy));
             }
             cell.random_faults.push(fault.name().to_owned());
         }
@@ -363,15 +370,15 @@ impl Context<'_> {
         if let Some(what) = newer.map(String::as_str).or(rate.as_ref().map(|_| "rate"))
             && *cell.schedule.generator.get_or_insert(3) < 3
         {
-            return Err(self.at(
+            return Err(self.error_at(
                 raw.span(),
                 format!("`{what}` needs version 3 of the generator: remove `version`"),
             ));
         }
-        match cell.drawn(cell.seed.unwrap_or(FRESH_SEEDS.start)) {
+        match cell.with_drawn_plan(cell.seed.unwrap_or(FRESH_SEEDS.start)) {
             Ok(_) => Ok(()),
             Err(error) => Err(self
-                .nemesis(&error, raw.span())
+                .nemesis_error(&error, raw.span())
                 .help("raise or remove `time-limit`, or choose other faults")),
         }
     }

@@ -49,32 +49,30 @@ use usage::Usage;
 /// A suite, ready to run.
 #[derive(Debug)]
 pub struct Suite {
-    /// Its name.
     pub name: String,
-    /// What it is for.
+    /// The suite's description.
     pub about: String,
     /// How many cells may run at once.
     pub jobs: usize,
-    /// How long a run of it may take in all, in nanoseconds.
+    /// The time limit of a suite run, in nanoseconds.
     pub deadline: u64,
-    /// How long it may take to follow up new violations, in nanoseconds.
+    /// The time for rerunning and shrinking new violations, in nanoseconds.
     pub follow_up: u64,
-    /// Its cells.
     pub cells: Vec<Cell>,
-    /// What ids begin with of which there are no cells, and why.
+    /// The id prefixes that are excluded from the matrix, each with its reason.
     pub without: BTreeMap<String, String>,
-    /// What a user should know before it runs.
+    /// Warnings to show before the suite runs.
     pub warnings: Vec<String>,
-    /// Its digest, and which run and which part of it this is.
+    /// The suite's digest and run id, and whether only some of its cells are selected.
     pub identity: Identity,
-    /// Where each cell is written, by its id.
+    /// The source location of each cell, by id.
     pub origins: BTreeMap<String, Origin>,
 }
 
 /// Reads a spec file.
 ///
 /// # Errors
-/// What is wrong with it, and where. A file that cannot be read is reported the same way.
+/// The error in the file, with its location. An unreadable file is reported the same way.
 pub fn load(path: &Path) -> Result<Suite, SpecError> {
     read(path, false)
 }
@@ -82,12 +80,12 @@ pub fn load(path: &Path) -> Result<Suite, SpecError> {
 fn read(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
     let shown = path.display().to_string();
     match (std::fs::read_to_string(path), built_in::find(path)) {
-        (Ok(source), _) => resolved(&shown, &source, is_included),
-        // A folder may have the name of a suite.
+        (Ok(source), _) => resolve_suite(&shown, &source, is_included),
+        // A directory may have the name of a built-in suite.
         (Err(error), Some(source))
             if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) =>
         {
-            resolved(&shown, source, is_included)
+            resolve_suite(&shown, source, is_included)
         }
         (Err(error), _) => {
             let names = built_in::SUITES.iter().map(|(name, _)| *name);
@@ -98,20 +96,21 @@ fn read(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
     }
 }
 
-/// Reads a spec from memory. `path` is for messages, and folders are named relative to where it is.
+/// Parses a spec from memory. `path` appears in messages, and directories are resolved relative to
+/// it.
 ///
 /// # Errors
-/// What is wrong with it, and where.
+/// The error in the text, with its location.
 pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
-    resolved(path, source, false)
+    resolve_suite(path, source, false)
 }
 
-fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecError> {
+fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecError> {
     let context = Context::new(path, source);
     let mut raw: RawSuite = toml::from_str(source)
         .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
     let name = raw.name.get_ref().clone();
-    names::check_suite(&name).map_err(|why| context.at(raw.name.span(), why.to_string()))?;
+    names::check_suite(&name).map_err(|why| context.error_at(raw.name.span(), why.to_string()))?;
     let mut suite = Suite {
         name,
         about: std::mem::take(&mut raw.about),
@@ -130,15 +129,13 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
         let here = Path::new(path).parent().unwrap_or(Path::new(""));
         if is_included {
             let message = "includes cannot be nested: list them all in the top-level suite";
-            return Err(context.at(include.span(), message));
+            return Err(context.error_at(include.span(), message));
         }
         let included = read(&here.join(include.get_ref()), true)?;
         for cell in included.cells {
-            context
-                .ids
-                .borrow_mut()
-                .add(&cell.id)
-                .map_err(|why| context.at(include.span(), format!("cell `{}`: {why}", cell.id)))?;
+            context.ids.borrow_mut().add(&cell.id).map_err(|why| {
+                context.error_at(include.span(), format!("cell `{}`: {why}", cell.id))
+            })?;
             let suite_name = suite.name.clone();
             suite.cells.push(Cell {
                 suite: suite_name,
@@ -151,12 +148,12 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
     }
     let cells = raw
         .all_cells()
-        .map_err(|(span, message)| context.at(span, message))?;
+        .map_err(|(span, message)| context.error_at(span, message))?;
     if let Some(include) = raw.include.first()
         && cells.is_empty()
         && raw.defaults != raw::RawCell::default()
     {
-        let error = context.at(
+        let error = context.error_at(
             include.span(),
             "`[defaults]` does not apply to included suites",
         );
@@ -169,16 +166,16 @@ fn resolved(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecEr
             path: path.to_owned(),
             source: shared_source.clone(),
             span: span.clone(),
-            raw: cell.over(&raw.defaults),
+            raw: cell.with_defaults(&raw.defaults),
         };
-        let (cell, warnings) = context.cell(&suite, &origin.raw, span, &mut usage)?;
+        let (cell, warnings) = context.resolve_cell(&suite, &origin.raw, span, &mut usage)?;
         suite.origins.insert(cell.id.clone(), origin);
         suite.warnings.extend(warnings);
         suite.cells.push(cell);
     }
     suite.warnings.extend(usage.check(&context)?);
     if suite.cells.is_empty() {
-        let mut error = context.at(0..0, "the suite has no cell");
+        let mut error = context.error_at(0..0, "the suite has no cell");
         error.help = Some("add a [[cell]] with an id, a workload and a system".to_owned());
         error.selects_nothing = true;
         return Err(error);

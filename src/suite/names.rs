@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::raw::CELLS_MAX;
 
-/// The longest name, in characters: folders and files below it have names, too.
+/// The maximum length of a name, which leaves room in paths for the files below it.
 const CHARS_MAX: usize = 120;
 
-/// Files beside the folders of cells.
+/// The files that are stored next to the cells' directories.
 const TAKEN: &[&str] = &[
     "attempts",
     "index.html",
@@ -19,14 +19,14 @@ const TAKEN: &[&str] = &[
     "summary.md",
 ];
 
-/// Why a name cannot be one.
+/// Why a suite name or cell id is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     #[error("a suite name must be a valid directory name other than `published`")]
     Suite,
     #[error("an id may contain only letters, digits and - _ . /")]
     Characters,
-    /// `..` would lead out of the results.
+    /// `..` would escape the results directory.
     #[error("each part of an id names a directory, and cannot be empty or begin with a dot")]
     Part,
     #[error("expected a name of at most {CHARS_MAX} characters, found {0}")]
@@ -35,7 +35,7 @@ pub enum NameError {
     File(&'static str),
     #[error("duplicate cell id `{0}`")]
     Twice(String),
-    /// On some disks they are one.
+    /// On a case-insensitive file system, both ids would name one directory.
     #[error("the id differs from cell `{0}` only in case")]
     Case(String),
     #[error("the results directory would overlap with that of cell `{0}`")]
@@ -44,10 +44,10 @@ pub enum NameError {
     TooMany,
 }
 
-/// Whether a suite may have this name.
+/// Validates a suite name.
 ///
 /// # Errors
-/// Why it may not.
+/// Why the name is invalid.
 pub fn check_suite(name: &str) -> Result<(), NameError> {
     if !report::results::is_suite(name) {
         return Err(NameError::Suite);
@@ -55,10 +55,10 @@ pub fn check_suite(name: &str) -> Result<(), NameError> {
     check_length(name)
 }
 
-/// Whether a cell may have this id beside these others.
+/// Validates a cell id, and checks that it conflicts with none of `others`.
 ///
 /// # Errors
-/// Why it may not.
+/// Why the id is invalid.
 fn check_cell<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !id.chars().all(fits) {
@@ -71,16 +71,16 @@ fn check_cell<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result
         return Err(NameError::Part);
     }
     check_length(id)?;
-    let folder = |id: &str| format!("{}/", id.to_ascii_lowercase());
-    let own = folder(id);
-    if let Some(file) = TAKEN.iter().find(|file| own.starts_with(&folder(file))) {
+    let as_dir = |id: &str| format!("{}/", id.to_ascii_lowercase());
+    let own = as_dir(id);
+    if let Some(file) = TAKEN.iter().find(|file| own.starts_with(&as_dir(file))) {
         return Err(NameError::File(file));
     }
     for other in others {
         if other == id {
             return Err(NameError::Twice(id.to_owned()));
         }
-        let theirs = folder(other);
+        let theirs = as_dir(other);
         if theirs == own {
             return Err(NameError::Case(other.to_owned()));
         }
@@ -99,7 +99,7 @@ impl CellIds {
     /// Adds an id.
     ///
     /// # Errors
-    /// Why a cell cannot have it.
+    /// Why the id is invalid, or conflicts with an earlier one.
     pub fn add(&mut self, id: &str) -> Result<(), NameError> {
         if self.0.len() == CELLS_MAX {
             return Err(NameError::TooMany);
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_a_folder_of_its_own_below_the_results() {
+    fn cell_id_must_name_its_own_directory_inside_the_results() {
         let others = ["a/b", "Slow"];
         for good in ["a/c", "a/bc", "slower", "x.y_z-1", "v3.4/lock"] {
             assert_eq!(check_cell(good, others), Ok(()), "{good}");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_is_a_folder() {
+    fn suite_name_must_be_a_directory_name() {
         assert_eq!(check_suite("etcd 3.4"), Ok(()));
         for bad in ["", "..", "published", "a/b", "a\nb", &"x".repeat(300)] {
             assert!(check_suite(bad).is_err(), "{bad}");

@@ -1,4 +1,5 @@
-//! What a run of a cell must show to pass. The crate `policy` compares it with the history.
+//! The obligations that a run of a cell must meet to pass. The crate `policy` compares them with
+//! the history.
 
 use checkers::Situation;
 use nemeses::PlannedFault;
@@ -62,7 +63,7 @@ impl Cell {
     }
 
     fn scenario(&self, fault: &PlannedFault) -> Option<Scenario> {
-        // The lease that was asked for shows what the fault is meant to do, whatever was granted.
+        // The requested lease shows what the fault is meant to do, whichever lease was granted.
         let timing = self.timing();
         let outlasts =
             |ns: Option<u64>| fault.for_ns.unwrap_or(u64::MAX) > ns.unwrap_or(ELECTION_NS);

@@ -1,4 +1,4 @@
-//! Where a cell is written, for errors that are found after its suite has been resolved.
+//! The source location of a cell, for errors that are found after its suite has been resolved.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub enum Setting<'a> {
 }
 
 impl Suite {
-    /// An error at a setting of one of its cells.
+    /// An error that points to a setting of one of the suite's cells.
     pub fn error_at(&self, cell: &Cell, setting: Setting<'_>, message: &str) -> SpecError {
         let message = format!("{}: {message}", cell.id);
         let Some(origin) = self.origins.get(&cell.id) else {

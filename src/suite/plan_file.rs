@@ -13,7 +13,7 @@ use super::Cell;
 use crate::backend;
 
 impl Cell {
-    /// What makes two plans the same, whatever they are called and whichever seed they have.
+    /// A digest of the plan that ignores its names, seed and known violations.
     pub fn digest(&self) -> String {
         let nameless = Cell {
             id: String::new(),
@@ -26,8 +26,8 @@ impl Cell {
         begin.map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// The cell as a spec with everything explicit. `seed` is the one that the run had, and `hits`
-    /// says whom each fault hit; nothing of those that hit nobody.
+    /// The cell as a spec with every setting explicit. `seed` is the run's seed, and `hits` has the
+    /// resolved target of each fault, or an empty string.
     pub fn to_toml(&self, seed: u64, hits: &[&str]) -> String {
         let mut cell = Table::new();
         let mut put = |name: &str, value: toml::Value| {
@@ -35,21 +35,24 @@ impl Cell {
         };
         put("id", self.id.clone().into());
         put("workload", self.workload.name().into());
-        put("workload-params", params(&self.workload_params));
-        put("system", named(&self.system, &self.system_dir()).into());
-        put("system-params", params(&self.system_params));
+        put("workload-params", params_table(&self.workload_params));
+        put(
+            "system",
+            system_reference(&self.system, &self.system_dir()).into(),
+        );
+        put("system-params", params_table(&self.system_params));
         if self.has_vault() {
             put(
                 "resource",
-                named(&self.resource, &self.resource_dir()).into(),
+                system_reference(&self.resource, &self.resource_dir()).into(),
             );
-            put("resource-params", params(&self.resource_params));
+            put("resource-params", params_table(&self.resource_params));
         }
         put("nodes", int(self.nodes as u64));
         if self.spares_needed() > 0 {
             put("spares", int(self.spares as u64));
         }
-        put("backend", backend::name(&self.backend).into());
+        put("backend", backend::name_of(&self.backend).into());
         if let Backend::Guests(image) = &self.backend {
             put("image", image.folder.display().to_string().into());
         }
@@ -73,7 +76,11 @@ impl Cell {
         if !self.known.is_empty() {
             put(
                 "known",
-                self.known.iter().map(known).collect::<Vec<_>>().into(),
+                self.known
+                    .iter()
+                    .map(known_table)
+                    .collect::<Vec<_>>()
+                    .into(),
             );
         }
         if let Some(max) = self.max_harmed {
@@ -110,10 +117,10 @@ impl Cell {
     }
 }
 
-/// What the shards of one suite have in common, however the file is formatted.
+/// A digest that all shards of a suite share, however its file is formatted.
 pub(super) fn suite_digest(cells: &[Cell]) -> String {
     let cells = cells.iter().map(|cell| {
-        // The default image of a backend may be a path of this machine.
+        // The default image of a backend may be a path on this host.
         let plan = Cell {
             backend: Backend::Local,
             ..cell.clone()
@@ -131,7 +138,7 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
             plan,
             systems,
             random,
-            backend::name(&cell.backend),
+            backend::name_of(&cell.backend),
             cell.image
         ])
         .to_string()
@@ -139,20 +146,22 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
     report::results::digest_of(cells.collect::<String>().as_bytes())
 }
 
-/// Whether a file is the plan of one run, which has the name of the whole suite.
+/// Whether a file is the stored plan of one run. Such a plan has its suite's name, but only one of
+/// its cells.
 pub(super) fn is_stored_plan(cells: &[Cell], path: &str, source: &str) -> bool {
     cells.len() == 1 && (path.ends_with("plan.toml") || source.contains("\nhit = "))
 }
 
-/// How a plan names a system: one that is not built in lies beside the plan.
-fn named(system: &System, dir: &str) -> String {
+/// The value of `system` or `resource` in a plan. A custom system's copy is stored next to the
+/// plan.
+fn system_reference(system: &System, dir: &str) -> String {
     match system.is_built_in() {
         true => system.name().to_owned(),
         false => format!("./{dir}"),
     }
 }
 
-/// The repetitions of a fault, with what each hit, as one entry.
+/// One entry for all repetitions of a fault, with their resolved targets.
 fn series_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     let fault = series[0].0;
     let hits: Vec<&str> = series.iter().map(|&(_, hit)| hit).collect();
@@ -169,7 +178,7 @@ fn series_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
             .system_params
             .iter()
             .next()
-            .map(|_| params(&fault.system_params)),
+            .map(|_| params_table(&fault.system_params)),
     );
     if let Some(trigger) = &fault.trigger {
         put("on", toml::Value::try_from(&trigger.on).ok());
@@ -179,7 +188,7 @@ fn series_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     entry
 }
 
-fn known(known: &Known) -> toml::Value {
+fn known_table(known: &Known) -> toml::Value {
     let entries = [
         ("fingerprint", known.fingerprint.clone()),
         ("issue", known.issue.clone()),
@@ -218,7 +227,7 @@ fn fault_table(planned: &PlannedFault, hit: &str) -> toml::Value {
     table.into()
 }
 
-fn params(params: &Params) -> toml::Value {
+fn params_table(params: &Params) -> toml::Value {
     let table: Table = params
         .iter()
         .filter_map(|(name, value)| Some((name.to_owned(), from_json(value)?)))
@@ -238,7 +247,7 @@ fn list(names: &[String]) -> toml::Value {
         .into()
 }
 
-/// A JSON value as TOML; there is no `null` in TOML.
+/// Converts a JSON value to TOML, dropping nulls.
 fn from_json(value: &Value) -> Option<toml::Value> {
     match value {
         Value::Null => None,

@@ -12,7 +12,7 @@ use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-/// A table of parameters: names and values with their places.
+/// A table of parameters, with the spans of their names and values.
 pub type RawParams = BTreeMap<Spanned<String>, Spanned<toml::Value>>;
 
 /// The most cells that a suite may have, before `without` removes any.
@@ -25,44 +25,44 @@ type Span = Range<usize>;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawSuite {
-    /// The name of the suite; its results go to a folder of that name.
+    /// The name of the suite, and of its results directory.
     pub name: Spanned<String>,
-    /// What the suite is for; shown when it begins.
+    /// The description, shown when the suite starts.
     #[serde(default)]
     pub about: String,
     /// How many cells may run at once.
     #[serde(default)]
     pub jobs: Option<Spanned<u64>>,
-    /// How long a run of it may take in all.
+    /// The time limit of a suite run.
     #[serde(default)]
     pub deadline: Option<Spanned<String>>,
-    /// How long it may take to follow up new violations.
+    /// The time for rerunning and shrinking new violations.
     #[serde(default)]
     pub follow_up: Option<Spanned<String>>,
-    /// Other suites, by paths relative to this file, whose cells belong to this one, too.
+    /// Suites whose cells are included, by paths relative to this file.
     #[serde(default)]
     pub include: Vec<Spanned<String>>,
-    /// What holds for every cell that does not say otherwise.
+    /// The defaults for every cell.
     #[serde(default)]
     pub defaults: RawCell,
-    /// Parts of cells: there is a cell for each choice of one part of every table, whose id is
-    /// theirs joined by `/`.
+    /// The dimensions of the matrix. Each combination of one entry per table is a cell, whose id is
+    /// the entries' names joined by `/`.
     #[serde(default)]
     pub matrix: Vec<BTreeMap<Spanned<String>, Spanned<RawCell>>>,
-    /// What ids of the matrix begin with that are no cells, and why there are none.
+    /// The id prefixes to exclude from the matrix, each with its reason.
     #[serde(default)]
     pub without: BTreeMap<Spanned<String>, String>,
-    /// The cells. One that has the id of a cell of the matrix changes that one.
+    /// The cells. A cell with the id of a matrix cell overrides that cell's settings.
     #[serde(default, rename = "cell")]
     pub cells: Vec<Spanned<RawCell>>,
 }
 
 impl RawSuite {
-    /// All cells with the places where they stand, those of the matrix first.
+    /// All cells with their spans, those of the matrix first.
     ///
     /// # Errors
-    /// The place and description of an `id` that would be ignored, or of a `without` entry that
-    /// matches no cell.
+    /// The span and message for an `id` that would be ignored, an oversized matrix, or a `without`
+    /// entry that matches no cell.
     pub fn all_cells(&mut self) -> Result<Vec<(RawCell, Span)>, (Span, String)> {
         let parts = self
             .matrix
@@ -102,7 +102,7 @@ impl RawSuite {
                 all.extend(parts.iter().map(|(name, part)| {
                     let id = cell.id.as_ref().map(|id| format!("{}/", id.get_ref()));
                     let id = id.unwrap_or_default() + name.get_ref();
-                    let mut joined = part.get_ref().clone().over(cell);
+                    let mut joined = part.get_ref().clone().with_defaults(cell);
                     joined.id = Some(Spanned::new(name.span(), id));
                     (joined, name.span())
                 }));
@@ -122,7 +122,7 @@ impl RawSuite {
             let (span, cell) = (cell.span(), cell.into_inner());
             // A repeated id becomes a cell of its own, and is refused as a duplicate.
             match of_matrix.remove(&id(&cell)) {
-                Some(at) => all[at] = (cell.over(&all[at].0), span),
+                Some(at) => all[at] = (cell.with_defaults(&all[at].0), span),
                 None => all.push((cell, span)),
             }
         }
@@ -134,30 +134,25 @@ impl RawSuite {
 #[derive(Debug, Default, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawCell {
-    /// Stable id: `frozen-holder/naive`.
+    /// An id that is stable across runs, such as `frozen-holder/naive`.
     pub id: Option<Spanned<String>>,
-    /// The workload.
     pub workload: Option<Spanned<String>>,
-    /// Parameters of the workload.
     #[serde(default)]
     pub workload_params: RawParams,
     /// The system under test.
     pub system: Option<Spanned<String>>,
-    /// Parameters of the system.
     #[serde(default)]
     pub system_params: RawParams,
-    /// What the locks of the workload protect; the vault that comes with schism if it is not given.
+    /// The resource that the workload's locks protect; by default the built-in vault.
     pub resource: Option<Spanned<String>>,
-    /// Parameters of the resource.
     #[serde(default)]
     pub resource_params: RawParams,
-    /// How many server nodes.
+    /// The number of servers.
     pub nodes: Option<Spanned<u64>>,
-    /// How many further nodes membership faults may add.
+    /// The number of further nodes that membership faults may add.
     pub spares: Option<Spanned<u64>>,
-    /// What nodes are made of.
     pub backend: Option<Spanned<String>>,
-    /// The image of all nodes, if they are containers; that of the system if it is not given.
+    /// The container or VM image of all nodes; by default the system's.
     pub image: Option<Spanned<String>>,
     /// How long the system may take to start.
     pub start_within: Option<Spanned<String>>,
@@ -165,30 +160,29 @@ pub struct RawCell {
     pub time_limit: Option<Spanned<String>>,
     /// How long one operation may take.
     pub op_timeout: Option<Spanned<String>>,
-    /// How long the cluster may take to be whole again after everything was healed.
+    /// How long the cluster may take to recover after all faults are healed.
     pub settle: Option<Spanned<String>>,
-    /// The seed of everything random.
+    /// The seed of all random choices.
     pub seed: Option<Spanned<u64>>,
-    /// The faults.
     pub faults: Option<Vec<Spanned<RawFault>>>,
-    /// The most by which the seed delays the written faults.
+    /// The maximum random delay of the listed faults.
     pub fault_jitter: Option<Spanned<String>>,
     /// The first version of the system to which `expect` does not apply.
     pub fixed_in: Option<Spanned<String>>,
     /// A plan of faults drawn from the seed.
     pub random_faults: Option<Spanned<RawRandom>>,
-    /// At most so many servers are harmed at once.
+    /// The maximum number of servers that faults affect at once.
     pub max_harmed: Option<Spanned<u64>>,
-    /// The result that must come out, where that is not "every asserted property passed".
+    /// The expected verdict, if it is not that every asserted property holds.
     pub expect: Option<Spanned<String>>,
-    /// Violations that are known, one or a list: shown and counted, and not red until a day.
+    /// One or more known violations, which are reported but do not fail the run until they expire.
     pub known: Option<RawKnowns>,
-    /// The properties that the cell asserts, where these are not all that the system promises.
+    /// The properties that the cell asserts; by default all that the workload can check.
     #[serde(alias = "claims")]
     pub asserts: Option<Spanned<Vec<String>>>,
-    /// What must have happened for a verdict to mean something.
+    /// The minimum activity for a conclusive verdict.
     pub coverage: Option<RawCoverage>,
-    /// Parameters for the checkers beside those that follow from the workload.
+    /// Checker parameters in addition to those that the workload sets.
     #[serde(default)]
     pub checker_params: RawParams,
     /// Custom checkers by name.
@@ -200,13 +194,13 @@ pub struct RawCell {
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawKnown {
-    /// Which violation, as reports name it: `split-brain:two-leaders-at-once`.
+    /// The violation's fingerprint from a report, such as `split-brain:two-leaders-at-once`.
     pub fingerprint: Spanned<String>,
-    /// Where it is told, as an address.
+    /// The URL of the tracking issue.
     pub issue: Spanned<String>,
-    /// Who takes care of it.
+    /// The person or team responsible.
     pub owner: String,
-    /// The last day on which it is not red: `2026-12-31`.
+    /// The last day on which the violation is tolerated, such as `2026-12-31`.
     pub expires: Spanned<toml::Value>,
 }
 
@@ -214,7 +208,7 @@ pub struct RawKnown {
 #[derive(Debug, Clone, PartialEq)]
 pub struct RawKnowns(pub Vec<RawKnown>);
 
-/// An untagged enum would lose what is wrong, and where.
+/// Implemented by hand, because an untagged enum would lose the error's message and span.
 impl<'de> Deserialize<'de> for RawKnowns {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<RawKnowns, D::Error> {
         struct OneOrMore;
@@ -240,7 +234,7 @@ impl<'de> Deserialize<'de> for RawKnowns {
     }
 }
 
-/// A fault as it is written.
+/// An entry of `faults`.
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(
     deny_unknown_fields,
@@ -248,30 +242,28 @@ impl<'de> Deserialize<'de> for RawKnowns {
     expecting = "a table such as { fault = \"kill\" }"
 )]
 pub struct RawFault {
-    /// When it strikes, since the clients began.
+    /// The injection time, from the start of the workload.
     pub at: Option<Spanned<String>>,
-    /// The event that starts it.
+    /// The event that triggers the fault.
     pub on: Option<Spanned<toml::Value>>,
     /// The time from the event to the injection.
     pub delay: Option<Spanned<String>>,
-    /// How many events start it.
+    /// The maximum number of times that the trigger fires.
     pub repeat: Option<Spanned<u64>>,
-    /// The name by which triggers refer to it.
+    /// The name by which triggers refer to the fault.
     pub name: Option<Spanned<String>>,
     /// The parameters of the system that a rolling restart changes.
     #[serde(default)]
     pub system_params: RawParams,
-    /// The fault.
+    /// The name or alias of the fault.
     pub fault: Spanned<String>,
-    /// What it strikes.
     pub target: Option<Spanned<String>>,
-    /// How long it lasts, or `end`; if it is not given, twice the longest of the system's times.
+    /// The duration, or `end`; by default twice the system's longest timeout.
     pub r#for: Option<Spanned<String>>,
-    /// Its parameters.
     #[serde(default)]
     pub params: RawParams,
-    /// Whom it hit in the run that left this plan. It decides nothing: who the `target` is, the
-    /// next run finds out again.
+    /// The resolved target in the run that wrote this plan. It is ignored: a replay resolves
+    /// `target` again.
     pub hit: Option<Spanned<String>>,
 }
 
@@ -287,20 +279,19 @@ pub struct RawRandom {
     pub version: Option<Spanned<u64>>,
 }
 
-/// What must have happened.
+/// The minimum activity for a conclusive verdict.
 #[derive(Debug, Clone, Default, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawCoverage {
-    /// Operations that were done, at least.
+    /// The minimum number of successful operations.
     pub min_ok: Option<u64>,
-    /// Functions and faults that must be seen.
+    /// Functions and faults that must occur.
     pub required: Option<Vec<String>>,
 }
 
 impl RawCell {
-    /// This cell over the defaults: what it does not say is taken from them; tables of parameters
-    /// are joined.
-    pub fn over(mut self, defaults: &RawCell) -> RawCell {
+    /// Fills the unset keys of this cell from `defaults`, and merges their parameter tables.
+    pub fn with_defaults(mut self, defaults: &RawCell) -> RawCell {
         macro_rules! inherit {
             ($($field:ident),*) => { $(
                 if self.$field.is_none() {

@@ -20,7 +20,11 @@ use super::{Cell, Suite, VAULT, fields};
 use crate::backend;
 
 impl Context<'_> {
-    fn workload(&self, raw: &RawCell, system: &System) -> Result<&'static dyn Workload, SpecError> {
+    fn resolve_workload(
+        &self,
+        raw: &RawCell,
+        system: &System,
+    ) -> Result<&'static dyn Workload, SpecError> {
         let has_events = system.events().is_some();
         let implied = match has_events {
             true => workloads::OBSERVED,
@@ -35,13 +39,13 @@ impl Context<'_> {
                     system.name()
                 );
                 return Err(self
-                    .at(name.span(), message)
+                    .error_at(name.span(), message)
                     .help("remove `workload`, and generate load with a service"));
             }
             (false, true) => {
                 let message = format!("{} has no `[events]` to observe", system.name());
                 return Err(self
-                    .at(name.span(), message)
+                    .error_at(name.span(), message)
                     .help("see `schism docs applications`"));
             }
             _ => {}
@@ -54,14 +58,14 @@ impl Context<'_> {
         )
     }
 
-    /// A system by its name, or by the path of its folder relative to the spec.
-    fn system(&self, name: &Spanned<String>) -> Result<Arc<System>, SpecError> {
+    /// Looks up a system by its name, or by its directory relative to the spec.
+    fn resolve_system(&self, name: &Spanned<String>) -> Result<Arc<System>, SpecError> {
         let text = name.get_ref();
         if text == "." || text.contains('/') {
             let here = Path::new(self.path).parent().unwrap_or(Path::new(""));
             let dir = here.join(text);
             if !dir.is_dir() {
-                let error = self.at(name.span(), format!("no such directory `{text}`"));
+                let error = self.error_at(name.span(), format!("no such directory `{text}`"));
                 return Err(error.help(
                     "paths are relative to this file; `schism init` creates a system directory",
                 ));
@@ -78,9 +82,9 @@ impl Context<'_> {
         self.lookup("system", name, systems::find(text), known)
     }
 
-    /// What the locks of a workload protect. Unless `resource-params` says otherwise, the built-in
+    /// Resolves the protected resource. Unless `resource-params` says otherwise, the built-in
     /// resource checks tokens for fenced holders only.
-    fn resource(
+    fn resolve_resource(
         &self,
         raw: &RawCell,
         vault: Option<workloads::Vault>,
@@ -88,17 +92,17 @@ impl Context<'_> {
     ) -> Result<(Arc<System>, Params), SpecError> {
         const NO_LOCKS: &str = "this workload has no protected resource: it has no locks";
         if let (Some(name), None) = (&raw.resource, vault) {
-            return Err(self.at(name.span(), NO_LOCKS));
+            return Err(self.error_at(name.span(), NO_LOCKS));
         }
         let mut given = raw.resource_params.clone();
         let resource = match raw.resource.as_ref().filter(|name| name.get_ref() != VAULT) {
-            Some(name) => self.system(name)?,
+            Some(name) => self.resolve_system(name)?,
             None => systems::VAULT.clone(),
         };
         if let Some(name) = &raw.resource
             && (resource.events().is_some() || !resource.roles().is_empty())
         {
-            return Err(self.at(
+            return Err(self.error_at(
                 name.span(),
                 "a protected resource has one node and a client: remove its roles and `[events]`",
             ));
@@ -128,20 +132,21 @@ impl Context<'_> {
     }
 
     /// Resolves one cell, and returns it with its warnings.
-    pub(super) fn cell(
+    pub(super) fn resolve_cell(
         &self,
         suite: &Suite,
         raw: &RawCell,
         span: Range<usize>,
         usage: &mut Usage,
     ) -> Result<(Cell, Vec<String>), SpecError> {
-        let id = self.required("id", raw.id.as_ref(), &span)?;
+        let id = self.require_key("id", raw.id.as_ref(), &span)?;
         self.ids
             .borrow_mut()
             .add(id.get_ref())
-            .map_err(|why| self.at(id.span(), why.to_string()))?;
-        let system = self.system(self.required("system", raw.system.as_ref(), &span)?)?;
-        let workload = self.workload(raw, &system)?;
+            .map_err(|why| self.error_at(id.span(), why.to_string()))?;
+        let system =
+            self.resolve_system(self.require_key("system", raw.system.as_ref(), &span)?)?;
+        let workload = self.resolve_workload(raw, &system)?;
         let workload_params = self.params(workload.params(), &raw.workload_params)?;
         let nodes = match (&raw.nodes, system.default_nodes()) {
             (None, Some(declared)) => declared,
@@ -149,16 +154,16 @@ impl Context<'_> {
         };
         let system_params = self.system_params(&system, &raw.system_params)?;
         let misconfigured = |error: SpecError| {
-            self.at(span.clone(), error.message)
+            self.error_at(span.clone(), error.message)
                 .help(format!("see {}", error.path))
         };
         let mut warnings = self
-            .review(&system, nodes, &system_params)
+            .validate_system(&system, nodes, &system_params)
             .map_err(misconfigured)?;
         let (resource, resource_params) =
-            self.resource(raw, workload.vault(&workload_params), usage)?;
+            self.resolve_resource(raw, workload.vault(&workload_params), usage)?;
         warnings.extend(
-            self.review(&resource, 1, &resource_params)
+            self.validate_system(&resource, 1, &resource_params)
                 .map_err(misconfigured)?,
         );
         let max_harmed = raw.max_harmed.as_ref();
@@ -170,7 +175,7 @@ impl Context<'_> {
         let mut cell = Cell {
             suite: suite.name.clone(),
             id: id.get_ref().clone(),
-            backend: self.backend(raw, &system)?,
+            backend: self.resolve_backend(raw, &system)?,
             image: raw.image.clone().map(Spanned::into_inner),
             attach: None,
             workload,
@@ -205,14 +210,14 @@ impl Context<'_> {
             custom_checkers: self.custom_checkers(&raw.checkers)?,
             schedule: Schedule::default(),
         };
-        self.assertions(raw, &mut cell, usage)?;
+        self.resolve_assertions(raw, &mut cell, usage)?;
         cell.derive_defaults(raw);
         workload
             .validate(&cell.workload_params)
-            .map_err(|error| self.at(span.clone(), error.to_string()))?;
-        self.faults(raw, &mut cell, usage)?;
+            .map_err(|error| self.error_at(span.clone(), error.to_string()))?;
+        self.resolve_faults(raw, &mut cell, usage)?;
         cell.check_role_faults()
-            .map_err(|(message, remedy)| self.at(span, message).help(remedy))?;
+            .map_err(|(message, remedy)| self.error_at(span, message).help(remedy))?;
         warnings.extend(cell.warnings());
         let warnings = warnings
             .iter()
@@ -221,15 +226,15 @@ impl Context<'_> {
         Ok((cell, warnings))
     }
 
-    /// An `image` without a `backend` selects one that can run it.
-    fn backend(&self, raw: &RawCell, system: &System) -> Result<Backend, SpecError> {
+    /// Resolves the backend. An `image` without a `backend` selects one that can run it.
+    fn resolve_backend(&self, raw: &RawCell, system: &System) -> Result<Backend, SpecError> {
         let image = raw.image.as_ref().map(|image| image.get_ref().as_str());
         let implied = Spanned::new(
             0..0,
             image.map_or(backend::LOCAL, backend::for_image).to_owned(),
         );
         let name = raw.backend.as_ref().unwrap_or(&implied);
-        let found = backend::backend(name.get_ref(), image, system);
+        let found = backend::by_name(name.get_ref(), image, system);
         self.lookup("backend", name, found, backend::BACKENDS.iter().copied())
     }
 }

@@ -1,7 +1,7 @@
-//! When things happen in a run: derived fault times, random faults, handovers and the time limit.
+//! The timing of a run: derived fault times, random faults, handovers and the time limit.
 //!
-//! Derived times follow the lease. A system may grant a longer one than was asked for, so a run
-//! derives them again after the first grant.
+//! Derived times follow the lease. A system may grant a longer one than requested, so a run derives
+//! them again after the first grant.
 
 use std::ops::Range;
 
@@ -28,7 +28,7 @@ pub fn fresh_seed() -> u64 {
     FRESH_SEEDS.start + Seed::fresh().number() % (FRESH_SEEDS.end - FRESH_SEEDS.start)
 }
 
-/// Which times of a cell the suite left open, and what they are derived from.
+/// Which times of a cell are derived, and the settings that they are derived from.
 #[derive(Debug, Clone, Default)]
 pub struct Schedule {
     /// Whether the time limit follows the faults.
@@ -70,7 +70,7 @@ impl Cell {
     ///
     /// # Errors
     /// If no fault can be drawn.
-    pub fn drawn(&self, seed: u64) -> Result<Cell, nemeses::Error> {
+    pub fn with_drawn_plan(&self, seed: u64) -> Result<Cell, nemeses::Error> {
         let mut cell = self.clone();
         let jitter_ms = std::mem::take(&mut cell.schedule.jitter_ns) / 1_000_000;
         let delay_ns = Seed::new(seed).dice("jitter").below(jitter_ms + 1) * 1_000_000;
@@ -84,7 +84,7 @@ impl Cell {
         cell.derive_times();
         cell.fit_op_timeout();
         if std::mem::take(&mut cell.schedule.derives_handovers) {
-            cell.set_workload_param("handovers", cell.handovers());
+            cell.set_workload_param("handovers", cell.handover_times());
         }
         Ok(cell)
     }
@@ -171,7 +171,8 @@ impl Cell {
         self.timing().ttl_ns.max(self.schedule.granted_ttl_ns)
     }
 
-    /// Long enough for an election, and for a lease to expire and a rival to take it.
+    /// The default duration of a fault: long enough for an election, and for a lease to expire and
+    /// a rival to take it.
     pub(super) fn default_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
@@ -189,8 +190,8 @@ impl Cell {
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
     }
 
-    /// One handover before the faults and one after them, where there is time for it.
-    fn handovers(&self) -> String {
+    /// The times of one handover before the faults and one after them, where they fit.
+    fn handover_times(&self) -> String {
         let takes_ns = 3 * self.workload_params.duration_ns("backoff");
         let first_ns = self
             .faults

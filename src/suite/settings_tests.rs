@@ -125,7 +125,7 @@ fn settings_reach_checkers_the_resource_and_the_backend() {
 }
 
 #[test]
-fn derived_times_follow_the_granted_lease_and_explicit_ones_stand() {
+fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
     let seconds = |cell: Cell| {
         let faults = cell
             .faults
@@ -182,10 +182,14 @@ fn random_plans_of_fresh_seeds_aim_at_roles_only_while_no_other_fault_is_active(
         let cell = cell("lock", &rest);
         let roster = cell.roster();
         schedule::FRESH_SEEDS.take(200).any(|seed| {
-            cell.drawn(seed).unwrap().faults.windows(2).any(|pair| {
-                let needs_role = pair[1].needs_leader(&roster) || pair[1].needs_holder(&roster);
-                needs_role && pair[1].at_ns < pair[0].at_ns + pair[0].for_ns.unwrap()
-            })
+            cell.with_drawn_plan(seed)
+                .unwrap()
+                .faults
+                .windows(2)
+                .any(|pair| {
+                    let needs_role = pair[1].needs_leader(&roster) || pair[1].needs_holder(&roster);
+                    needs_role && pair[1].at_ns < pair[0].at_ns + pair[0].for_ns.unwrap()
+                })
         })
     };
     assert!(!overlaps(""));
@@ -199,7 +203,7 @@ fn version_2_draws_the_same_plan_in_every_release() {
         "register",
         "random-faults = { faults = ['freeze', 'lossy'], version = 2 }",
     );
-    let faults = cell.drawn(7).unwrap().obligations().faults;
+    let faults = cell.with_drawn_plan(7).unwrap().obligations().faults;
     let plan = faults.iter().map(|fault| {
         format!(
             "{} for {}",
@@ -227,7 +231,7 @@ fn jitter_delays_all_faults_alike_and_by_the_seed() {
         "fault-jitter = '1 s'\nfaults = [{ at = '1s', fault = 'cut' }, { at = '2min', fault = 'kill' }]",
     );
     let delay = |seed| {
-        let faults = cell.drawn(seed).unwrap().faults;
+        let faults = cell.with_drawn_plan(seed).unwrap().faults;
         assert_eq!(faults[1].at_ns - faults[0].at_ns, 119 * SECOND);
         faults[0].at_ns - SECOND
     };
@@ -236,7 +240,7 @@ fn jitter_delays_all_faults_alike_and_by_the_seed() {
 }
 
 #[test]
-fn an_expected_violation_ends_with_its_fix() {
+fn fixed_in_applies_from_that_version_on() {
     let cell = cell(
         "register",
         "expect = 'invalid:linearizable'\nfixed-in = '2.9.21'",
@@ -248,7 +252,7 @@ fn an_expected_violation_ends_with_its_fix() {
 }
 
 #[test]
-fn a_bare_number_is_told_that_it_needs_a_unit() {
+fn duration_without_a_unit_gets_a_hint() {
     for rest in [
         "time-limit = 30",
         "workload-params = { ttl = 30 }",

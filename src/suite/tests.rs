@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Workloads with parameters and a target that only they have.
+/// Workloads, each with parameters and a fault target that suits it.
 const WORKLOADS: &[(&str, &str, &str)] = &[
     ("register", "keys = 3", "clients"),
     ("lock", "holder = \"fenced\", ttl = \"1500ms\"", "holder"),
@@ -78,8 +78,8 @@ prop_compose! {
     }
 }
 
-/// Everything that a cell holds, as text. The seed is part of the plan file.
-fn everything(cell: &Cell) -> String {
+/// Formats every field of a cell that must survive a round trip. The seed is compared separately.
+fn describe_fields(cell: &Cell) -> String {
     let Cell {
         spares: _,
         suite,
@@ -134,32 +134,32 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn a_plan_file_is_the_cell_that_it_was_written_from(
+    fn cell_round_trips_through_its_plan_file(
         source in cell(),
         seed in 0..=u64::MAX >> 11,
     ) {
         let mut cell = only_cell(&source);
-        // As a run does: what was drawn is written as it was drawn.
-        cell = cell.drawn(seed).unwrap();
+        // Like a run, write the plan after drawing it.
+        cell = cell.with_drawn_plan(seed).unwrap();
         let hits = vec!["n2"; cell.faults.len()];
         let plan = cell.to_toml(seed, &hits);
         prop_assert_eq!(plan.matches("hit = \"n2\"").count(), hits.len());
         let again = only_cell(&plan);
         prop_assert_eq!(again.seed, Some(seed));
-        prop_assert_eq!(everything(&again), everything(&cell));
+        prop_assert_eq!(describe_fields(&again), describe_fields(&cell));
         prop_assert_eq!(again.to_toml(seed, &hits), plan);
     }
 }
 
 #[test]
-fn a_seed_and_a_spec_are_one_plan_for_ever() {
+fn version_1_draws_the_same_plan_in_every_release() {
     let cell = only_cell(
         "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"register\"\nsystem = \"conclave\"\n\
          time-limit = \"20s\"\nfaults = [{ at = \"1s\", fault = \"kill\", target = \"n2\" }]\n\
          random-faults = { faults = [\"freeze\", \"lossy\"] }\n",
     );
     let plan = |seed| -> Vec<String> {
-        let faults = cell.drawn(seed).unwrap().faults;
+        let faults = cell.with_drawn_plan(seed).unwrap().faults;
         let line = |raw: RawFault| {
             let text = |field: Option<String>| field.unwrap_or_default();
             format!(
@@ -230,7 +230,7 @@ fn a_matrix_has_a_cell_for_each_choice_of_parts() {
 }
 
 #[test]
-fn what_a_matrix_is_without_must_be_in_it() {
+fn without_entry_must_match_a_matrix_cell() {
     let error = parse("s.toml", &MATRIX.replace("\"b/cut\"", "\"d\"")).unwrap_err();
     assert!(
         error

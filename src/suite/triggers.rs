@@ -4,7 +4,7 @@ use nemeses::{PlannedFault, Trigger, TriggerEvent};
 use params::SpecError;
 use toml::Spanned;
 
-use super::context::{Context, json};
+use super::context::{Context, toml_to_json};
 use super::raw::RawFault;
 use super::{Cell, fields};
 
@@ -13,7 +13,7 @@ const EVENTS: &str =
 
 impl Context<'_> {
     /// The trigger of the fault at `index` in the cell's list.
-    pub(super) fn trigger(
+    pub(super) fn resolve_trigger(
         &self,
         raw: &RawFault,
         index: usize,
@@ -27,12 +27,12 @@ impl Context<'_> {
                 .or(raw.repeat.as_ref().map(Spanned::span));
             return stray.map_or(Ok(None), |span| {
                 Err(self
-                    .at(span, "`delay` and `repeat` need `on`")
+                    .error_at(span, "`delay` and `repeat` need `on`")
                     .help("add `on`, or list the fault once for each `at`"))
             });
         };
-        let error = |message: String| self.at(written.span(), message);
-        let on = serde_json::from_value(json(written.get_ref()))
+        let error = |message: String| self.error_at(written.span(), message);
+        let on = serde_json::from_value(toml_to_json(written.get_ref()))
             .map_err(|_| error("unknown event".to_owned()).help(EVENTS))?;
         match &on {
             TriggerEvent::Log(pattern) => {
@@ -75,14 +75,14 @@ impl Context<'_> {
         for (index, (entry, fault)) in entries.iter().zip(faults).enumerate() {
             let raw = entry.get_ref();
             let refuse = |message: String| {
-                Err(self.at(raw.on.as_ref().map_or(entry.span(), Spanned::span), message))
+                Err(self.error_at(raw.on.as_ref().map_or(entry.span(), Spanned::span), message))
             };
             if let Some(name) = raw
                 .name
                 .as_ref()
                 .filter(|name| named(name.get_ref()) != Some(index))
             {
-                return Err(self.at(name.span(), "another fault has this name: rename one"));
+                return Err(self.error_at(name.span(), "another fault has this name: rename one"));
             }
             let needs_trigger = fault.needs_trigger(&cell.roster());
             if needs_trigger && fault.trigger.is_none() {

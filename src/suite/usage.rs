@@ -44,7 +44,7 @@ impl Usage {
         }
         unused.next().map_or(Ok(Vec::new()), |(span, why)| {
             Err(context
-                .at(span, why)
+                .error_at(span, why)
                 .help("remove it, or move it to a cell where it applies"))
         })
     }

@@ -15,16 +15,14 @@ use tokio::net::{UnixListener, UnixStream};
 
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
-/// What a frame carries.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The node and the command's arguments, as JSON.
     Start,
     /// Standard input; an empty payload closes it.
     Stdin,
-    /// Standard output.
     Stdout,
-    /// Standard error.
     Stderr,
     /// The exit code, one byte.
     Exit,
@@ -63,7 +61,8 @@ pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, V
     Ok((kind, payload))
 }
 
-/// A socket address holds 107 bytes, so the directory is named by its descriptor.
+/// The socket's path. A socket address holds only 107 bytes, so the directory is named by its
+/// descriptor.
 fn socket_in(dir: &File) -> PathBuf {
     format!("/proc/self/fd/{}/schism.sock", dir.as_raw_fd()).into()
 }
@@ -105,7 +104,7 @@ impl Listener {
         })
     }
 
-    /// The next connection of this user.
+    /// Accepts the next connection from the current user.
     pub async fn accept(&self) -> io::Result<UnixStream> {
         loop {
             let (stream, _) = self.socket.accept().await?;

@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Serves one connection.
 pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets) {
-    // The client may be gone.
+    // Ignore failure: the client may have disconnected.
     let _ = match execute(&mut stream, cluster, secrets).await {
         Ok(code) => send(&mut stream, Kind::Exit, &[code]).await,
         Err(error) => send(&mut stream, Kind::Error, error.to_string().as_bytes()).await,
@@ -38,7 +38,7 @@ async fn execute(stream: &mut UnixStream, cluster: &Cluster, secrets: &Secrets) 
     let service = format!("{SERVICE_PREFIX}{}", report::results::short_id());
     let spec = ServiceSpec {
         log: format!(".schism-exec/{service}"),
-        ..deploy::shell(
+        ..deploy::shell_service(
             &service,
             &format!("exec {}", shell_words::join(argv)),
             secrets,
@@ -52,13 +52,13 @@ async fn execute(stream: &mut UnixStream, cluster: &Cluster, secrets: &Secrets) 
         code = relay_output(writer, pipe.stdout, node, &spec, events) => code,
     };
     if result.is_err() {
-        // It may have exited already.
+        // Ignore failure: the command may have exited already.
         let _ = node.kill(&service, Signal::SIGKILL as i32).await;
     }
     result
 }
 
-/// Returns when the client disconnects.
+/// Relays standard input until the client disconnects.
 async fn relay_input(mut client: ReadHalf<'_>, stdin: PipeWriter) -> io::Error {
     let mut stdin = Some(stdin);
     loop {
@@ -74,7 +74,7 @@ async fn relay_input(mut client: ReadHalf<'_>, stdin: PipeWriter) -> io::Error {
     }
 }
 
-/// Returns the exit code once the command has exited and closed its output.
+/// Relays the command's output, and returns its exit code once it has exited and closed its output.
 async fn relay_output(
     mut client: WriteHalf<'_>,
     mut stdout: PipeReader,
@@ -112,8 +112,8 @@ fn exit_code(event: &NodeEventKind, name: &str) -> Option<i32> {
     }
 }
 
-/// Returns whether there was new output. An empty frame is sent too: it detects a client that
-/// disconnected while its input was blocked.
+/// Relays new standard error, and returns whether there was any. An empty frame is sent too: it
+/// detects a client that disconnected while its input was blocked.
 async fn relay_errors(
     client: &mut WriteHalf<'_>,
     node: &Node,

@@ -20,19 +20,19 @@ use workloads::client_checks::{Request, call};
 
 use super::mock_server::{Behavior, MockServer};
 use super::session::Check;
-use super::{BACK_WITHIN, SHORT, TIMEOUT};
+use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
 use crate::cli::ClientTestArgs;
 use crate::output;
-use crate::preflight::clients::indispensable;
+use crate::preflight::clients::blocking_functions;
 use crate::suite::Cell;
 
 /// The only system that can be started without a definition or an installation.
 pub(super) const REAL_SYSTEM: &str = "conclave";
-/// What is tested without `--workload`.
+/// The workloads that are tested without `--workload`.
 const DEFAULT_WORKLOADS: [&str; 2] = ["lock", "register"];
 const CONCURRENT_MAX: u32 = 64;
 
-/// What was checked, and what was wrong.
+/// The description of each check, and its error if it failed.
 type Findings = Vec<(&'static str, Option<String>)>;
 
 pub(super) struct ClientCommand {
@@ -43,7 +43,7 @@ pub(super) struct ClientCommand {
 }
 
 impl ClientCommand {
-    /// `None` if the arguments name a system.
+    /// Parses the client command; `None` if the arguments name a system.
     pub(super) fn from_args(
         args: &ClientTestArgs,
         wanted: &[&'static dyn Workload],
@@ -94,19 +94,19 @@ impl ClientCommand {
     pub(super) async fn test(&self, cell: &Cell) -> Result<Vec<Check>, Box<dyn Error>> {
         let mut checks = Vec::new();
         for &workload in &self.workloads {
-            let findings = self.protocol(workload).await?;
-            checks.extend(findings.into_iter().map(|(what, wrong)| Check {
+            let findings = self.check_protocol(workload).await?;
+            checks.extend(findings.into_iter().map(|(what, failure)| Check {
                 workload: workload.name(),
                 what: what.to_owned(),
-                wrong,
+                failure,
             }));
         }
         let can = cell.system.functions().unwrap_or_default();
         let mut on_node = self.workloads.clone();
-        on_node.retain(|&workload| indispensable(&can, workload).is_empty());
+        on_node.retain(|&workload| blocking_functions(&can, workload).is_empty());
         if self.protocol_only
             || on_node.is_empty()
-            || checks.iter().any(|check| check.wrong.is_some())
+            || checks.iter().any(|check| check.failure.is_some())
         {
             output::remark("the operations were not tested against a real node");
         } else {
@@ -117,45 +117,46 @@ impl ClientCommand {
             }
             let dir = systems::quote(&std::env::current_dir()?.to_string_lossy());
             let client = format!("cd {dir} && {}", self.shell_line());
-            checks.extend(super::test(cell, &on_node, Some(client)).await?);
+            checks.extend(super::test_on_cluster(cell, &on_node, Some(client)).await?);
         }
         Ok(checks)
     }
 
-    async fn protocol(&self, workload: &dyn Workload) -> Result<Findings, Box<dyn Error>> {
+    async fn check_protocol(&self, workload: &dyn Workload) -> Result<Findings, Box<dyn Error>> {
         let refusing = MockServer::start(Behavior::Refuses)?;
         let hello = self.hello(workload, &refusing);
         let mut findings = vec![
             (
                 "exits with 0 at the end of input",
-                self.exit(&hello, "").await?,
+                self.check_exit(&hello, "").await?,
             ),
             (
                 "exits with an error on malformed input",
-                self.exit(&hello, "{\"x\":\n").await?,
+                self.check_exit(&hello, "{\"x\":\n").await?,
             ),
         ];
         let (client, offer) = match self.connect(&hello).await {
             Ok(connected) => connected,
             Err(error) => return Ok(vec![("handshake", Some(error.to_string()))]),
         };
-        let missing = indispensable(&offer.can, workload);
+        let missing = blocking_functions(&offer.can, workload);
         let lacks = missing.first().map(|f| format!("`can` lacks `{f}`"));
         findings.push(("handshake", lacks));
         let checks = workload.client_checks().ok_or("it has no client checks")?;
         let is_holder = hello.params.contains_key("holder") && offer.can.iter().any(|f| f == "put");
-        let (update, unanswered): (_, &[&str]) = match (is_holder, checks.update_prepares) {
-            (true, _) => (call("put", json!({"v": 1, "token": 1})), &["info"]),
-            (false, true) => ((checks.update)(1), &["info", "fail"]),
-            (false, false) => ((checks.update)(1), &["info"]),
-        };
+        let (update, allowed_without_response): (_, &[&str]) =
+            match (is_holder, checks.update_prepares) {
+                (true, _) => (call("put", json!({"v": 1, "token": 1})), &["info"]),
+                (false, true) => ((checks.update)(1), &["info", "fail"]),
+                (false, false) => ((checks.update)(1), &["info"]),
+            };
         findings.push((
             "an unknown function",
-            expect(&client, 1, &call("no-such-function", ()), &["fail"]).await,
+            expect_reply_type(&client, 1, &call("no-such-function", ()), &["fail"]).await,
         ));
         findings.push((
             "a refused connection",
-            expect(&client, 1, &update, &["info", "fail"]).await,
+            expect_reply_type(&client, 1, &update, &["info", "fail"]).await,
         ));
 
         let silent = MockServer::start(Behavior::NeverReplies)?;
@@ -166,16 +167,16 @@ impl ClientCommand {
         };
         findings.push((
             "a server that never replies",
-            expect(&client, 0, &update, unanswered)
+            expect_reply_type(&client, 0, &update, allowed_without_response)
                 .await
                 .or_else(unsent),
         ));
         let mut calls = JoinSet::new();
         for thread in 1..=offer.max_in_flight.min(CONCURRENT_MAX) {
             let (client, update) = (Arc::clone(&client), update.clone());
-            calls.spawn(
-                async move { expect(&client, thread.into(), &update, &["info", "fail"]).await },
-            );
+            calls.spawn(async move {
+                expect_reply_type(&client, thread.into(), &update, &["info", "fail"]).await
+            });
         }
         findings.push((
             "concurrent operations",
@@ -186,9 +187,9 @@ impl ClientCommand {
         let (client, _) = self.connect(&self.hello(workload, &closing)).await?;
         findings.push((
             "a broken connection",
-            expect(&client, 1, &update, unanswered).await,
+            expect_reply_type(&client, 1, &update, allowed_without_response).await,
         ));
-        tokio::time::sleep(SHORT).await;
+        tokio::time::sleep(SHORT_TIMEOUT).await;
         let sent = closing.requests();
         findings.push((
             "does not retry",
@@ -228,13 +229,17 @@ impl ClientCommand {
             &[],
             Errors::Kept,
         )?;
-        let offer = client.greet(hello, BACK_WITHIN).await?;
+        let offer = client.greet(hello, RECONNECT_WITHIN).await?;
         Ok((client, offer))
     }
 
     /// Sends the hello and `garbage`, and closes the input. The client must fail if and only if
     /// there is garbage.
-    async fn exit(&self, hello: &Hello, garbage: &str) -> Result<Option<String>, Box<dyn Error>> {
+    async fn check_exit(
+        &self,
+        hello: &Hello,
+        garbage: &str,
+    ) -> Result<Option<String>, Box<dyn Error>> {
         #[expect(
             clippy::disallowed_methods,
             reason = "there are no nodes; it is killed on drop"
@@ -254,8 +259,8 @@ impl ClientCommand {
             // A client that has already exited is judged by its status.
             let _ = stdin.write_all(&input).await;
         }
-        let Ok(status) = timeout(BACK_WITHIN, client.wait()).await else {
-            return Ok(Some(format!("still running after {BACK_WITHIN:?}")));
+        let Ok(status) = timeout(RECONNECT_WITHIN, client.wait()).await else {
+            return Ok(Some(format!("still running after {RECONNECT_WITHIN:?}")));
         };
         let status = status?;
         Ok((status.success() != garbage.is_empty()).then(|| status.to_string()))
@@ -263,7 +268,7 @@ impl ClientCommand {
 }
 
 /// Invokes a function, and describes the reply unless it has one of the `allowed` types.
-async fn expect(
+async fn expect_reply_type(
     client: &Child,
     thread: u64,
     request: &Request,
@@ -279,14 +284,14 @@ async fn expect(
         value: Cow::Borrowed(&request.value),
         timeout_ms: 500,
     });
-    let reply = match timeout(SHORT + TIMEOUT, call).await {
+    let reply = match timeout(SHORT_TIMEOUT + TIMEOUT, call).await {
         Ok(Ok(_)) => "ok",
         Ok(Err(Failure::Definite(_))) => "fail",
         Ok(Err(Failure::Indefinite(_))) => "info",
         Err(_) => return Some("no reply within the timeout".to_owned()),
     };
-    let wrong = || format!("`{reply}`; expected `{}`", allowed.join("` or `"));
+    let failure = || format!("`{reply}`; expected `{}`", allowed.join("` or `"));
     client
         .trouble()
-        .or_else(|| (!allowed.contains(&reply)).then(wrong))
+        .or_else(|| (!allowed.contains(&reply)).then(failure))
 }

@@ -51,7 +51,7 @@ impl MockServer {
         })
     }
 
-    /// How many connections carried a request.
+    /// The number of connections that carried a request.
     pub(super) fn requests(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }

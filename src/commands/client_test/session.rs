@@ -8,7 +8,7 @@ use systems::protocol::Renews;
 use tokio::time::Instant;
 use workloads::client_checks::{ClientChecks, Repeat, Results, Step};
 
-use super::{BACK_WITHIN, SHORT, SLACK, TIMEOUT};
+use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
 use crate::run::client_session::{CallError, ClientSession, Request, Response};
 
 const BACKGROUND_HINT: &str =
@@ -16,17 +16,17 @@ const BACKGROUND_HINT: &str =
 /// How long a lock may stay taken after its lease has expired.
 const FREE_WITHIN: Duration = Duration::from_secs(20);
 
-/// One line of the table.
+/// One row of the results table.
 pub(super) struct Check {
     pub workload: &'static str,
     pub what: String,
-    pub wrong: Option<String>,
+    pub failure: Option<String>,
 }
 
-/// A conversation with one client program.
+/// Runs checks against one client process.
 pub(super) struct Session<'a> {
     pub workload: &'static str,
-    pub talk: ClientSession,
+    pub client: ClientSession,
     /// The server to address, where there are several.
     pub server: Option<String>,
     pub results: Results,
@@ -34,14 +34,14 @@ pub(super) struct Session<'a> {
 }
 
 impl Session<'_> {
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &mut self,
         thread: u64,
         f: &str,
         key: &str,
         value: Value,
     ) -> Result<Response, CallError> {
-        let question = Request {
+        let request = Request {
             thread,
             node: self.server.as_deref(),
             f,
@@ -49,76 +49,79 @@ impl Session<'_> {
             value,
             timeout: TIMEOUT,
         };
-        self.talk.ask(&question, TIMEOUT + SLACK).await
+        self.client.call(&request, TIMEOUT + SLACK).await
     }
 
-    /// Whether a mistake was found in this workload.
-    pub(super) fn wrong(&self) -> bool {
+    /// Whether a check of this workload has failed.
+    pub(super) fn has_failed(&self) -> bool {
         let mut own = self.checks.iter().rev();
         own.by_ref()
             .take_while(|check| check.workload == self.workload)
-            .any(|check| check.wrong.is_some())
+            .any(|check| check.failure.is_some())
     }
 
-    pub(super) fn note(&mut self, what: impl Into<String>, wrong: Option<String>) {
+    pub(super) fn record_check(&mut self, what: impl Into<String>, failure: Option<String>) {
         self.checks.push(Check {
             workload: self.workload,
             what: what.into(),
-            wrong,
+            failure,
         });
     }
 
-    /// Notes what came out, if it is not as it must be.
-    pub(super) fn expect(
+    /// Records a check, which fails unless the response satisfies `is_right`.
+    pub(super) fn check_response(
         &mut self,
         what: &str,
-        said: &Result<Response, CallError>,
+        response: &Result<Response, CallError>,
         expected: &str,
         is_right: impl Fn(&Response) -> bool,
     ) {
-        let is_right = said.as_ref().is_ok_and(is_right);
-        let wrong = (!is_right).then(|| format!("{}; expected {expected}", told(said)));
-        self.note(what, wrong);
+        let is_right = response.as_ref().is_ok_and(is_right);
+        let failure =
+            (!is_right).then(|| format!("{}; expected {expected}", describe_response(response)));
+        self.record_check(what, failure);
     }
 
-    pub(super) async fn unknown_function(&mut self) {
-        let reply = self.ask(1, "no-such-function", "x", Value::Null).await;
+    pub(super) async fn check_unknown_function(&mut self) {
+        let reply = self.call(1, "no-such-function", "x", Value::Null).await;
         let is_fail = |reply: &Response| matches!(reply, Response::Fail(_));
-        self.expect("an unknown function", &reply, "`fail`", is_fail);
+        self.check_response("an unknown function", &reply, "`fail`", is_fail);
     }
 
-    pub(super) async fn steps(&mut self, steps: &[Step], slack: LeaseSlack) {
-        let renews = self.talk.hello().renews == Some(Renews::Background);
+    pub(super) async fn run_steps(&mut self, steps: &[Step], slack: LeaseSlack) {
+        let renews = self.client.hello().renews == Some(Renews::Background);
         for step in steps {
-            if !self.talk.can(step.requires) {
+            if !self.client.can(step.requires) {
                 continue;
             }
-            let wrong = match step.repeat {
+            let failure = match step.repeat {
                 Repeat::UntilExpiry { .. } if renews => {
-                    self.note("leases are renewed in the background", None);
+                    self.record_check("leases are renewed in the background", None);
                     continue;
                 }
                 Repeat::UntilExpiry { grant, ttl_ms } => {
                     let lifetime = lease_lifetime(self.results.of(grant), ttl_ms, slack);
-                    let wrong = self.step(step, lifetime.saturating_add(FREE_WITHIN)).await;
-                    wrong.map(|wrong| format!("{wrong}. {BACKGROUND_HINT}"))
+                    let failure = self
+                        .run_step(step, lifetime.saturating_add(FREE_WITHIN))
+                        .await;
+                    failure.map(|failure| format!("{failure}. {BACKGROUND_HINT}"))
                 }
-                Repeat::Collecting => self.step(step, TIMEOUT).await,
-                _ => self.step(step, Duration::ZERO).await,
+                Repeat::Collecting => self.run_step(step, TIMEOUT).await,
+                _ => self.run_step(step, Duration::ZERO).await,
             };
-            self.note(step.what, wrong);
+            self.record_check(step.what, failure);
         }
     }
 
     /// Repeats a request until its reply is as expected. After `within`, describes the last reply.
-    async fn step(&mut self, step: &Step, within: Duration) -> Option<String> {
+    async fn run_step(&mut self, step: &Step, within: Duration) -> Option<String> {
         let (request, started) = (&step.request, Instant::now());
         let mut collected = Vec::new();
         loop {
             let derived = step.argument.map(|derive| derive(&self.results));
             let value = derived.unwrap_or_else(|| request.value.clone());
             let mut reply = self
-                .ask(request.thread, request.f, &request.key, value)
+                .call(request.thread, request.f, &request.key, value)
                 .await;
             if step.repeat == Repeat::Collecting {
                 if let Ok(Response::Ok(Value::Array(items))) = &mut reply {
@@ -139,57 +142,63 @@ impl Session<'_> {
                 (None, _) => "`fail`".to_owned(),
             };
             if started.elapsed() >= within {
-                return Some(format!("{}; expected {expected}", told(&reply)));
+                return Some(format!(
+                    "{}; expected {expected}",
+                    describe_response(&reply)
+                ));
             }
-            tokio::time::sleep(SHORT / 10).await;
+            tokio::time::sleep(SHORT_TIMEOUT / 10).await;
         }
     }
 
-    /// What holders ask of a resource.
-    pub(super) async fn guarded(&mut self) {
-        let with =
-            |v: u64| move |said: &Response| matches!(said, Response::Ok(value) if value["v"] == v);
-        let is_nothing = |said: &Response| *said == Response::Ok(Value::Null);
-        if self.talk.can("get") {
-            let said = self.ask(1, "get", "r", Value::Null).await;
-            self.expect(
+    /// Checks the operations that holders send to a protected resource.
+    pub(super) async fn check_guarded_writes(&mut self) {
+        let with = |v: u64| move |response: &Response| matches!(response, Response::Ok(value) if value["v"] == v);
+        let is_nothing = |response: &Response| *response == Response::Ok(Value::Null);
+        if self.client.can("get") {
+            let response = self.call(1, "get", "r", Value::Null).await;
+            self.check_response(
                 "get of an unwritten key",
-                &said,
+                &response,
                 "`ok` with null",
                 is_nothing,
             );
         }
         for (v, token) in [(1, 5), (2, 7)] {
             let value = json!({ "v": v, "token": token });
-            let said = self.ask(1, "put", "r", value).await;
+            let response = self.call(1, "put", "r", value).await;
             let what = format!("put with token {token}");
-            self.expect(&what, &said, "`ok`", |said| matches!(said, Response::Ok(_)));
+            self.check_response(&what, &response, "`ok`", |response| {
+                matches!(response, Response::Ok(_))
+            });
         }
-        let late = self.ask(2, "put", "r", json!({ "v": 3, "token": 6 })).await;
+        let late = self
+            .call(2, "put", "r", json!({ "v": 3, "token": 6 }))
+            .await;
         let last = match &late {
             Ok(Response::Fail(_)) => {
-                self.note(
+                self.record_check(
                     "put with token 6 after 7: rejected, as fencing requires",
                     None,
                 );
                 2
             }
             _ => {
-                let ok = |said: &Response| matches!(said, Response::Ok(_));
-                self.expect("put with token 6 after 7", &late, "`ok`, or `fail`", ok);
-                self.note("tokens are not checked: unsafe for fenced holders", None);
+                let ok = |response: &Response| matches!(response, Response::Ok(_));
+                self.check_response("put with token 6 after 7", &late, "`ok`, or `fail`", ok);
+                self.record_check("tokens are not checked: unsafe for fenced holders", None);
                 3
             }
         };
-        if self.talk.can("get") {
-            let said = self.ask(1, "get", "r", Value::Null).await;
+        if self.client.can("get") {
+            let response = self.call(1, "get", "r", Value::Null).await;
             let expected = format!("`ok` with {{\"v\": {last}}}");
-            self.expect("get of the last write", &said, &expected, with(last));
+            self.check_response("get of the last write", &response, &expected, with(last));
         }
     }
 
     /// Sends the workload's update with this number.
-    pub(super) async fn change(
+    pub(super) async fn send_update(
         &mut self,
         checks: &ClientChecks,
         number: u64,
@@ -204,46 +213,51 @@ impl Session<'_> {
             value: update.value,
             timeout,
         };
-        self.talk.ask(&request, timeout + SLACK).await
+        self.client.call(&request, timeout + SLACK).await
     }
 
-    pub(super) fn no_answer(&mut self, when: &str, said: &Result<Response, CallError>) {
+    pub(super) fn expect_no_success(&mut self, when: &str, response: &Result<Response, CallError>) {
         let expected = "`info`, or `fail` if nothing was sent, within the timeout";
-        let is_right = |said: &Response| !matches!(said, Response::Ok(_));
-        self.expect(&format!("an update {when}"), said, expected, is_right);
+        let is_right = |response: &Response| !matches!(response, Response::Ok(_));
+        self.check_response(&format!("an update {when}"), response, expected, is_right);
     }
 
-    /// The client finds the server again; and what it said would never happen did not.
-    pub(super) async fn comes_back(
+    /// Checks that an update reported as `fail` did not take effect, and that the client
+    /// reconnects.
+    pub(super) async fn check_recovery(
         &mut self,
         checks: &ClientChecks,
         when: &str,
         value: u64,
-        said: &Result<Response, CallError>,
+        response: &Result<Response, CallError>,
     ) {
-        // The value must be looked for before another takes its place.
-        let happened = match (checks.read_back, said) {
+        // Read the value before another update overwrites it.
+        let took_effect = match (checks.read_back, response) {
             (Some(read), Ok(Response::Fail(_))) => {
-                tokio::time::sleep(2 * SHORT).await;
+                tokio::time::sleep(2 * SHORT_TIMEOUT).await;
                 let found = self
-                    .ask(5, read, &(checks.update)(value).key, Value::Null)
+                    .call(5, read, &(checks.update)(value).key, Value::Null)
                     .await;
                 found == Ok(Response::Ok(json!(value)))
             }
             _ => false,
         };
-        if happened {
-            let wrong = "`fail`, but the value was written later; expected `info`";
-            self.note(format!("the update {when}"), Some(wrong.to_owned()));
+        if took_effect {
+            let failure = "`fail`, but the value was written later; expected `info`";
+            self.record_check(format!("the update {when}"), Some(failure.to_owned()));
         }
         let back = async {
-            while !matches!(self.change(checks, 1, TIMEOUT).await, Ok(Response::Ok(_))) {
-                tokio::time::sleep(SHORT / 5).await;
+            while !matches!(
+                self.send_update(checks, 1, TIMEOUT).await,
+                Ok(Response::Ok(_))
+            ) {
+                tokio::time::sleep(SHORT_TIMEOUT / 5).await;
             }
         };
-        let is_back = tokio::time::timeout(BACK_WITHIN, back).await.is_ok();
-        let wrong = (!is_back).then(|| format!("no update succeeded within {BACK_WITHIN:?}"));
-        self.note(format!("recovers {when}"), wrong);
+        let has_recovered = tokio::time::timeout(RECONNECT_WITHIN, back).await.is_ok();
+        let failure =
+            (!has_recovered).then(|| format!("no update succeeded within {RECONNECT_WITHIN:?}"));
+        self.record_check(format!("recovers {when}"), failure);
     }
 }
 
@@ -253,8 +267,8 @@ fn lease_lifetime(grant: &Value, requested_ms: u64, slack: LeaseSlack) -> Durati
     ttl.mul_f64(slack.expiry_factor) + Duration::from_nanos(slack.lock_delay_ns)
 }
 
-fn told(said: &Result<Response, CallError>) -> String {
-    match said {
+fn describe_response(response: &Result<Response, CallError>) -> String {
+    match response {
         Ok(Response::Ok(value)) => format!("`ok` with {value}"),
         Ok(Response::Fail(error)) => format!("`fail`: {error}"),
         Ok(Response::Info(error)) => format!("`info`: {error}"),

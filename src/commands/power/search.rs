@@ -19,12 +19,12 @@ use crate::suite::{Cell, Suite};
 #[derive(Default)]
 struct Search {
     runs: u64,
-    /// The cell that detected it, and the violated properties.
+    /// The cell that detected the bug, and the violated properties.
     detected: Option<(String, String)>,
 }
 
 /// Splits the id of a mutated cell into the original id and the bug.
-fn split(id: &str) -> (&str, &str) {
+fn split_mutant_id(id: &str) -> (&str, &str) {
     id.rsplit_once('/').unwrap_or(("", id))
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn search(
     let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
     let mut bugs: BTreeMap<String, Search> = queue
         .iter()
-        .map(|cell| (split(&cell.id).1.to_owned(), Search::default()))
+        .map(|cell| (split_mutant_id(&cell.id).1.to_owned(), Search::default()))
         .collect();
     let jobs = options.jobs.unwrap_or(suite.jobs).max(1);
     let mut options = options.clone();
@@ -68,19 +68,19 @@ pub(super) async fn search(
         };
         let results = || ended.night.runs.iter().map(|run| &run.result);
         for result in results() {
-            record(&mut bugs, result);
+            record_run(&mut bugs, result);
         }
         let is_broken = clock.now() < within_ns
             && results().all(|result| result.outcome == Outcome::HarnessFailed);
         let signal = *interrupt.borrow();
         if let Some(exit) = signal.or(is_broken.then_some(Exit::Harness)) {
-            show(&bugs, clock.now());
+            print_results(&bugs, clock.now());
             return exit;
         }
-        queue.retain(|cell| bugs[split(&cell.id).1].detected.is_none());
+        queue.retain(|cell| bugs[split_mutant_id(&cell.id).1].detected.is_none());
         options.seed = options.seed.map(|seed| seed.wrapping_add(1));
     }
-    show(&bugs, clock.now());
+    print_results(&bugs, clock.now());
     if queue.is_empty() {
         Exit::Passed
     } else {
@@ -88,8 +88,8 @@ pub(super) async fn search(
     }
 }
 
-fn record(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
-    let (cell, bug) = split(&result.cell);
+fn record_run(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
+    let (cell, bug) = split_mutant_id(&result.cell);
     let Some(progress) = bugs.get_mut(bug) else {
         return;
     };
@@ -109,7 +109,7 @@ fn record(bugs: &mut BTreeMap<String, Search>, result: &RunResult) {
     }
 }
 
-fn show(bugs: &BTreeMap<String, Search>, elapsed_ns: u64) {
+fn print_results(bugs: &BTreeMap<String, Search>, elapsed_ns: u64) {
     let rows = bugs.iter().map(|(bug, progress)| {
         let missed = || ("(missed)".to_owned(), String::new());
         let (cell, violated) = progress.detected.clone().unwrap_or_else(missed);

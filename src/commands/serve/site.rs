@@ -15,75 +15,67 @@ use report::results::{PUBLISHED, is_night, wall_clock};
 use report::site::{self as pages, Entry, Side, Suite};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
-/// The page of a night.
+/// The page of a suite run.
 const INDEX: &str = "index.html";
 /// The page of a run.
 const REPORT: &str = "report.html";
-/// A history that takes more memory is not drawn again.
+/// The memory limit for reading a history to render its page.
 const HISTORY_BYTES_MAX: u64 = 1 << 30;
-/// So many nights of each suite are told on the page of all suites.
-const NIGHTS_IN_SHORT: usize = 14;
+/// The number of runs per suite on the overview page.
+const OVERVIEW_RUNS: usize = 14;
 
-/// What is sent back.
-pub enum Answer {
-    /// A page that was drawn just now.
+/// The response to a request.
+pub enum Reply {
+    /// A freshly rendered page.
     Page {
-        /// Its text.
         html: String,
-        /// Whether it will be another one soon.
+        /// Whether the page should refresh, because a suite is still running.
         is_live: bool,
     },
-    /// A file as it is.
+    /// A file, sent unchanged.
     File {
-        /// The open file.
         file: File,
-        /// How much of it there is.
         bytes: u64,
-        /// Its type, as HTTP names it.
+        /// The media type.
         kind: &'static str,
     },
-    /// It is at another path.
-    Elsewhere(String),
-    /// Nothing, and why.
-    Refused {
-        /// The HTTP status.
-        status: u16,
-        /// For people.
-        why: String,
-    },
+    /// A redirect to another path.
+    Redirect(String),
+    /// An error page.
+    Refused { status: u16, why: String },
 }
 
-impl Answer {
-    /// Nothing, and why.
-    pub fn refused(status: u16, why: &str) -> Answer {
+impl Reply {
+    pub fn refused(status: u16, why: &str) -> Reply {
         let why = why.to_owned();
-        Answer::Refused { status, why }
+        Reply::Refused { status, why }
     }
 
-    fn page(html: String) -> Answer {
+    fn page(html: String) -> Reply {
         let is_live = false;
-        Answer::Page { html, is_live }
+        Reply::Page { html, is_live }
     }
 
-    fn absent() -> Answer {
-        Answer::refused(404, "There is no such file or directory in the results.")
+    fn not_found() -> Reply {
+        Reply::refused(404, "There is no such file or directory in the results.")
     }
 }
 
-/// The results below a folder.
+/// The site for a results directory.
 pub struct Site {
     root: PathBuf,
 }
 
 impl Site {
-    /// The site of a folder.
+    /// Opens a results directory.
     ///
     /// # Errors
-    /// It is none, cannot be read, or is that of a night, whose page leads to others.
+    /// If it is not a readable directory, or is inside a suite run, whose page links to its
+    /// siblings.
     pub fn new(root: &Path) -> io::Result<Site> {
         fs::read_dir(root)?;
         let root = fs::canonicalize(root)?;
-        if root.ancestors().any(is_of_night) {
+        if root.ancestors().any(is_suite_run_dir) {
             return Err(io::Error::other(
                 "expected a results directory, found a suite run or part of one",
             ));
@@ -91,61 +83,61 @@ impl Site {
         Ok(Site { root })
     }
 
-    /// What is at a path, as it stands in a request.
-    pub fn at(&self, path: &str, query: Option<&str>) -> Answer {
-        let Some(inside) = decoded(path) else {
-            return Answer::absent();
+    /// Routes a request's path and query.
+    pub fn route(&self, path: &str, query: Option<&str>) -> Reply {
+        let Some(inside) = decode_path(path) else {
+            return Reply::not_found();
         };
-        let is_folder = path.ends_with('/');
+        let has_trailing_slash = path.ends_with('/');
         if inside.as_os_str().is_empty()
             && let Some(query) = query
         {
-            return self.compared(query);
+            return self.comparison_page(query);
         }
-        // These need not be there yet.
+        // These pages are rendered on demand, so their files need not exist.
         if let (Some(name), Some(folder)) = (inside.file_name(), inside.parent())
-            && !is_folder
+            && !has_trailing_slash
         {
-            let drawn = match self.resolve(folder) {
-                Some(dir) if name == INDEX => night(&dir),
-                Some(dir) if name == REPORT => run(&dir),
+            let rendered = match self.resolve(folder) {
+                Some(dir) if name == INDEX => suite_run_page(&dir),
+                Some(dir) if name == REPORT => run_page(&dir),
                 _ => None,
             };
-            if let Some(answer) = drawn {
-                return answer;
+            if let Some(reply) = rendered {
+                return reply;
             }
         }
         let Some(found) = self.resolve(&inside) else {
-            return Answer::absent();
+            return Reply::not_found();
         };
         match found.is_dir() {
-            false => file(&found),
-            // Links on a page of a folder begin at the folder.
-            true if !is_folder => Answer::Elsewhere(format!("{path}/")),
-            true => self.folder(&found, path),
+            false => serve_file(&found),
+            // Relative links on a directory's page need the trailing slash.
+            true if !has_trailing_slash => Reply::Redirect(format!("{path}/")),
+            true => self.directory_page(&found, path),
         }
     }
 
-    /// Where a path leads, if it stays inside.
+    /// Canonicalizes a path; `None` if it leaves the results directory.
     fn resolve(&self, inside: &Path) -> Option<PathBuf> {
         let found = fs::canonicalize(self.root.join(inside)).ok()?;
         found.starts_with(&self.root).then_some(found)
     }
 
-    fn folder(&self, dir: &Path, path: &str) -> Answer {
+    fn directory_page(&self, dir: &Path, path: &str) -> Reply {
         if dir.join(RESULT).is_file() {
-            return Answer::Elsewhere(format!("{path}{REPORT}"));
+            return Reply::Redirect(format!("{path}{REPORT}"));
         }
-        if is_of_night(dir) {
-            return Answer::Elsewhere(format!("{path}{INDEX}"));
+        if is_suite_run_dir(dir) {
+            return Reply::Redirect(format!("{path}{INDEX}"));
         }
         let inside = dir
             .strip_prefix(&self.root)
             .unwrap_or(dir)
             .to_string_lossy();
         if is_suite(dir) {
-            let suite = suite(dir, &inside, NIGHTS_SHOWN);
-            return Answer::Page {
+            let suite = read_suite(dir, &inside, NIGHTS_SHOWN);
+            return Reply::Page {
                 html: pages::suite(&suite),
                 is_live: is_live(&suite),
             };
@@ -156,72 +148,73 @@ impl Site {
         if inside.is_empty() || !suites.is_empty() {
             let suites = suites.iter();
             let suites: Vec<Suite> = suites
-                .map(|name| suite(&dir.join(name), name, NIGHTS_IN_SHORT))
+                .map(|name| read_suite(&dir.join(name), name, OVERVIEW_RUNS))
                 .collect();
-            return Answer::Page {
+            return Reply::Page {
                 html: pages::suites(&suites, &others),
                 is_live: suites.iter().any(is_live),
             };
         }
-        let going_on = dir.ancestors().skip(1).any(is_of_night) && dir.join("nodes").is_dir();
-        let about = if going_on {
+        let is_running =
+            dir.ancestors().skip(1).any(is_suite_run_dir) && dir.join("nodes").is_dir();
+        let about = if is_running {
             "This run has no result yet. Files written so far:"
         } else {
             ""
         };
-        Answer::Page {
-            html: pages::folder(&inside, about, &entries(dir)),
-            is_live: going_on,
+        Reply::Page {
+            html: pages::folder(&inside, about, &list_directory(dir)),
+            is_live: is_running,
         }
     }
 
-    fn compared(&self, query: &str) -> Answer {
+    fn comparison_page(&self, query: &str) -> Reply {
         let asked = |name: &str| {
             let mut pairs = form_urlencoded::parse(query.as_bytes());
             let (_, path) = pairs.find(|(key, _)| key == name)?;
-            let inside = plain(Path::new(path.trim_start_matches('/')))?;
+            let inside = safe_relative_path(Path::new(path.trim_start_matches('/')))?;
             let night = Night::read_or_run(&self.resolve(&inside)?)?;
             Some((path.into_owned(), night))
         };
         let (Some(a), Some(b)) = (asked("a"), asked("b")) else {
-            return Answer::refused(
+            return Reply::refused(
                 404,
                 "To compare, name two suite runs or two single runs: /?a=SUITE/RUN&b=SUITE/RUN",
             );
         };
         let side = |(path, night)| Side { path, night };
-        Answer::page(pages::compared(side((&a.0, &a.1)), side((&b.0, &b.1))))
+        Reply::page(pages::compared(side((&a.0, &a.1)), side((&b.0, &b.1))))
     }
 }
 
-/// The path of a request as one that goes downwards only.
-fn decoded(path: &str) -> Option<PathBuf> {
+/// Decodes a request's path into a relative path without `..`.
+fn decode_path(path: &str) -> Option<PathBuf> {
     let path = percent_encoding::percent_decode_str(path)
         .decode_utf8()
         .ok()?;
-    plain(Path::new(path.trim_start_matches('/')))
+    safe_relative_path(Path::new(path.trim_start_matches('/')))
 }
 
-/// The path, if nothing in it leads upwards or begins elsewhere.
-fn plain(path: &Path) -> Option<PathBuf> {
+/// The path, if it is relative and consists only of plain names.
+fn safe_relative_path(path: &Path) -> Option<PathBuf> {
     let is_name = |part: Component<'_>| matches!(part, Component::Normal(_));
     let is_clean = !path.to_string_lossy().contains('\0');
     (is_clean && path.components().all(is_name)).then(|| path.to_owned())
 }
 
-/// Whether a folder is that of a night.
-fn is_of_night(dir: &Path) -> bool {
+/// Whether a directory is that of a suite run.
+fn is_suite_run_dir(dir: &Path) -> bool {
     let name = dir.file_name().unwrap_or_default();
     dir.join(NIGHT).is_file() || is_night(&name.to_string_lossy())
 }
 
-/// Whether nights lie in a folder.
+/// Whether a directory contains suite runs.
 fn is_suite(dir: &Path) -> bool {
     !dir.ends_with(PUBLISHED) && folders(dir).iter().any(|name| is_night(name))
 }
 
-/// Reads the last nights of a suite, which lies at this path from the root.
-fn suite(dir: &Path, path: &str, nights_max: usize) -> Suite {
+/// Reads the latest runs of a suite. `path` is its directory relative to the root.
+fn read_suite(dir: &Path, path: &str, nights_max: usize) -> Suite {
     let trends = Trends::read(dir, nights_max);
     let last = trends.nights.last();
     let unfinished =
@@ -238,15 +231,15 @@ fn suite(dir: &Path, path: &str, nights_max: usize) -> Suite {
     }
 }
 
-/// Whether the last night of a suite still runs.
+/// Whether the latest run of a suite is still in progress.
 fn is_live(suite: &Suite) -> bool {
     let unfinished = suite.unfinished.as_ref();
     unfinished.is_some_and(|unfinished| unfinished.is_going_on)
 }
 
-/// The page of a night, if there is one in this folder.
-fn night(dir: &Path) -> Option<Answer> {
-    if !is_of_night(dir) {
+/// Renders the page of the suite run in this directory, if there is one.
+fn suite_run_page(dir: &Path) -> Option<Reply> {
+    if !is_suite_run_dir(dir) {
         return None;
     }
     let night = Night::read(dir)?;
@@ -256,11 +249,11 @@ fn night(dir: &Path) -> Option<Answer> {
         .as_ref()
         .is_some_and(|unfinished| unfinished.is_going_on);
     let html = report::index::render(&night, night.exit(), &trends, unfinished.as_ref());
-    Some(Answer::Page { html, is_live })
+    Some(Reply::Page { html, is_live })
 }
 
-/// The page of a run, if there is one in this folder.
-fn run(dir: &Path) -> Option<Answer> {
+/// Renders the page of the run in this directory, if there is one.
+fn run_page(dir: &Path) -> Option<Reply> {
     let text = read_file(&dir.join(RESULT)).transpose()?;
     let result =
         text.and_then(|text| RunResult::from_json(&text).map_err(|error| error.to_string()));
@@ -269,7 +262,11 @@ fn run(dir: &Path) -> Option<Answer> {
         Err(why) => {
             let about = format!("{RESULT} cannot be read: {why}. Files in this directory:");
             let inside = dir.to_string_lossy();
-            return Some(Answer::page(pages::folder(&inside, &about, &entries(dir))));
+            return Some(Reply::page(pages::folder(
+                &inside,
+                &about,
+                &list_directory(dir),
+            )));
         }
     };
     let options = Options {
@@ -277,7 +274,7 @@ fn run(dir: &Path) -> Option<Answer> {
         ..Options::default()
     };
     let path = dir.join("history.jsonl");
-    let read = plain_file(&path).map(|path| history::read_path_with(path, &options));
+    let read = regular_file(&path).map(|path| history::read_path_with(path, &options));
     let history = match read {
         Some(Ok(read)) => {
             result.notes.extend(read.warnings);
@@ -293,21 +290,21 @@ fn run(dir: &Path) -> Option<Answer> {
             HistoryBuilder::new(Header::new(&result.workload, &[])).finish()
         }
     };
-    Some(Answer::page(report::html::render(
+    Some(Reply::page(report::html::render(
         &result,
         &history,
         Some(dir),
     )))
 }
 
-/// The path, if it is a file and no link: a pipe could block for ever.
-fn plain_file(path: &Path) -> Option<&Path> {
+/// The path, if it is a regular file and not a link. Reading a pipe could block forever.
+fn regular_file(path: &Path) -> Option<&Path> {
     let file = fs::symlink_metadata(path).ok()?;
     file.is_file().then_some(path)
 }
 
-/// A file as it is. Only pages are shown as pages.
-fn file(path: &Path) -> Answer {
+/// Serves a file unchanged. Only `.html` files are served as HTML.
+fn serve_file(path: &Path) -> Reply {
     let opened = OpenOptions::new()
         .read(true)
         .custom_flags(nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK)
@@ -315,10 +312,10 @@ fn file(path: &Path) -> Answer {
     let opened = opened.and_then(|file| Ok((file.metadata()?, file)));
     let (about, file) = match opened {
         Ok(opened) => opened,
-        Err(error) => return Answer::refused(403, &format!("This file cannot be read: {error}.")),
+        Err(error) => return Reply::refused(403, &format!("This file cannot be read: {error}.")),
     };
     if !about.is_file() {
-        return Answer::refused(403, "This is not a regular file.");
+        return Reply::refused(403, "This is not a regular file.");
     }
     let kind = match path.extension().and_then(|kind| kind.to_str()) {
         Some("html") => "text/html; charset=utf-8",
@@ -327,15 +324,15 @@ fn file(path: &Path) -> Answer {
         }
         _ => "application/octet-stream",
     };
-    Answer::File {
+    Reply::File {
         file,
         bytes: about.len(),
         kind,
     }
 }
 
-/// What is in a folder: folders first.
-fn entries(dir: &Path) -> Vec<Entry> {
+/// Lists a directory, subdirectories first.
+fn list_directory(dir: &Path) -> Vec<Entry> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut entries: Vec<Entry> = entries
         .filter_map(|entry| {

@@ -1,4 +1,4 @@
-//! Starts the client process of a node, and replaces it after a fault has ended it.
+//! Starts the client process of a node, and replaces it after a fault has killed it.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{
-    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN, check_can, greet,
+    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN, check_functions,
+    start_and_handshake,
 };
 
 /// How long a restart waits for the last output of the previous process.
@@ -51,7 +52,7 @@ impl ClientLauncher {
     /// If it cannot start, fails the handshake or lacks a function.
     pub async fn start(&mut self, node: &Node) -> Result<ClientLink, ClientError> {
         let (link, stdout) = self.connect(node).await?;
-        self.forward(stdout);
+        self.spawn_reader(stdout);
         Ok(link)
     }
 
@@ -74,7 +75,7 @@ impl ClientLauncher {
         let restarted = FromClient::Restarted(Box::new(link));
         // The driver is gone only during teardown.
         let _ = self.to_driver.send((self.index, restarted)).await;
-        self.forward(stdout);
+        self.spawn_reader(stdout);
         Ok(())
     }
 
@@ -84,8 +85,8 @@ impl ClientLauncher {
             stdin,
             stdout,
             transport,
-        } = greet(node, &self.spec, &self.hello, HELLO_WITHIN).await?;
-        check_can(&hello, &self.functions)?;
+        } = start_and_handshake(node, &self.spec, &self.hello, HELLO_WITHIN).await?;
+        check_functions(&hello, &self.functions)?;
         let (out, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
         tokio::spawn(async move {
             while let Some(bytes) = to_write.recv().await {
@@ -104,7 +105,7 @@ impl ClientLauncher {
         Ok((link, stdout))
     }
 
-    fn forward(&mut self, mut stdout: PipeReader) {
+    fn spawn_reader(&mut self, mut stdout: PipeReader) {
         let (index, to_driver) = (self.index, self.to_driver.clone());
         self.reader = Some(tokio::spawn(async move {
             // The empty chunk makes the driver read the messages that arrived with the hello.

@@ -8,21 +8,24 @@ use params::{Params, SpecError};
 use systems::hooks::{Hook, HookContext};
 use systems::{Server, Service, System};
 
-use super::layout::{Layout, server};
+use super::layout::{Layout, template_server};
 use super::programs::executable_on;
 use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
 use crate::suite::{Cell, VAULT};
 
-/// Tells the definitions of a [`Cell::instance`] about their cluster. `dir` holds their copies.
-pub fn locate(cell: &Cell, dir: &Path, cluster: &Cluster) {
+/// Gives the definitions of a [`Cell::instance`] their node-side directories and role nodes. `dir`
+/// holds their copies.
+pub fn bind_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
     let seen = |copy: String| cluster.seen(&dir.join(copy).canonicalize().unwrap_or_default());
     let nodes = cell
         .system
         .role_nodes()
         .filter_map(|name| cluster.node(name));
-    cell.system
-        .locate(seen(cell.system_dir()), nodes.map(server).collect());
+    cell.system.locate(
+        seen(cell.system_dir()),
+        nodes.map(template_server).collect(),
+    );
     if cell.has_vault() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {
         cell.resource.locate(seen(cell.resource_dir()), Vec::new());
     }
@@ -45,11 +48,15 @@ impl NodeDefinition {
         node: &Node,
     ) -> Result<NodeDefinition, StageError> {
         let (system, params, members) = match node.name() {
-            VAULT => (&cell.resource, &cell.resource_params, vec![server(node)]),
+            VAULT => (
+                &cell.resource,
+                &cell.resource_params,
+                vec![template_server(node)],
+            ),
             _ => (
                 &cell.system,
                 &cell.system_params,
-                Layout::new(cell).server_view(cluster),
+                Layout::new(cell).template_servers(cluster),
             ),
         };
         Ok(NodeDefinition {
@@ -64,7 +71,7 @@ impl NodeDefinition {
     /// The node's start scripts and files.
     pub fn services(&self) -> Result<Vec<Service>, SpecError> {
         self.system.services(
-            &server(&self.node),
+            &template_server(&self.node),
             &self.members,
             &self.params,
             &self.executable,
@@ -74,7 +81,7 @@ impl NodeDefinition {
     /// Renders a hook. `member` is the node that it adds or removes.
     pub fn hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
         let context = HookContext {
-            server: &server(&self.node),
+            server: &template_server(&self.node),
             members: &self.members,
             member,
             schism: &self.executable,
@@ -82,7 +89,7 @@ impl NodeDefinition {
         self.system.render(hook, context, &self.params)
     }
 
-    /// How each of the node's services is started and restarted.
+    /// The start and restart policy of each service on the node.
     pub fn policies(&self) -> Result<Vec<ServicePolicy>, SpecError> {
         let services = self
             .services()?

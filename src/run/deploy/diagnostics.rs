@@ -11,9 +11,9 @@ use crate::suite::Cell;
 
 const LOG_LINES: usize = 12;
 
-/// Refuses to wait any longer for a system of which a service, on whatever node, has ended.
-pub async fn none_ended(cluster: &Cluster, exits: &Exits) -> Result<(), StageError> {
-    let Some(ExitRecord { node, service, how }) = exits.first() else {
+/// Fails if a service on any node has exited, so that startup does not wait for it.
+pub async fn ensure_no_exits(cluster: &Cluster, exits: &Exits) -> Result<(), StageError> {
+    let Some(ExitRecord { node, service, how }) = exits.first_service_exit() else {
         return Ok(());
     };
     let log = match cluster.node(&node) {
@@ -28,8 +28,8 @@ pub async fn none_ended(cluster: &Cluster, exits: &Exits) -> Result<(), StageErr
     })
 }
 
-/// A client program that cannot be used, with what it said on its standard error.
-pub async fn client_failed(node: &Node, service: &str, error: ClientError) -> StageError {
+/// The error for an unusable client, with the tail of its standard error.
+pub async fn client_error(node: &Node, service: &str, error: ClientError) -> StageError {
     StageError::Client {
         node: node.name().to_owned(),
         error,
@@ -47,8 +47,8 @@ pub async fn log_tail(node: &Node, service: &str) -> String {
     }
 }
 
-/// The ends of the logs of all servers, for a start that took too long.
-pub async fn last_words(cell: &Cell, layout: &Layout, cluster: &Cluster) -> String {
+/// The log tails of all services, for a startup that timed out.
+pub async fn log_tails(cell: &Cell, layout: &Layout, cluster: &Cluster) -> String {
     let mut words = Vec::new();
     for node in layout.service_nodes(cluster) {
         for service in service_names(cell, node.name()) {

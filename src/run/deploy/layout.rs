@@ -10,23 +10,22 @@ use systems::protocol::NodeAddr;
 
 use crate::suite::{Cell, VAULT};
 
-/// Which nodes a cell has, by role.
+/// The nodes of a cell, by role.
 #[derive(Debug, Clone)]
 pub struct Layout {
-    /// `n1`, `n2`, ...: they run the system.
+    /// `n1`, `n2`, ..., which run the system.
     pub servers: Vec<String>,
     /// Further servers, which run only while a fault makes them members.
     pub spares: Vec<String>,
-    /// `c1`, `c2`, ...: they run client programs.
+    /// `c1`, `c2`, ..., which run the clients.
     pub clients: Vec<String>,
     /// The nodes of the system's other roles.
     pub roles: Vec<String>,
-    /// Whether there is a node for the vault.
+    /// Whether there is a node for the protected resource.
     pub vault: bool,
 }
 
 impl Layout {
-    /// The nodes of a cell.
     pub fn new(cell: &Cell) -> Layout {
         let roster = cell.roster();
         Layout {
@@ -65,7 +64,7 @@ impl Layout {
             .collect()
     }
 
-    /// The nodes as the result shows them.
+    /// The name, role and address of each node, for the result.
     pub fn describe(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeInfo> {
         let role = |name: &str| match name {
             VAULT => "vault",
@@ -87,31 +86,34 @@ impl Layout {
             .collect()
     }
 
-    /// The servers as the system's description wants them.
-    pub fn server_view(&self, cluster: &Cluster) -> Vec<Server> {
+    /// The servers, as the system's templates see them.
+    pub fn template_servers(&self, cluster: &Cluster) -> Vec<Server> {
         self.servers
             .iter()
             .filter_map(|name| cluster.node(name))
-            .map(server)
+            .map(template_server)
             .collect()
     }
 
-    /// The servers as clients are told of them.
-    pub fn client_view(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeAddr> {
+    /// The servers' addresses, for the client handshake.
+    pub fn server_addrs(&self, cell: &Cell, cluster: &Cluster) -> Vec<NodeAddr> {
         let view = |server: Server| NodeAddr {
             addr: server.port(cell.system.port_of(&server.name)).to_string(),
             id: server.name,
         };
-        self.server_view(cluster).into_iter().map(view).collect()
+        self.template_servers(cluster)
+            .into_iter()
+            .map(view)
+            .collect()
     }
 
-    /// The address of what the lock protects, if there is something.
+    /// The address of the protected resource, if there is one.
     pub fn vault_addr(&self, cell: &Cell, cluster: &Cluster) -> Option<String> {
         let node = cluster.node(VAULT).filter(|_| self.vault)?;
-        Some(server(node).port(cell.resource.port()).to_string())
+        Some(template_server(node).port(cell.resource.port()).to_string())
     }
 
-    /// Removes what the systems left on the nodes, except for their logs.
+    /// Deletes the nodes' files, except for their logs.
     pub fn drop_data(&self, nodes: &Path) {
         for name in self.names() {
             drop_all_but_logs(&nodes.join(name));
@@ -119,7 +121,7 @@ impl Layout {
     }
 }
 
-/// Whether nothing is left of the directory.
+/// Deletes all files but logs, recursively. Returns whether the directory is empty afterwards.
 fn drop_all_but_logs(dir: &Path) -> bool {
     let Ok(entries) = fs::read_dir(dir) else {
         return false;
@@ -141,7 +143,7 @@ fn drop_all_but_logs(dir: &Path) -> bool {
 }
 
 /// A node as templates see it.
-pub fn server(node: &Node) -> Server {
+pub fn template_server(node: &Node) -> Server {
     Server {
         name: node.name().to_owned(),
         addr: node.addr(),

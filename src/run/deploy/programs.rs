@@ -13,18 +13,18 @@ use crate::run::error::StageError;
 use crate::run::observe::OBSERVER;
 use crate::suite::Cell;
 
-/// The program that says which version runs.
+/// The service name of the script that prints the system's version.
 pub const VERSION: &str = "version";
-/// The command of `[events]`.
+/// The service name of the `[events]` command.
 pub const EVENTS: &str = ServiceSpec::EVENT_SOURCE;
-/// What runs on a server and is no part of the system.
+/// The harness's own services on a server, which are not part of the system.
 pub const HELPERS: [&str; 3] = [OBSERVER, VERSION, EVENTS];
 
-/// The names of what runs on each node: the system's services, and the client programs.
+/// The names of the services and client processes on each node.
 pub type Programs = BTreeMap<String, Vec<String>>;
 
-/// What runs on each node of a cell.
-pub fn running(cell: &Cell, layout: &Layout) -> Programs {
+/// The services and client processes on each node of a cell.
+pub fn programs_by_node(cell: &Cell, layout: &Layout) -> Programs {
     let mut all: Programs = layout
         .system_nodes()
         .map(|node| (node.clone(), service_names(cell, node)))
@@ -43,44 +43,44 @@ pub fn service_names(cell: &Cell, node: &str) -> Vec<String> {
         .collect()
 }
 
-/// The path of the running program, which is also client, agent, and the system that we ship.
+/// The path of the running executable, which also serves as client, agent and conclave.
 ///
 /// # Errors
-/// What the system said.
+/// If the operating system does not report the path.
 pub fn own_executable() -> Result<String, StageError> {
     let path = cluster::own_program().map_err(StageError::Executable)?;
     Ok(path.display().to_string())
 }
 
-/// The same program as the nodes see it.
+/// The path of the running executable, as the nodes see it.
 ///
 /// # Errors
-/// What the system said.
+/// As [`own_executable`].
 pub fn executable_on(cluster: &Cluster) -> Result<String, StageError> {
     let path = cluster::own_program().map_err(StageError::Executable)?;
     Ok(cluster.seen(&path).display().to_string())
 }
 
-/// A script that runs a client program in its folder.
-fn in_folder(dir: &Path, line: &str) -> String {
+/// A script that runs a client command in its system's directory.
+fn in_directory(dir: &Path, line: &str) -> String {
     let dir = dir.display().to_string().replace('\'', "'\\''");
     format!("export NODE_DIR=\"$PWD\"\ncd '{dir}' || exit\n{line}")
 }
 
-/// Copies the folder of a system for a run. The nodes of its cluster must see the copy.
+/// Copies a system's directory for a run. The copy must be shared with the cluster's nodes.
 ///
 /// # Errors
-/// If it cannot be copied.
-pub fn copy(system: &System, dir: &Path) -> Result<PathBuf, StageError> {
+/// If the copy fails.
+pub fn copy_system(system: &System, dir: &Path) -> Result<PathBuf, StageError> {
     system.folder().write_to(dir)?;
     Ok(dir.canonicalize().unwrap_or_default())
 }
 
-/// The script that runs the client program of a system on a node, in the copy of its folder.
+/// The script that runs a system's client on a node, in the copy of the system's directory.
 ///
 /// # Errors
-/// If its description is wrong.
-pub fn client(
+/// If the client's template cannot be rendered.
+pub fn client_script(
     system: &System,
     params: &params::Params,
     dir: &Path,
@@ -88,14 +88,14 @@ pub fn client(
 ) -> Result<String, StageError> {
     let line = system.client_line(params, &executable_on(cluster)?)?;
     let line = crate::backend::client_line(system, cluster, line);
-    Ok(in_folder(
+    Ok(in_directory(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,
     ))
 }
 
-/// A program that a shell runs, which is told these secrets.
-pub fn shell(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec {
+/// A service that runs a shell script, with the secrets in its environment.
+pub fn shell_service(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec {
     ServiceSpec {
         name: name.to_owned(),
         argv: vec!["/bin/sh".to_owned(), "-c".to_owned(), script.to_owned()],
@@ -104,7 +104,7 @@ pub fn shell(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec {
     }
 }
 
-/// The log of a service, in its node's folder.
+/// The name of a service's log file, in its node's directory.
 pub fn log_of(service: &str) -> String {
     format!("{service}.log")
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Node};
 
-use super::diagnostics::none_ended;
+use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
@@ -14,29 +14,29 @@ use crate::run::observe::{LeaderBoard, Observer};
 use crate::suite::Cell;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
-const ANSWER_WITHIN: Duration = Duration::from_millis(1000);
+const RESPONSE_WITHIN: Duration = Duration::from_millis(1000);
 
-/// The client programs on the servers, which say whether they are ready and who leads.
+/// The client processes on the servers, which report readiness and the leader.
 pub type Observers = Vec<Arc<tokio::sync::Mutex<Observer>>>;
 
 pub(super) async fn wait_ready(
     cluster: &Cluster,
     observer: &tokio::sync::Mutex<Observer>,
     exits: &Exits,
-    wait_for: impl Fn(String),
+    set_pending: impl Fn(String),
 ) -> Result<(), StageError> {
     let mut observer = observer.lock().await;
     loop {
-        none_ended(cluster, exits).await?;
-        match observer.is_ready(ANSWER_WITHIN).await {
+        ensure_no_exits(cluster, exits).await?;
+        match observer.is_ready(RESPONSE_WITHIN).await {
             Ok(()) => return Ok(()),
             Err(error) => {
-                let asked = match observer.knows_status() {
+                let asked = match observer.supports_status() {
                     true => "the last response to `status`",
                     false => "its port",
                 };
                 let node = observer.node().name();
-                wait_for(format!("{node} is not ready; {asked}: {error}"));
+                set_pending(format!("{node} is not ready; {asked}: {error}"));
             }
         }
         tokio::time::sleep(POLL).await;
@@ -48,10 +48,10 @@ pub async fn has_leader(observers: &Observers) -> bool {
     let mut groups: BTreeMap<Option<String>, bool> = BTreeMap::new();
     for observer in observers {
         let mut observer = observer.lock().await;
-        if !observer.knows_status() {
+        if !observer.supports_status() {
             continue;
         }
-        if let Ok(status) = observer.status(false, ANSWER_WITHIN).await {
+        if let Ok(status) = observer.status(false, RESPONSE_WITHIN).await {
             for (group, is_known) in status.known_leaders() {
                 *groups.entry(group).or_default() |= is_known;
             }
@@ -67,20 +67,20 @@ pub(super) async fn wait_for_port(
     exits: &Exits,
 ) -> Result<(), StageError> {
     loop {
-        none_ended(cluster, exits).await?;
-        if port.port() == 0 || node.connect(port, ANSWER_WITHIN).await.is_ok() {
+        ensure_no_exits(cluster, exits).await?;
+        if port.port() == 0 || node.connect(port, RESPONSE_WITHIN).await.is_ok() {
             return Ok(());
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
-/// Waits until every server that is not `down` for good is ready, a leader is known, and no service
-/// is in a crash loop.
+/// Waits until every server that is not permanently `down` is ready, a leader is known, and no
+/// service is in a crash loop.
 ///
 /// # Errors
-/// Which server is not, when the cell's time for it is over.
-pub async fn settle(
+/// The unmet condition, once the cell's `settle` time has passed.
+pub async fn wait_until_recovered(
     cell: &Cell,
     observers: &Observers,
     leaders: &LeaderBoard,
@@ -88,9 +88,9 @@ pub async fn settle(
     down: &[String],
 ) -> Result<(), StageError> {
     let mut why = "no leader is known".to_owned();
-    let whole = async {
+    let recovered = async {
         let absent = [down, &Layout::new(cell).spares].concat();
-        while let Some(pending) = exits.supervisor().pending(&absent) {
+        while let Some(pending) = exits.supervisor().pending_reason(&absent) {
             why = pending;
             tokio::time::sleep(POLL).await;
         }
@@ -104,7 +104,7 @@ pub async fn settle(
                 if !why.starts_with(&format!("{name}:")) {
                     why = format!("{name}: no reply");
                 }
-                match observer.is_ready(ANSWER_WITHIN).await {
+                match observer.is_ready(RESPONSE_WITHIN).await {
                     Ok(()) => break,
                     Err(error) => why = format!("{name}: {error}"),
                 }
@@ -116,13 +116,13 @@ pub async fn settle(
         while leaders.lacks_leader(down) {
             tokio::time::sleep(POLL).await;
         }
-        while let Some(unstable) = exits.supervisor().crash_loop(&absent) {
+        while let Some(unstable) = exits.supervisor().crash_loop_reason(&absent) {
             why = unstable;
             tokio::time::sleep(POLL).await;
         }
     };
     let within = Duration::from_nanos(cell.settle);
-    let settled = tokio::time::timeout(within, whole).await;
+    let settled = tokio::time::timeout(within, recovered).await;
     settled.map_err(|_| StageError::NotReady {
         within: params::format_ns(cell.settle),
         why,

@@ -8,9 +8,9 @@ use futures_util::future::try_join_all;
 use systems::protocol::Hello;
 
 use super::definition::NodeDefinition;
-use super::diagnostics::{client_failed, last_words, none_ended};
-use super::layout::{Layout, server};
-use super::programs::shell;
+use super::diagnostics::{client_error, ensure_no_exits, log_tails};
+use super::layout::{Layout, template_server};
+use super::programs::shell_service;
 use super::readiness::{Observers, POLL, has_leader, wait_for_port, wait_ready};
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::error::StageError;
@@ -19,11 +19,10 @@ use crate::run::observe::{OBSERVER, Observer};
 use crate::run::supervisor::RETRY_AFTER;
 use crate::suite::{Cell, VAULT};
 
-/// Starts the system on all servers, and what a lock protects, and waits until all are ready.
+/// Starts the system on all servers and the protected resource, and waits until all are ready.
 ///
 /// # Errors
-/// The node, what failed on it, and the end of its log; or what was waited for until the time was
-/// over.
+/// The failure on a node with the tail of its log, or the unmet condition after a timeout.
 pub async fn start(
     cell: &Cell,
     layout: &Layout,
@@ -33,16 +32,16 @@ pub async fn start(
     hello: &Hello,
     within: Duration,
 ) -> Result<Observers, StageError> {
-    let waits_for = Mutex::default();
-    let up = bring_up(cell, layout, cluster, exits, client, hello, &waits_for);
+    let pending_reason = Mutex::default();
+    let up = bring_up(cell, layout, cluster, exits, client, hello, &pending_reason);
     if let Ok(up) = tokio::time::timeout(within, up).await {
         return up;
     }
-    let waits_for = waits_for.into_inner().unwrap_or_default();
-    let logs = last_words(cell, layout, cluster).await;
+    let pending_reason = pending_reason.into_inner().unwrap_or_default();
+    let logs = log_tails(cell, layout, cluster).await;
     Err(StageError::NotReady {
         within: params::format_ns(within.as_nanos() as u64),
-        why: format!("{waits_for}\n{logs}"),
+        why: format!("{pending_reason}\n{logs}"),
     })
 }
 
@@ -53,21 +52,21 @@ async fn bring_up(
     exits: &Exits,
     client: &str,
     hello: &Hello,
-    waits_for: &Mutex<String>,
+    pending_reason: &Mutex<String>,
 ) -> Result<Observers, StageError> {
-    let wait_for = |what: String| {
-        if let Ok(mut waits_for) = waits_for.lock() {
-            *waits_for = what;
+    let set_pending = |what: String| {
+        if let Ok(mut pending_reason) = pending_reason.lock() {
+            *pending_reason = what;
         }
     };
-    let servers = layout.server_view(cluster);
-    start_services(cell, layout, cluster, exits, &wait_for).await?;
+    let servers = layout.template_servers(cluster);
+    start_services(cell, layout, cluster, exits, &set_pending).await?;
     if let Some(node) = cluster.node(VAULT) {
-        wait_for(format!("{VAULT} accepts no connections"));
+        set_pending(format!("{VAULT} accepts no connections"));
         wait_for_port(
             cluster,
             node,
-            server(node).port(cell.resource.port()),
+            template_server(node).port(cell.resource.port()),
             exits,
         )
         .await?;
@@ -75,21 +74,21 @@ async fn bring_up(
     let observers = servers.iter().map(async |server| {
         let node = node_of(cluster, &server.name)?;
         let port = server.port(cell.system.port_of(&server.name));
-        let spec = shell(OBSERVER, client, cell.system.secrets());
+        let spec = shell_service(OBSERVER, client, cell.system.secrets());
         let started = Observer::start(node, spec, hello.clone(), port, HELLO_WITHIN).await;
         match started {
             Ok(started) => Ok(Arc::new(tokio::sync::Mutex::new(started))),
-            Err(error) => Err(client_failed(node, OBSERVER, error).await),
+            Err(error) => Err(client_error(node, OBSERVER, error).await),
         }
     });
-    wait_for("a client has not completed its handshake".to_owned());
+    set_pending("a client has not completed its handshake".to_owned());
     let observers = try_join_all(observers).await?;
     for observer in &observers {
-        wait_ready(cluster, observer, exits, wait_for).await?;
+        wait_ready(cluster, observer, exits, set_pending).await?;
     }
-    wait_for("no node reports a leader".to_owned());
+    set_pending("no node reports a leader".to_owned());
     while !has_leader(&observers).await {
-        none_ended(cluster, exits).await?;
+        ensure_no_exits(cluster, exits).await?;
         tokio::time::sleep(POLL).await;
     }
     Ok(observers)
@@ -106,13 +105,14 @@ async fn start_services(
     layout: &Layout,
     cluster: &Cluster,
     exits: &Exits,
-    wait_for: &impl Fn(String),
+    set_pending: &impl Fn(String),
 ) -> Result<(), StageError> {
     let (supervisor, mut definitions) = (exits.supervisor(), Vec::new());
     for node in layout.service_nodes(cluster) {
         let definition = NodeDefinition::initial(cell, cluster, node)?;
         supervisor.configure(definition.policies()?);
-        // Its agent restarts services with the attach file's commands, whatever the policy's script.
+        // The agent restarts attached services with the attach file's commands, and ignores the
+        // policy's script.
         if cell.is_attached(node.name()) {
             continue;
         }
@@ -128,21 +128,21 @@ async fn start_services(
         definitions.push(definition);
     }
     definitions.sort_by_key(stage_of);
-    start_in_order(&definitions, cluster, exits, wait_for, false).await?;
+    start_in_order(&definitions, cluster, exits, set_pending, false).await?;
     let setup_node = cell
         .system
         .setup()
         .and_then(|setup| cell.nodes_on(&setup.on).into_iter().next());
     for definition in &definitions {
         if [setup_node.as_deref(), Some(VAULT)].contains(&Some(definition.node.name())) {
-            set_up(definition, cluster, exits, wait_for).await?;
+            run_setup_hook(definition, cluster, exits, set_pending).await?;
         }
     }
-    supervisor.set_up();
-    start_in_order(&definitions, cluster, exits, wait_for, true).await?;
-    while let Some(why) = supervisor.pending(&[]) {
-        wait_for(why);
-        none_ended(cluster, exits).await?;
+    supervisor.mark_setup_done();
+    start_in_order(&definitions, cluster, exits, set_pending, true).await?;
+    while let Some(why) = supervisor.pending_reason(&[]) {
+        set_pending(why);
+        ensure_no_exits(cluster, exits).await?;
         tokio::time::sleep(POLL).await;
     }
     Ok(())
@@ -161,7 +161,7 @@ async fn start_in_order(
     definitions: &[NodeDefinition],
     cluster: &Cluster,
     exits: &Exits,
-    wait_for: &impl Fn(String),
+    set_pending: &impl Fn(String),
     after_setup: bool,
 ) -> Result<(), StageError> {
     let mut previous: &[NodeDefinition] = &[];
@@ -178,10 +178,10 @@ async fn start_in_order(
             }
             let role_ports = system.role_of(name).map(|role| role.ports.clone());
             for port in role_ports.unwrap_or_else(|| vec![system.port_of(name)]) {
-                wait_for(format!(
+                set_pending(format!(
                     "{name} accepts no connections on port {port}, which `start-order` waits for"
                 ));
-                wait_for_port(cluster, node, server(node).port(port), exits).await?;
+                wait_for_port(cluster, node, template_server(node).port(port), exits).await?;
             }
         }
         start_stage(stage, exits, after_setup).await?;
@@ -211,11 +211,11 @@ async fn start_stage(
 }
 
 /// Retries `setup` until it succeeds, and takes the secrets that it generated.
-async fn set_up(
+async fn run_setup_hook(
     definition: &NodeDefinition,
     cluster: &Cluster,
     exits: &Exits,
-    wait_for: &impl Fn(String),
+    set_pending: &impl Fn(String),
 ) -> Result<(), StageError> {
     let NodeDefinition { node, system, .. } = definition;
     let Some(setup) = system.setup() else {
@@ -223,7 +223,7 @@ async fn set_up(
     };
     let script = system.printing_secrets(&definition.hook(&setup.run, None)?);
     let mut secrets = system.secrets().clone();
-    wait_for(format!("`setup` on {} has not finished", node.name()));
+    set_pending(format!("`setup` on {} has not finished", node.name()));
     loop {
         // An attempt gets the secrets of the previous one. `start-within` limits them all.
         let command = ShellCommand {
@@ -236,8 +236,8 @@ async fn set_up(
         if output.succeeded() {
             return Ok(system.set_secrets(secrets)?);
         }
-        wait_for(secrets.hide(format!("`setup` on {} {output}", node.name())));
-        none_ended(cluster, exits).await?;
+        set_pending(secrets.hide(format!("`setup` on {} {output}", node.name())));
+        ensure_no_exits(cluster, exits).await?;
         tokio::time::sleep(RETRY_AFTER).await;
     }
 }

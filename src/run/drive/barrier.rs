@@ -52,18 +52,18 @@ pub(super) enum Release {
 
 impl Driver {
     /// Runs a thread's new operation up to a barrier.
-    pub(super) fn approach(&mut self, index: usize, barrier: Barrier) {
+    pub(super) fn run_to_barrier(&mut self, index: usize, barrier: Barrier) {
         let Some(open) = &mut self.threads[index].open else {
             return;
         };
         match open.barrier.insert(Box::new(barrier)).steps {
             Some(steps) => self.dispatch(index, steps.before, self.clock.now()),
-            None => self.arrive(index),
+            None => self.wait_at_barrier(index),
         }
     }
 
     /// Makes a thread's operation wait at its barrier.
-    pub(super) fn arrive(&mut self, index: usize) {
+    pub(super) fn wait_at_barrier(&mut self, index: usize) {
         if let Some(open) = &mut self.threads[index].open
             && let Some(barrier) = &mut open.barrier
             && let Some(on_arrival) = barrier.on_arrival.take()

@@ -14,21 +14,21 @@ pub trait Interceptor: Send {
     fn needs_barrier(&self, client: &ClientLink) -> bool;
 
     /// Decides how to send an invocation that was just recorded.
-    fn invoked(&mut self, client: &ClientLink, event: &Event) -> Delivery;
+    fn on_invoke(&mut self, client: &ClientLink, event: &Event) -> Delivery;
 
     /// Amends the result of a successful operation before it is recorded.
     ///
     /// # Errors
     /// A protocol error of the client. The result is still recorded.
-    fn succeeded(&mut self, f: &str, result: &mut Value) -> Result<(), &'static str>;
+    fn on_success(&mut self, f: &str, result: &mut Value) -> Result<(), &'static str>;
 }
 
-/// How an operation is sent. The generator is told when a fault targets it.
+/// How an operation is sent. The generator is notified when a fault targets it.
 pub enum Delivery {
-    /// At once.
+    /// The operation is sent immediately.
     Normal,
-    /// At once, and a fault begins at it.
+    /// The operation is sent immediately, and starts a fault.
     Targeted,
-    /// It stops at a barrier, where a fault pauses its client.
+    /// The operation stops at a barrier, where a fault pauses its client.
     AtBarrier(Barrier),
 }

@@ -10,10 +10,10 @@ use systems::protocol::ServedBy;
 use systems::transport::Message;
 use workloads::generator::{Outcome, Update};
 
-use super::{Driver, FromClient, PendingOp, Release, Script, update};
+use super::{Driver, FromClient, PendingOp, Release, Script, generator_update};
 
 impl Driver {
-    pub(super) fn take(
+    pub(super) fn handle_client_message(
         &mut self,
         client: usize,
         message: FromClient,
@@ -26,21 +26,28 @@ impl Driver {
                     let script = script.as_deref_mut();
                     match message {
                         Ok((Message::Response(id, result), served_by)) => {
-                            self.note_server(client, id, served_by);
-                            self.answer(id, result, script);
+                            self.store_served_by(client, id, served_by);
+                            self.handle_response(id, result, script);
                         }
                         Ok((Message::Event(event), _)) => {
                             let key = (!event.key.is_null()).then_some(event.key);
-                            self.unasked(client, event.process, &event.f, key, event.value, script);
+                            self.record_unsolicited(
+                                client,
+                                event.process,
+                                &event.f,
+                                key,
+                                event.value,
+                                script,
+                            );
                         }
                         Ok((Message::Hello(hello), _)) => self.clients[client].hello = hello,
-                        Err(error) => self.fault(client, &error.to_string()),
+                        Err(error) => self.record_protocol_error(client, &error.to_string()),
                     }
                 }
             }
-            FromClient::Closed => self.close(client, script),
+            FromClient::Closed => self.handle_client_exit(client, script),
             FromClient::Restarted(link) => {
-                self.close(client, script.as_deref_mut());
+                self.handle_client_exit(client, script.as_deref_mut());
                 for index in self.threads_of(client) {
                     self.fail_unsent(index, script.as_deref_mut());
                 }
@@ -50,7 +57,7 @@ impl Driver {
     }
 
     /// Retires the processes of a client that has exited. Their open operations are indeterminate.
-    fn close(&mut self, client: usize, mut script: Option<&mut Script>) {
+    fn handle_client_exit(&mut self, client: usize, mut script: Option<&mut Script>) {
         if std::mem::replace(&mut self.clients[client].is_dead, true) {
             return;
         }
@@ -81,13 +88,13 @@ impl Driver {
         self.complete(index, Kind::Fail, None, Some("client is dead"), script);
     }
 
-    /// Keeps who served a request, for its completion.
-    fn note_server(&mut self, client: usize, id: u64, served_by: ServedBy) {
+    /// Stores which server served a request, for its completion event.
+    fn store_served_by(&mut self, client: usize, id: u64, served_by: ServedBy) {
         if let Some(node) = &served_by.node
             && !self.servers.contains(node)
         {
             let servers = self.servers.join(", ");
-            return self.fault(
+            return self.record_protocol_error(
                 client,
                 &format!("the `node` of a reply is `{node}`, but must be one of {servers}"),
             );
@@ -100,7 +107,12 @@ impl Driver {
         }
     }
 
-    fn answer(&mut self, id: u64, result: Result<Value, Failure>, script: Option<&mut Script>) {
+    fn handle_response(
+        &mut self,
+        id: u64,
+        result: Result<Value, Failure>,
+        script: Option<&mut Script>,
+    ) {
         let (kind, value, error) = match result {
             Ok(value) => (Kind::Ok, Some(value), None),
             Err(Failure::Definite(error)) => (Kind::Fail, None, Some(error)),
@@ -115,12 +127,12 @@ impl Driver {
             if !is_at_barrier(open) {
                 return self.complete(index, kind, value, error.as_deref(), script);
             }
-            self.arrive(index);
+            self.wait_at_barrier(index);
             if script.is_none() {
                 self.release(index, Release::Abandoned);
             }
         } else if let Some((open, _)) = self.overdue.remove(&id) {
-            self.driven.late += 1;
+            self.stats.late += 1;
             if is_at_barrier(&open) {
                 // The rest of the operation is never sent.
                 self.record_completion(&open, Kind::Fail, None, Some("client-blocked"));
@@ -155,7 +167,7 @@ impl Driver {
             script.report(&Update {
                 value: &self.event.value,
                 error,
-                ..update(&open.op, self.event.time, outcome)
+                ..generator_update(&open.op, self.event.time, outcome)
             });
         }
     }
@@ -173,13 +185,13 @@ impl Driver {
         let value = match (kind, value) {
             (Kind::Ok, Some(mut value)) => {
                 if let Some(interceptor) = &mut self.interceptor
-                    && let Err(why) = interceptor.succeeded(op.f, &mut value)
+                    && let Err(why) = interceptor.on_success(op.f, &mut value)
                 {
-                    self.fault(client, why);
+                    self.record_protocol_error(client, why);
                 }
                 value
             }
-            // What a failed or indeterminate operation was about is known from its invocation.
+            // A failed or indeterminate operation repeats the value of its invocation.
             _ => op.value.clone(),
         };
         self.event.process = Process::Number(process);
@@ -203,12 +215,12 @@ impl Driver {
             self.recorder.record(&mut event.with_key(group.as_str()));
         }
         if kind == Kind::Ok {
-            self.driven.ok += 1;
-            self.ok.store(self.driven.ok, Ordering::Relaxed);
+            self.stats.ok += 1;
+            self.ok.store(self.stats.ok, Ordering::Relaxed);
         }
     }
 
-    fn unasked(
+    fn record_unsolicited(
         &mut self,
         client: usize,
         process: Option<u64>,
@@ -227,7 +239,7 @@ impl Driver {
             .get(index)
             .filter(|thread| thread.client == client)
         else {
-            return self.fault(
+            return self.record_protocol_error(
                 client,
                 "an event for a process that does not belong to this client",
             );
@@ -254,10 +266,10 @@ impl Driver {
         }
     }
 
-    fn fault(&mut self, client: usize, what: &str) {
+    fn record_protocol_error(&mut self, client: usize, what: &str) {
         const KEPT: usize = 20;
-        if self.driven.protocol_errors.len() < KEPT {
-            self.driven
+        if self.stats.protocol_errors.len() < KEPT {
+            self.stats
                 .protocol_errors
                 .push(format!("client {}: {what}", self.clients[client].name));
         }

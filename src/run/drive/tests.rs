@@ -9,16 +9,16 @@ use workloads::generator::{Generator, op};
 
 use super::*;
 
-/// The far end of a link, in the place of a client program.
-struct Fake {
+/// A fake client process at the far end of a link.
+struct FakeClient {
     invocations: mpsc::UnboundedReceiver<Vec<u8>>,
-    answers: mpsc::Sender<(usize, FromClient)>,
+    output: mpsc::Sender<(usize, FromClient)>,
     waiting: VecDeque<(u64, String)>,
 }
 
-impl Fake {
-    /// The id of the next operation that it is asked to do.
-    async fn asked(&mut self) -> u64 {
+impl FakeClient {
+    /// The id of the next request.
+    async fn next_id(&mut self) -> u64 {
         self.request().await.0
     }
 
@@ -37,18 +37,18 @@ impl Fake {
         }
     }
 
-    async fn say(&self, text: &str) {
+    async fn send_output(&self, text: &str) {
         let bytes = bytes::Bytes::copy_from_slice(text.as_bytes());
-        let _ = self.answers.send((0, FromClient::Bytes(bytes))).await;
+        let _ = self.output.send((0, FromClient::Bytes(bytes))).await;
     }
 
-    async fn answer(&self, id: u64) {
-        self.say(&format!("{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n"))
+    async fn reply_ok(&self, id: u64) {
+        self.send_output(&format!("{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n"))
             .await;
     }
 
     async fn close(&self) {
-        let _ = self.answers.send((0, FromClient::Closed)).await;
+        let _ = self.output.send((0, FromClient::Closed)).await;
     }
 }
 
@@ -72,76 +72,79 @@ fn pause(verified: bool) -> Event {
     Event::new(0, Process::nemesis(), Kind::Info, "freeze", value)
 }
 
-/// A driver with one client of one thread, and all that must live as long as it.
-struct Bench {
+/// A driver with one single-threaded client, and the resources that must outlive it.
+struct Fixture {
     driver: Driver,
     dir: tempfile::TempDir,
     events: mpsc::UnboundedSender<Event>,
 }
 
-impl Bench {
-    /// `op_timeout` in nanoseconds.
-    fn new(op_timeout: u64) -> (Bench, Fake) {
+impl Fixture {
+    /// `op_timeout` is in nanoseconds.
+    fn new(op_timeout: u64) -> (Fixture, FakeClient) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
         let clock = Clock::start();
         let (out, invocations) = mpsc::unbounded_channel();
-        let (answers, incoming) = mpsc::channel(8);
-        let (events, outside) = mpsc::unbounded_channel();
+        let (output, incoming) = mpsc::channel(8);
+        let (events, external) = mpsc::unbounded_channel();
         let header = Header::new("register", &[]);
         let driver = Driver::new(Setup {
             clock,
             recorder: Recorder::create(&path, &header, clock).unwrap(),
             clients: vec![link(out)],
             incoming,
-            outside,
+            external,
             threads: 1,
             servers: Vec::new(),
             op_timeout,
             interceptor: None,
             ok: Arc::default(),
         });
-        let bench = Bench {
+        let fixture = Fixture {
             driver,
             dir,
             events,
         };
         let waiting = VecDeque::new();
         (
-            bench,
-            Fake {
+            fixture,
+            FakeClient {
                 invocations,
-                answers,
+                output,
                 waiting,
             },
         )
     }
 
     fn finish(self) -> (DriveStats, History) {
-        let (recorder, driven) = self.driver.finish();
+        let (recorder, stats) = self.driver.finish();
         recorder.finish().unwrap();
         let read = history::read_path(&self.dir.path().join("history.jsonl")).unwrap();
-        (driven, read.history)
+        (stats, read.history)
     }
 }
 
-/// Drives a generator against a client that behaves like this.
-async fn driven_by(
+/// Drives a generator against a fake client with this behaviour.
+async fn drive_against(
     generator: impl Generator + Clone + 'static,
-    client: impl AsyncFnOnce(&mut Fake),
+    client: impl AsyncFnOnce(&mut FakeClient),
 ) -> (DriveStats, History) {
-    let (mut bench, mut fake) = Bench::new(100_000_000);
+    let (mut fixture, mut fake) = Fixture::new(100_000_000);
     let (_never, mut cancel) = watch::channel(false);
     let generator = generator.time_limit(20_000_000_000).boxed();
-    tokio::join!(bench.driver.run(generator, &mut cancel), client(&mut fake));
-    bench.finish()
+    tokio::join!(
+        fixture.driver.run(generator, &mut cancel),
+        client(&mut fake)
+    );
+    fixture.finish()
 }
 
 fn reads(count: u64) -> impl Generator + Clone + 'static {
     op("read").repeat().limit(count)
 }
 
-/// What became of the operations, in order.
+/// The kind and error of each completion, in order.
 fn completions(history: &History) -> Vec<(Kind, Option<String>)> {
     let ends = history
         .events()
@@ -150,96 +153,99 @@ fn completions(history: &History) -> Vec<(Kind, Option<String>)> {
         .collect()
 }
 
-fn ended(kind: Kind, error: &str) -> (Kind, Option<String>) {
+fn completion(kind: Kind, error: &str) -> (Kind, Option<String>) {
     (kind, Some(error.to_owned()))
 }
 
 const OK: (Kind, Option<String>) = (Kind::Ok, None);
 
 #[tokio::test]
-async fn a_client_that_keeps_the_protocol_has_no_faults() {
-    let (driven, history) = driven_by(reads(3), async |client| {
+async fn conforming_client_has_no_protocol_errors() {
+    let (stats, history) = drive_against(reads(3), async |client| {
         for _ in 0..3 {
-            let id = client.asked().await;
-            client.answer(id).await;
+            let id = client.next_id().await;
+            client.reply_ok(id).await;
         }
     })
     .await;
-    assert_eq!((history.ops().count(), driven.ok, driven.late), (3, 3, 0));
-    assert_eq!(driven.protocol_errors, [""; 0]);
+    assert_eq!((history.ops().count(), stats.ok, stats.late), (3, 3, 0));
+    assert_eq!(stats.protocol_errors, [""; 0]);
     assert_eq!(completions(&history), [OK, OK, OK]);
     assert!(history.ops().all(|op| op.output().is_some()));
 }
 
 #[tokio::test]
-async fn an_answer_may_come_in_pieces_and_several_in_one() {
-    let (driven, history) = driven_by(reads(2), async |client| {
-        let id = client.asked().await;
+async fn responses_may_be_split_or_batched() {
+    let (stats, history) = drive_against(reads(2), async |client| {
+        let id = client.next_id().await;
         let line = format!("{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n");
         let (first, second) = line.split_at(7);
-        client.say(first).await;
-        client.say(second).await;
-        let id = client.asked().await;
+        client.send_output(first).await;
+        client.send_output(second).await;
+        let id = client.next_id().await;
         let event = r#"{"x":"event","f":"notice","value":null}"#;
         client
-            .say(&format!(
+            .send_output(&format!(
                 "{event}\n{{\"x\":\"ok\",\"id\":{id},\"value\":1}}\n"
             ))
             .await;
     })
     .await;
-    assert_eq!(driven.protocol_errors, [""; 0]);
+    assert_eq!(stats.protocol_errors, [""; 0]);
     assert_eq!(completions(&history), [OK, (Kind::Info, None), OK]);
 }
 
 #[tokio::test]
-async fn an_id_that_is_answered_twice_is_a_fault() {
-    let (driven, history) = driven_by(reads(2), async |client| {
-        let id = client.asked().await;
-        client.answer(id).await;
-        client.answer(id).await;
-        let id = client.asked().await;
-        client.answer(id).await;
+async fn duplicate_response_is_a_protocol_error() {
+    let (stats, history) = drive_against(reads(2), async |client| {
+        let id = client.next_id().await;
+        client.reply_ok(id).await;
+        client.reply_ok(id).await;
+        let id = client.next_id().await;
+        client.reply_ok(id).await;
     })
     .await;
     assert_eq!(
-        driven.protocol_errors,
+        stats.protocol_errors,
         ["client c1: a response to id 0, which is not pending"]
     );
     assert_eq!(completions(&history), [OK, OK]);
 }
 
 #[tokio::test]
-async fn an_id_that_was_never_asked_is_a_fault() {
-    let (driven, history) = driven_by(reads(1), async |client| {
-        let id = client.asked().await;
-        client.answer(4711).await;
-        client.answer(id).await;
+async fn response_to_an_unknown_id_is_a_protocol_error() {
+    let (stats, history) = drive_against(reads(1), async |client| {
+        let id = client.next_id().await;
+        client.reply_ok(4711).await;
+        client.reply_ok(id).await;
     })
     .await;
     assert_eq!(
-        driven.protocol_errors,
+        stats.protocol_errors,
         ["client c1: a response to id 4711, which is not pending"]
     );
     assert_eq!(completions(&history), [OK]);
 }
 
 #[tokio::test]
-async fn garbage_is_a_fault_and_its_operation_stays_indeterminate() {
-    let (driven, history) = driven_by(reads(2), async |client| {
-        client.asked().await;
-        client.say("panicked at src/main.rs:3\n").await;
-        let id = client.asked().await;
-        client.answer(id).await;
+async fn garbage_is_a_protocol_error_and_its_operation_stays_indeterminate() {
+    let (stats, history) = drive_against(reads(2), async |client| {
+        client.next_id().await;
+        client.send_output("panicked at src/main.rs:3\n").await;
+        let id = client.next_id().await;
+        client.reply_ok(id).await;
     })
     .await;
-    assert_eq!(driven.protocol_errors.len(), 1);
+    assert_eq!(stats.protocol_errors.len(), 1);
     assert!(
-        driven.protocol_errors[0].contains("panicked"),
+        stats.protocol_errors[0].contains("panicked"),
         "{:?}",
-        driven.protocol_errors
+        stats.protocol_errors
     );
-    assert_eq!(completions(&history), [OK, ended(Kind::Info, "no answer")]);
+    assert_eq!(
+        completions(&history),
+        [OK, completion(Kind::Info, "no answer")]
+    );
     // After an indeterminate operation its process is not used again.
     let processes: Vec<_> = history
         .events()
@@ -251,82 +257,82 @@ async fn garbage_is_a_fault_and_its_operation_stays_indeterminate() {
 
 #[tokio::test]
 async fn a_late_reply_completes_its_operation() {
-    let (driven, history) = driven_by(reads(2), async |client| {
-        let late = client.asked().await;
-        let id = client.asked().await;
-        client.answer(late).await;
-        client.answer(id).await;
+    let (stats, history) = drive_against(reads(2), async |client| {
+        let late = client.next_id().await;
+        let id = client.next_id().await;
+        client.reply_ok(late).await;
+        client.reply_ok(id).await;
     })
     .await;
-    assert_eq!((driven.late, driven.ok), (1, 2));
-    assert_eq!(driven.protocol_errors, [""; 0]);
+    assert_eq!((stats.late, stats.ok), (1, 2));
+    assert_eq!(stats.protocol_errors, [""; 0]);
     assert_eq!(completions(&history), [OK, OK]);
     assert!(history.ops().all(history::Op::is_ok));
 }
 
 #[tokio::test]
 async fn an_operation_does_not_time_out_while_its_client_is_paused() {
-    let (mut bench, mut fake) = Bench::new(1);
-    bench.driver.record_outside(pause(true));
+    let (mut fixture, mut fake) = Fixture::new(1);
+    fixture.driver.record_external(pause(true));
     let (_never, mut cancel) = watch::channel(false);
-    tokio::join!(bench.driver.run(reads(1).boxed(), &mut cancel), async {
-        let id = fake.asked().await;
-        tokio::time::sleep(Duration::from_nanos(2 * ANSWER_SLACK)).await;
-        fake.answer(id).await;
+    tokio::join!(fixture.driver.run(reads(1).boxed(), &mut cancel), async {
+        let id = fake.next_id().await;
+        tokio::time::sleep(Duration::from_nanos(2 * RESPONSE_SLACK)).await;
+        fake.reply_ok(id).await;
     });
-    let (driven, _) = bench.finish();
-    assert_eq!((driven.ok, driven.late), (1, 0));
+    let (stats, _) = fixture.finish();
+    assert_eq!((stats.ok, stats.late), (1, 0));
 }
 
 #[tokio::test]
-async fn what_is_open_when_a_client_closes_is_indeterminate_and_the_rest_fails_slowly() {
-    let (driven, history) = driven_by(reads(3), async |client| {
-        client.asked().await;
+async fn client_exit_makes_open_operations_indeterminate_and_later_ones_fail_slowly() {
+    let (stats, history) = drive_against(reads(3), async |client| {
+        client.next_id().await;
         client.close().await;
     })
     .await;
-    assert_eq!(driven.protocol_errors, [""; 0]);
-    let dead = ended(Kind::Fail, "client is dead");
+    assert_eq!(stats.protocol_errors, [""; 0]);
+    let dead = completion(Kind::Fail, "client is dead");
     assert_eq!(
         completions(&history),
-        [ended(Kind::Info, "client died"), dead.clone(), dead]
+        [completion(Kind::Info, "client died"), dead.clone(), dead]
     );
     assert!(
-        history.end() >= 2 * DEAD_PAUSE,
+        history.end() >= 2 * DEAD_CLIENT_DELAY,
         "a dead client was asked as fast as it goes"
     );
 }
 
 #[tokio::test]
-async fn a_drive_that_is_cancelled_ends_at_once_with_what_is_open_indeterminate() {
-    let (mut bench, mut fake) = Bench::new(3_600_000_000_000);
+async fn cancellation_makes_open_operations_indeterminate_immediately() {
+    let (mut fixture, mut fake) = Fixture::new(3_600_000_000_000);
     let (sink, mut cancel) = watch::channel(false);
-    tokio::join!(bench.driver.run(op("read").boxed(), &mut cancel), async {
-        fake.asked().await;
+    tokio::join!(fixture.driver.run(op("read").boxed(), &mut cancel), async {
+        fake.next_id().await;
         sink.send(true).unwrap();
     });
-    let (driven, history) = bench.finish();
-    assert!(driven.cancelled);
-    assert_eq!(completions(&history), [ended(Kind::Info, "cancelled")]);
+    let (stats, history) = fixture.finish();
+    assert!(stats.cancelled);
+    assert_eq!(completions(&history), [completion(Kind::Info, "cancelled")]);
 }
 
 #[tokio::test]
 async fn a_restarted_client_gets_new_ids_and_process_numbers() {
-    let (driven, history) = driven_by(reads(2), async |client| {
-        let old = client.asked().await;
+    let (stats, history) = drive_against(reads(2), async |client| {
+        let old = client.next_id().await;
         let (out, invocations) = mpsc::unbounded_channel();
         client.invocations = invocations;
         let restarted = FromClient::Restarted(Box::new(link(out)));
-        client.answers.send((0, restarted)).await.unwrap();
-        let id = client.asked().await;
+        client.output.send((0, restarted)).await.unwrap();
+        let id = client.next_id().await;
         assert!(id > old);
-        client.answer(id).await;
+        client.reply_ok(id).await;
     })
     .await;
-    assert_eq!(driven.protocol_errors, [""; 0]);
+    assert_eq!(stats.protocol_errors, [""; 0]);
     assert_eq!(
         completions(&history),
-        [ended(Kind::Info, "client died"), OK]
+        [completion(Kind::Info, "client died"), OK]
     );
     let last = history.ops().next_back().unwrap();
     assert_eq!(*last.invoke.process(), Process::Number(1));
@@ -344,16 +350,16 @@ impl Interceptor for StopFirst {
         true
     }
 
-    fn invoked(&mut self, _: &ClientLink, _: &Event) -> Delivery {
+    fn on_invoke(&mut self, _: &ClientLink, _: &Event) -> Delivery {
         self.0.take().map_or(Delivery::Normal, Delivery::AtBarrier)
     }
 
-    fn succeeded(&mut self, _: &str, _: &mut Value) -> Result<(), &'static str> {
+    fn on_success(&mut self, _: &str, _: &mut Value) -> Result<(), &'static str> {
         Ok(())
     }
 }
 
-impl Bench {
+impl Fixture {
     /// Sets a barrier, at which the nemesis reports `event`.
     fn set_barrier(&mut self, until_ns: u64, event: Option<Event>) {
         let events = self.events.clone();
@@ -377,34 +383,34 @@ async fn only_a_verified_pause_continues_from_the_barrier() {
         (u64::MAX, Some(pause(false)), "read"),
         (50_000_000, None, "read"),
     ] {
-        let (mut bench, mut fake) = Bench::new(3_600_000_000_000);
-        bench.set_barrier(until_ns, event);
+        let (mut fixture, mut fake) = Fixture::new(3_600_000_000_000);
+        fixture.set_barrier(until_ns, event);
         let (_never, mut cancel) = watch::channel(false);
-        tokio::join!(bench.driver.run(reads(1).boxed(), &mut cancel), async {
+        tokio::join!(fixture.driver.run(reads(1).boxed(), &mut cancel), async {
             for expected in ["before", second] {
                 let (id, f) = fake.request().await;
                 assert_eq!(f, expected);
-                fake.answer(id).await;
+                fake.reply_ok(id).await;
             }
         });
-        let (driven, history) = bench.finish();
-        assert_eq!((history.ops().count(), driven.ok), (1, 1));
+        let (stats, history) = fixture.finish();
+        assert_eq!((history.ops().count(), stats.ok), (1, 1));
     }
 }
 
 #[tokio::test]
 async fn a_late_arrival_at_the_barrier_is_not_a_success() {
-    let (mut bench, mut fake) = Bench::new(1);
-    bench.set_barrier(u64::MAX, None);
+    let (mut fixture, mut fake) = Fixture::new(1);
+    fixture.set_barrier(u64::MAX, None);
     let (_never, mut cancel) = watch::channel(false);
-    tokio::join!(bench.driver.run(reads(2).boxed(), &mut cancel), async {
-        for id in [fake.asked().await, fake.asked().await] {
-            fake.answer(id).await;
+    tokio::join!(fixture.driver.run(reads(2).boxed(), &mut cancel), async {
+        for id in [fake.next_id().await, fake.next_id().await] {
+            fake.reply_ok(id).await;
         }
     });
-    let (_, history) = bench.finish();
+    let (_, history) = fixture.finish();
     assert_eq!(
         completions(&history),
-        [ended(Kind::Fail, "client-blocked"), OK]
+        [completion(Kind::Fail, "client-blocked"), OK]
     );
 }

@@ -1,4 +1,4 @@
-//! Reads a server before it is removed, so that what it lost does not leave with it.
+//! Reads a server before it is removed, so that data it has lost is still detected.
 //!
 //! The workload's clients know only the initial members. So its reads are sent through the client
 //! on the server's own node, and recorded like those of any other process.
@@ -16,26 +16,26 @@ use workloads::{Driver, Step};
 
 use super::{LiveSystem, SharedObserver};
 use crate::run::client_session::{Request, Response};
-use crate::run::exits::observed;
+use crate::run::exits::observer_event;
 use crate::run::state::RunState;
 
 /// How long to wait for the recorder to write the history.
 const FLUSH_POLL: Duration = Duration::from_millis(25);
 /// How long to wait for a reply beyond an operation's own time limit.
-const ANSWER_SLACK: Duration = Duration::from_millis(500);
+const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 
 /// Access to the history that is being recorded.
-pub struct Recording {
+pub struct LiveHistory {
     path: PathBuf,
     state: RunState,
     /// The number of the latest reading process.
     process: AtomicU64,
 }
 
-impl Recording {
-    /// The history in this file, whose recorder feeds `state`.
-    pub fn new(path: PathBuf, state: RunState) -> Recording {
-        Recording {
+impl LiveHistory {
+    /// Accesses the history in this file, whose recorder feeds `state`.
+    pub fn new(path: PathBuf, state: RunState) -> LiveHistory {
+        LiveHistory {
             path,
             state,
             process: AtomicU64::new(0),
@@ -48,7 +48,7 @@ impl Recording {
     }
 
     /// The history, once it ends in a marker that was recorded at `since_ns` or later.
-    async fn marked_history(&self, since_ns: u64) -> Option<History> {
+    async fn read_history_after_marker(&self, since_ns: u64) -> Option<History> {
         loop {
             sleep(FLUSH_POLL).await;
             let path = self.path.clone();
@@ -81,14 +81,15 @@ impl LiveSystem {
         else {
             return;
         };
-        let mark = |value| drop(self.sink.send(observed(MEMBER_READ, node, value)));
+        let mark = |value| drop(self.sink.send(observer_event(MEMBER_READ, node, value)));
         let since_ns = self.clock.now();
         mark(json!({ "phase": "begin" }));
         let (mut complete, mut disturbed) = (false, is_disturbed());
         // A plan may remove a member because it is unreachable. That must not wait.
         if !disturbed || self.spares().iter().any(|spare| spare == node) {
             let settle = Duration::from_nanos(self.cell.settle);
-            let history = tokio::time::timeout(settle, recording.marked_history(since_ns));
+            let history =
+                tokio::time::timeout(settle, recording.read_history_after_marker(since_ns));
             if let Ok(Some(history)) = history.await {
                 let generator = reads(params, &history);
                 drop(history);
@@ -109,7 +110,7 @@ impl LiveSystem {
 /// Sends operations to one server.
 struct Reader<'a> {
     system: &'a LiveSystem,
-    recording: &'a Recording,
+    recording: &'a LiveHistory,
     node: &'a str,
     observer: SharedObserver,
 }
@@ -144,7 +145,7 @@ impl Reader<'_> {
                     if outcome == Outcome::Info {
                         process = self.recording.next_process();
                     }
-                    // The recorder outlives the nemesis, but for a run that is being torn down.
+                    // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(done);
                     after_each();
                 }
@@ -179,7 +180,7 @@ impl Reader<'_> {
             .observer
             .lock()
             .await
-            .ask(&request, timeout + ANSWER_SLACK)
+            .call(&request, timeout + RESPONSE_SLACK)
             .await;
         let (outcome, kind, error) = match response {
             Ok(Response::Ok(value)) => return (Outcome::Ok, event(Kind::Ok, value)),

@@ -12,7 +12,7 @@ use systems::System;
 use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
-use super::{LiveSystem, text};
+use super::{LiveSystem, error_text};
 use crate::preflight::actions::prepare;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 
 impl LiveSystem {
     pub(super) async fn join(&self, name: &str) -> Result<(), String> {
-        // It is still a member after a removal that failed.
+        // The node is still a member after a failed removal.
         if self.member_names().iter().any(|member| member == name) {
             return Ok(());
         }
@@ -43,12 +43,12 @@ impl LiveSystem {
         .await?;
         if let Some(add) = &hooks.add {
             // A server that the cluster does not expect may exit, which would look like a crash.
-            self.change("add", add, name, |members| {
+            self.change_membership("add", add, name, |members| {
                 members.contains(&name.to_owned())
             })
             .await?;
         }
-        self.state().members.push(deploy::server(node));
+        self.state().members.push(deploy::template_server(node));
         self.configure(name, System::params_after_join(&self.params(name)), &[])
             .await?;
         self.set_removed(name, false).await?;
@@ -56,7 +56,7 @@ impl LiveSystem {
             self.supervisor()
                 .restart(name, &service)
                 .await
-                .map_err(text)?;
+                .map_err(error_text)?;
         }
         let observers = self.state().observers.clone();
         if let Some(first) = observers
@@ -65,14 +65,14 @@ impl LiveSystem {
             .filter(|_| !observers.contains_key(name))
         {
             let starting = first.lock().await.start_on(node.clone(), HELLO_WITHIN);
-            self.watch(name, Arc::new(starting.await.map_err(text)?.into()))
+            self.start_observing(name, Arc::new(starting.await.map_err(error_text)?.into()))
                 .await;
         }
         self.wait_ready(name).await?;
         let actions = self.cell.actions().into_iter();
         for action in actions.filter_map(|(_, action)| action.at_readiness()) {
             let prepared = prepare(node, &action, self.cell.system.data_dir()).await;
-            prepared.map_err(text)?;
+            prepared.map_err(error_text)?;
         }
         Ok(())
     }
@@ -80,7 +80,7 @@ impl LiveSystem {
     pub(super) async fn leave(&self, name: &str) -> Result<(), String> {
         let remove = &self.hooks()?.remove;
         self.set_removed(name, true).await?;
-        let removed = self.change("remove", remove, name, |members| {
+        let removed = self.change_membership("remove", remove, name, |members| {
             !members.contains(&name.to_owned())
         });
         if let Err(error) = removed.await {
@@ -94,14 +94,14 @@ impl LiveSystem {
                     .refusal()
                     .is_none_or(|refusal| refusal.kind != cluster::RefusalKind::NoSuchService)
             {
-                return Err(text(error));
+                return Err(error_text(error));
             }
         }
         Ok(())
     }
 
     /// Runs a hook for `node` until what `list` reports satisfies `is_done`.
-    async fn change(
+    async fn change_membership(
         &self,
         name: &str,
         hook: &Hook,
@@ -109,11 +109,11 @@ impl LiveSystem {
         is_done: impl Fn(Vec<String>) -> bool + Copy,
     ) -> Result<(), String> {
         self.retry(node, |via| async move {
-            if is_done(self.list(&via).await?) {
+            if is_done(self.list_members(&via).await?) {
                 return Ok(());
             }
             self.run_hook(name, hook, &via, Some(node)).await?;
-            match self.list(&via).await.map(is_done) {
+            match self.list_members(&via).await.map(is_done) {
                 Ok(true) => Ok(()),
                 Ok(false) => Err(format!(
                     "`{name}` succeeded for {node}, but `list` does not show the change"
@@ -126,12 +126,12 @@ impl LiveSystem {
         .await
     }
 
-    /// What `list` reports, after waiting for members that have yet to apply a change.
+    /// The members that `list` reports, after waiting for members that have yet to apply a change.
     pub(super) async fn settled_members(&self) -> Result<Vec<String>, String> {
         let expected = self.member_names();
         let expected = &expected;
         self.retry("", |via| async move {
-            match self.list(&via).await? {
+            match self.list_members(&via).await? {
                 listed if listed == *expected => Ok(listed),
                 listed => Err(format!(
                     "`list` reports [{}], not [{}]",
@@ -162,7 +162,8 @@ impl LiveSystem {
         names
     }
 
-    /// A removed server may exit by itself, with a fatal error, but must not crash.
+    /// Marks a server as removed or not. A removed server may exit with a fatal error, but must not
+    /// crash.
     async fn set_removed(&self, node: &str, removed: bool) -> Result<(), String> {
         self.exits.set_removed(node, removed);
         self.expected_errors
@@ -172,7 +173,7 @@ impl LiveSystem {
                 removed.then_some(Excuse::FatalErrors),
             )
             .await
-            .map_err(text)
+            .map_err(error_text)
     }
 
     /// Makes an attempt on each member but `except` in turn, until one succeeds.
@@ -204,7 +205,7 @@ impl LiveSystem {
         via: &str,
         member: Option<&str>,
     ) -> Result<String, String> {
-        let member = member.map(|member| deploy::server(&self.nodes[member]));
+        let member = member.map(|member| deploy::template_server(&self.nodes[member]));
         let script = self.render(hook, via, member.as_ref(), &Params::default())?;
         self.run(via, script, self.hooks()?.timeout)
             .await
@@ -212,7 +213,7 @@ impl LiveSystem {
     }
 
     /// The sorted names of the nodes that `list` mentions by name or address.
-    async fn list(&self, via: &str) -> Result<Vec<String>, String> {
+    async fn list_members(&self, via: &str) -> Result<Vec<String>, String> {
         let printed = self
             .run_hook("list", &self.hooks()?.list, via, None)
             .await?;

@@ -12,7 +12,7 @@ type Lengths = BTreeMap<String, u64>;
 /// Which log lines a fault explains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
-    /// Those that match the system's own `bad-log`.
+    /// The lines that match the system's own `bad-log`.
     FatalErrors,
     /// Also the panic and crash messages of language runtimes.
     Panics,
@@ -62,7 +62,7 @@ impl ExpectedErrors {
         Ok(())
     }
 
-    /// The byte ranges of one log.
+    /// The byte ranges of one log in which errors were expected.
     pub(super) fn ranges(&self, node: &str, file: &str) -> Vec<(Range<u64>, Excuse)> {
         let length = |lengths: &Lengths| lengths.get(file).copied().unwrap_or(0);
         let periods = self.0.lock().unwrap_or_else(PoisonError::into_inner);

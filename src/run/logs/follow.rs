@@ -9,13 +9,13 @@ use regex::bytes::Regex;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::{PIECE_BYTES, clipped, deploy, observed};
+use super::{CHUNK_BYTES, deploy, observer_event, truncate_line};
 
 /// The observer event for a matching line.
 pub const LOG_MATCH: &str = "log-match";
 
 const POLL: Duration = Duration::from_millis(5);
-/// New log files are looked for once in so many polls.
+/// The number of polls between searches for new log files.
 const POLLS_PER_LISTING: u64 = 50;
 
 /// Follows the logs from their current ends. Each poll records at most one line per pattern and log.
@@ -38,7 +38,7 @@ pub async fn follow(
                     continue;
                 };
                 let complete = text.iter().rposition(|&byte| byte == b'\n');
-                let Some(end) = complete.or((text.len() >= PIECE_BYTES).then_some(PIECE_BYTES - 1))
+                let Some(end) = complete.or((text.len() >= CHUNK_BYTES).then_some(CHUNK_BYTES - 1))
                 else {
                     continue;
                 };
@@ -48,8 +48,8 @@ pub async fn follow(
                         .split(|&byte| byte == b'\n')
                         .find(|line| pattern.is_match(line))
                     {
-                        let value = json!({ "pattern": pattern.as_str(), "file": file, "text": clipped(line) });
-                        let _ = sink.send(observed(LOG_MATCH, node.name(), value));
+                        let value = json!({ "pattern": pattern.as_str(), "file": file, "text": truncate_line(line) });
+                        let _ = sink.send(observer_event(LOG_MATCH, node.name(), value));
                     }
                 }
             }

@@ -9,7 +9,7 @@ use serde_json::Value;
 /// A system with a single leader has one group, without a name.
 type Groups = BTreeMap<Option<String>, GroupViews>;
 
-/// What the servers last said about who leads.
+/// Each server's latest view of the leader.
 #[derive(Debug, Clone, Default)]
 pub struct LeaderBoard(Arc<Mutex<Groups>>);
 
@@ -84,7 +84,7 @@ impl LeaderBoard {
         })
     }
 
-    /// Takes the value of a `leader` event, and returns the group's leader if it changed.
+    /// Applies the value of a `leader` event, and returns the group's leader if it changed.
     pub fn set(&self, node: &str, group: Option<&str>, value: &Value) -> Option<String> {
         let mut groups = self.lock();
         let views = groups.entry(group.map(str::to_owned)).or_default();
@@ -102,8 +102,8 @@ impl LeaderBoard {
         (previous != leader).then_some(leader)
     }
 
-    /// Whether a leader was ever named.
-    pub fn was_ever(&self) -> bool {
+    /// Whether any server has ever reported a leader.
+    pub fn has_ever_had_leader(&self) -> bool {
         self.lock().values().any(|group| group.last.is_some())
     }
 }

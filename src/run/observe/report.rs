@@ -70,7 +70,7 @@ impl StatusReport {
     }
 
     /// Stands in for a missing reply from a replica of these groups.
-    pub(super) fn silent(groups: &BTreeSet<String>) -> StatusReport {
+    pub(super) fn missing_reply(groups: &BTreeSet<String>) -> StatusReport {
         let groups = groups.iter().map(|name| (name.clone(), Status::default()));
         StatusReport {
             node: Status::default(),
@@ -90,7 +90,7 @@ impl StatusReport {
             .filter_map(|(group, status)| Some((group, status.leader.as_ref()?.is_some())))
     }
 
-    /// The leader that it names, of the first group if there are several.
+    /// The reported leader, of the first group if there are several.
     pub fn leader(&self) -> Option<&str> {
         let mut all = std::iter::once(&self.node).chain(self.groups.values());
         all.find_map(|status| status.leader.as_ref()?.as_deref())

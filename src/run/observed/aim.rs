@@ -15,32 +15,32 @@ use super::line::{Function, Operation};
 use super::log::{ObservedLog, POLL};
 
 const MS: i64 = 1_000_000;
-/// The bounds on the time in which a pause looks for the window.
+/// The minimum and maximum duration of the search for the window.
 const SEARCH_NS: (i64, i64) = (3000 * MS, 12_000 * MS);
-/// How many writes it may miss within those bounds.
+/// The number of writes that the search may miss within those bounds.
 const ATTEMPTS: i64 = 8;
-/// How long a source may take to report what a paused holder did: usually, and at most.
+/// The usual and the maximum delay with which a source reports the operations of a paused holder.
 const SOURCE_DELAY: (Duration, Duration) = (Duration::from_millis(3), Duration::from_millis(100));
 
-/// When the current holder renews and writes. Times are those of the log's clock.
+/// The timing of the current holder's renewals and writes, on the log's clock.
 #[derive(Default)]
-struct Rhythm {
-    /// The end of its grant or latest renewal.
+struct HolderTiming {
+    /// The end of the grant or of the latest renewal.
     renewed_ns: Option<i64>,
-    /// The lease of its grant.
+    /// The lease of the grant.
     lease_ns: i64,
-    /// The times between its latest renewals, newest first.
+    /// The intervals between the latest renewals, newest first.
     gaps_ns: [Option<i64>; 4],
-    /// Renewals since its latest write.
+    /// The number of renewals since the latest write.
     renewals: i64,
-    /// How many renewals preceded its latest writes, newest first.
+    /// The number of renewals before each of the latest writes, newest first.
     renewals_per_write: [i64; 2],
     /// The shortest time from a renewal to the next write.
     window_ns: Option<i64>,
 }
 
-impl Rhythm {
-    fn follow(&mut self, op: &Operation) {
+impl HolderTiming {
+    fn observe(&mut self, op: &Operation) {
         if op.f == Function::Renew {
             self.gaps_ns.rotate_right(1);
             self.gaps_ns[0] = self.renewed_ns.map(|ns| op.end_ns - ns);
@@ -69,7 +69,7 @@ impl Rhythm {
     }
 
     /// How long the holder may run without passing the window; `None` before its first renewal.
-    fn step(&self, now_ns: i64) -> Option<Duration> {
+    fn safe_run_time(&self, now_ns: i64) -> Option<Duration> {
         let shortest_ns = self.gaps_ns.into_iter().flatten().min()?;
         let elapsed_ns = now_ns - self.renewed_ns?;
         let early_ns = shortest_ns - shortest_ns / 20 - 20 * MS - elapsed_ns;
@@ -81,15 +81,15 @@ impl Rhythm {
     }
 }
 
-/// What is known for aiming pauses.
+/// The state for placing a pause between a renewal and a write.
 #[derive(Default)]
 pub(super) struct Aim {
-    rhythm: Rhythm,
-    /// The node whose pause is being moved, and until when.
+    timing: HolderTiming,
+    /// The node whose pause is being moved, and the deadline of that search.
     search: Option<(String, i64)>,
     /// The steps into the window that remain to be tried, one per write, longest last.
     depths_ns: Vec<i64>,
-    /// The renewal after which the latest of them was taken.
+    /// The renewal after which the latest of those steps was taken.
     entered_ns: Option<i64>,
     /// The node that is paused in the window, and since when.
     placed: Option<(String, i64)>,
@@ -98,32 +98,32 @@ pub(super) struct Aim {
 }
 
 impl Aim {
-    /// Takes the operation with which a node became the holder.
+    /// Resets the timing at the operation with which a node became the holder.
     pub fn start_hold(&mut self, op: &Operation) {
         self.has_hit |= self.placed.take().is_some_and(|(node, _)| node != op.by);
         let lease_ms = op.ttl_ms.unwrap_or(0).min(60_000);
-        self.rhythm = Rhythm {
+        self.timing = HolderTiming {
             renewed_ns: (op.f == Function::Acquire).then_some(op.end_ns),
             lease_ns: lease_ms.cast_signed() * MS,
-            ..Rhythm::default()
+            ..HolderTiming::default()
         };
     }
 
     /// The step further into the window, if the holder has just reached it and one remains.
     fn enter_window(&mut self, node: &str, until_ns: i64) -> Option<Duration> {
-        if !self.rhythm.is_write_next() || self.entered_ns == self.rhythm.renewed_ns {
+        if !self.timing.is_write_next() || self.entered_ns == self.timing.renewed_ns {
             return None;
         }
         let depth_ns = self.depths_ns.pop()?;
-        self.entered_ns = self.rhythm.renewed_ns;
+        self.entered_ns = self.timing.renewed_ns;
         self.search = Some((node.to_owned(), until_ns));
         Some(Duration::from_nanos(depth_ns.unsigned_abs()))
     }
 
-    /// Takes a successful operation of the holder.
-    pub fn follow(&mut self, op: &Operation) {
+    /// Updates the timing from a successful operation of the holder.
+    pub fn observe(&mut self, op: &Operation) {
         self.placed.take_if(|(_, since_ns)| op.end_ns > *since_ns);
-        self.rhythm.follow(op);
+        self.timing.observe(op);
     }
 }
 
@@ -136,10 +136,10 @@ impl ObservedLog {
             return;
         }
         let first_renewal_by_ns = {
-            let rhythm = &self.state().aim.rhythm;
-            rhythm.renewed_ns.unwrap_or(0) + rhythm.lease_ns * 3 / 4
+            let timing = &self.state().aim.timing;
+            timing.renewed_ns.unwrap_or(0) + timing.lease_ns * 3 / 4
         };
-        let step = || self.state().aim.rhythm.step(self.now_ns());
+        let step = || self.state().aim.timing.safe_run_time(self.now_ns());
         while step().is_none() && self.now_ns() < first_renewal_by_ns {
             sleep(POLL).await;
         }
@@ -147,11 +147,11 @@ impl ObservedLog {
         sleep(step.min(Duration::from_nanos(SEARCH_NS.1.unsigned_abs()))).await;
         let holder = self.holder();
         let aim = &mut self.state().aim;
-        let cycle_ns = aim.rhythm.longest_gap_ns().unwrap_or(0) * aim.rhythm.renewals_per_write();
+        let cycle_ns = aim.timing.longest_gap_ns().unwrap_or(0) * aim.timing.renewals_per_write();
         let until_ns = self.now_ns() + (ATTEMPTS * cycle_ns).clamp(SEARCH_NS.0, SEARCH_NS.1);
         // A holder that reports its own events cannot show that such a step has let a write through.
         aim.depths_ns = match self.sources {
-            1 => vec![0, aim.rhythm.window_ns.unwrap_or(0) / 3],
+            1 => vec![0, aim.timing.window_ns.unwrap_or(0) / 3],
             _ => Vec::new(),
         };
         aim.search = holder.map(|node| (node, until_ns));
@@ -164,20 +164,20 @@ impl ObservedLog {
             .aim
             .search
             .take_if(|(aimed, _)| aimed == node)?;
-        self.catch_up(SOURCE_DELAY.0).await;
+        self.wait_for_sources(SOURCE_DELAY.0).await;
         if let Some(step) = self.state().aim.enter_window(node, until_ns) {
             return Some(step);
         }
-        if self.state().aim.rhythm.is_write_next() {
-            self.catch_up(SOURCE_DELAY.1).await;
+        if self.state().aim.timing.is_write_next() {
+            self.wait_for_sources(SOURCE_DELAY.1).await;
         }
         self.holder().filter(|holder| holder == node)?;
         let (aim, now_ns) = (&mut self.state().aim, self.now_ns());
-        if aim.rhythm.is_write_next() {
+        if aim.timing.is_write_next() {
             aim.placed = Some((node.to_owned(), now_ns));
             return None;
         }
-        let step = aim.rhythm.step(now_ns)?;
+        let step = aim.timing.safe_run_time(now_ns)?;
         if now_ns + step.as_nanos() as i64 >= until_ns {
             return None;
         }
@@ -188,7 +188,7 @@ impl ObservedLog {
 
 #[cfg(test)]
 mod tests {
-    use super::super::line::tests::parsed;
+    use super::super::line::tests::parse_line;
     use super::*;
 
     #[test]
@@ -196,22 +196,22 @@ mod tests {
         let mut aim = Aim::default();
         let op = |f: &str, ms: i64| {
             let line = format!(r#"{{"f":"{f}","time":{}}}"#, 100.0 + ms as f64 / 1000.0);
-            parsed(&line, false).unwrap().unwrap()
+            parse_line(&line, false).unwrap().unwrap()
         };
         aim.start_hold(&op("acquire", 0));
-        assert_eq!(aim.rhythm.step(0), None);
+        assert_eq!(aim.timing.safe_run_time(0), None);
         for (f, ms) in [("renew", 1000), ("renew", 2000), ("put", 2010)] {
-            aim.follow(&op(f, ms));
+            aim.observe(&op(f, ms));
         }
-        let step_ms = |now_ms| aim.rhythm.step(now_ms * MS).unwrap().as_millis();
+        let step_ms = |now_ms| aim.timing.safe_run_time(now_ms * MS).unwrap().as_millis();
         assert_eq!([2030, 2990, 3100, 3300].map(step_ms), [900, 0, 0, 10]);
         for (f, ms, is_window) in [
             ("renew", 3000, false),
             ("renew", 4000, true),
             ("put", 4010, false),
         ] {
-            aim.follow(&op(f, ms));
-            assert_eq!(aim.rhythm.is_write_next(), is_window, "{f} at {ms}");
+            aim.observe(&op(f, ms));
+            assert_eq!(aim.timing.is_write_next(), is_window, "{f} at {ms}");
         }
     }
 }

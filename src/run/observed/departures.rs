@@ -1,7 +1,8 @@
 //! Decides which exits and kills end the holds of an observed node.
 //!
-//! Only the end of the holder's own process does. If it is unknown which of a node's services that
-//! is, the end of one of them leaves the hold in doubt: it is recorded as a `lost` with `until_ns`.
+//! Only the exit of the holder's own process ends a hold. If it is unknown which of a node's
+//! services that is, the exit of one of them leaves the hold in doubt: it is recorded as a `lost`
+//! with `until_ns`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ pub(super) struct Actor<'a> {
     pub services: BTreeSet<&'a str>,
 }
 
-/// The end of a service that may be the holder.
+/// The exit or kill of a service that may be the holder.
 struct Departure<'a> {
     service: &'a str,
     earliest_ns: u64,
@@ -44,7 +45,7 @@ pub(super) fn losses(
             .flat_map(|event| actor.departures(event))
             .collect();
         for index in 0..departures.len() {
-            if let Some((time, value)) = actor.loss(&departures, index, &own) {
+            if let Some((time, value)) = actor.implied_loss(&departures, index, &own) {
                 let process = Process::Number(thread);
                 losses.push(Event::new(time, process, Kind::Info, "lost", value));
             }
@@ -93,7 +94,7 @@ impl<'a> Actor<'a> {
     }
 
     /// The time and value of the `lost` that a departure implies, given the node's `own` events.
-    fn loss(
+    fn implied_loss(
         &self,
         departures: &[Departure<'_>],
         index: usize,
@@ -104,7 +105,7 @@ impl<'a> Actor<'a> {
             own.split_at(own.partition_point(|event| event.time <= departure.recorded_ns));
         let time = before.last()?.time.max(departure.earliest_ns);
         let granted = before.iter().rfind(|event| is_grant(event));
-        // The holder is certainly gone once each of the services has ended since the grant.
+        // The holder is certainly gone once each of the services has exited since the grant.
         let mut first_ends = BTreeMap::new();
         for other in departures {
             if granted.is_none_or(|grant| grant.time <= other.recorded_ns) {
@@ -158,7 +159,7 @@ mod tests {
     }
 
     /// The losses of a node that is granted the lock at once, and does `later` at 5 s.
-    fn lost(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
+    fn loss_values(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
         let observed = [(0, "acquire"), (5 * S, later)].map(|(time, f)| {
             [Kind::Invoke, Kind::Ok]
                 .map(|kind| Event::new(time, Process::Number(0), kind, f, Value::Null))
@@ -173,8 +174,11 @@ mod tests {
 
     #[test]
     fn only_the_exit_of_the_holder_ends_its_hold() {
-        assert_eq!(lost(&["app"], &mut [exit(1, "app")], "put"), [Value::Null]);
-        assert!(lost(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
+        assert_eq!(
+            loss_values(&["app"], &mut [exit(1, "app")], "put"),
+            [Value::Null]
+        );
+        assert!(loss_values(&["app"], &mut [exit(1, "sidecar")], "put").is_empty());
     }
 
     #[test]
@@ -182,16 +186,16 @@ mod tests {
         let both = ["app", "sidecar"];
         let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
         assert_eq!(
-            lost(&both, &mut [exit(1, "sidecar")], "release"),
+            loss_values(&both, &mut [exit(1, "sidecar")], "release"),
             [doubt(5 * S)]
         );
         assert_eq!(
-            lost(&both, &mut [exit(1, "sidecar")], "put"),
+            loss_values(&both, &mut [exit(1, "sidecar")], "put"),
             [doubt(u64::MAX)]
         );
-        assert!(lost(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
+        assert!(loss_values(&both, &mut [exit(1, "sidecar")], "renew").is_empty());
         assert_eq!(
-            lost(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
+            loss_values(&both, &mut [exit(1, "sidecar"), exit(2, "app")], "put"),
             [doubt(2 * S - EXIT_DELAY_NS), Value::Null]
         );
     }
@@ -201,7 +205,10 @@ mod tests {
         for (service, ends) in [("sidecar", false), ("app/worker", true)] {
             let value = json!({"phase": "begin", "target": "n1", "programs": "ended", "services": [service]});
             let mut kill = [Event::new(S, Process::nemesis(), Kind::Info, "kill", value)];
-            assert_eq!(lost(&["app"], &mut kill, "put").len(), usize::from(ends));
+            assert_eq!(
+                loss_values(&["app"], &mut kill, "put").len(),
+                usize::from(ends)
+            );
             assert_eq!(kill[0].value["ends_holds"] != false, ends);
         }
     }

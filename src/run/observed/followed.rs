@@ -22,7 +22,7 @@ pub(super) struct FollowedFile {
     is_finished: bool,
 }
 
-/// A read of less than this has reached what was the end of the file.
+/// A shorter read has reached the current end of the file.
 const FULL_READ_BYTES: usize = 1 << 20;
 
 impl FollowedFile {
@@ -49,7 +49,7 @@ impl FollowedFile {
             let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
             if is_stopped {
                 self.is_finished = true;
-                return self.read_the_rest().await.map(Some);
+                return self.read_remaining().await.map(Some);
             }
             let (generation, bytes) = self.read().await?;
             if bytes.is_empty() {
@@ -72,12 +72,12 @@ impl FollowedFile {
         Ok((generation, bytes))
     }
 
-    /// Takes the next bytes of a generation, and returns the lines that they complete.
+    /// Buffers the next bytes of a generation, and returns the lines that they complete.
     fn complete_lines(&mut self, generation: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let mut lines = Vec::new();
         if generation > self.latest_generation && !bytes.is_empty() {
             self.latest_generation = generation;
-            lines = self.last_lines();
+            lines = self.take_unterminated_lines();
         }
         let partial = self.partial.entry(generation).or_default();
         let end = bytes
@@ -98,18 +98,19 @@ impl FollowedFile {
         Ok(lines)
     }
 
-    /// Ends the lines that lack only their line feed. Unfinished JSON stays.
-    fn last_lines(&mut self) -> Vec<u8> {
-        let is_whole = |line: &[u8]| !line.is_empty() && !is_unfinished_json(line);
+    /// Returns the buffered lines that lack only their line feed. Unfinished JSON stays in the
+    /// buffer.
+    fn take_unterminated_lines(&mut self) -> Vec<u8> {
+        let is_complete = |line: &[u8]| !line.is_empty() && !is_unfinished_json(line);
         self.partial
             .values_mut()
-            .filter(|line| is_whole(line))
+            .filter(|line| is_complete(line))
             .flat_map(|line| std::mem::take(line).into_iter().chain([b'\n']))
             .collect()
     }
 
     /// Reads what was written before the run ended. The application may still be writing.
-    async fn read_the_rest(&mut self) -> Result<Bytes, String> {
+    async fn read_remaining(&mut self) -> Result<Bytes, String> {
         let mut lines = Vec::new();
         loop {
             let (generation, bytes) = self.read().await?;
@@ -130,7 +131,7 @@ impl FollowedFile {
             // That line began after the run.
             self.partial.remove(&self.latest_generation);
         }
-        lines.extend(self.last_lines());
+        lines.extend(self.take_unterminated_lines());
         if self.partial.values().any(|line| !line.is_empty()) {
             let (path, node) = (&self.path, self.node.name());
             self.log.state().notes.push(format!(

@@ -11,7 +11,7 @@ fn is_grant(op: &Operation) -> bool {
     op.f == Function::Acquire && op.kind == Kind::Ok
 }
 
-/// Whether it is a write that may have been accepted.
+/// Whether an operation is a write that may have been accepted.
 fn is_write(op: &Operation) -> bool {
     matches!(op.f, Function::Put | Function::Act) && op.kind != Kind::Fail
 }
@@ -52,7 +52,7 @@ pub(super) fn mark_ungranted(operations: &mut [Operation], from_start: bool) {
 /// Numbers grants without tokens, and gives other operations the token and TTL of their node's
 /// latest grant: of the same key, or else of its only lock.
 pub(super) fn inherit_from_grants(operations: &mut [Operation]) -> Result<(), String> {
-    // Numbers of ours cannot be compared with the application's.
+    // Generated numbers cannot be compared with the application's tokens.
     let has_tokens = operations.iter().any(|op| op.token.is_some());
     let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
     order.sort_by_key(|op| op.end_ns);

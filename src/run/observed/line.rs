@@ -10,7 +10,7 @@ use systems::hooks::TimeZone;
 
 use super::timestamp;
 
-/// What an application did.
+/// The function of an observed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Function {
@@ -28,7 +28,7 @@ impl Function {
         format!("{self:?}").to_lowercase()
     }
 
-    /// Whether it is what the lock is held for.
+    /// Whether this is work that the lock protects.
     pub fn is_work(self) -> bool {
         matches!(self, Function::Put | Function::Act | Function::Run)
     }
@@ -49,17 +49,17 @@ struct Line {
     time: Option<Value>,
     begin: Option<Value>,
     end: Option<Value>,
-    /// Whatever else a logging library adds.
+    /// Any other fields that a logging library adds.
     #[serde(flatten)]
     others: BTreeMap<String, IgnoredAny>,
 }
 
-/// What is known about the grant under which a node wrote.
+/// The evidence for the grant under which a node wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grant {
-    /// A source reports it, or the write's token stands for it.
+    /// A source reports the grant, or the write's token implies it.
     Reported,
-    /// It may have preceded the start of the sources.
+    /// The grant may have preceded the start of the sources.
     Presumed,
     /// The node had never been granted a lock.
     Never,
@@ -77,30 +77,30 @@ pub(super) struct Operation {
     pub seq: Option<u64>,
     pub ttl_ms: Option<u64>,
     pub error: Option<String>,
-    /// By the clock of the [`ObservedLog`](super::ObservedLog); negative before it was created.
+    /// On the clock of the [`ObservedLog`](super::ObservedLog); negative before that was created.
     pub begin_ns: i64,
     pub end_ns: i64,
-    /// Whether the line had times of its own.
+    /// Whether the line had its own timestamps.
     pub is_timed: bool,
     pub grant: Grant,
 }
 
-/// What is needed to interpret the lines of one source.
+/// The context for parsing the lines of one source.
 pub(super) struct Origin {
     pub node: String,
     /// Whether other nodes have sources too.
     pub has_peers: bool,
-    /// The node's time of day when the log's clock read zero.
+    /// The node's wall-clock time when the log's clock read zero.
     pub zero_ns: i64,
-    /// No service had been started before this.
+    /// The earliest time at which a service may have started.
     pub earliest_ns: i64,
     pub time_zone: Option<TimeZone>,
 }
 
-/// How far a timestamp may lie after the arrival of its line.
+/// How far a timestamp may be ahead of the arrival of its line.
 const FUTURE_NS_MAX: i64 = 1_000_000_000;
 
-/// A line without a byte order mark, and without the hole that a writer leaves in a truncated file.
+/// Strips a byte order mark, and the NUL bytes that a writer leaves in a truncated file.
 pub(super) fn without_padding(text: &[u8]) -> Result<&[u8], String> {
     let text = &text[text.iter().take_while(|&&byte| byte == 0).count()..];
     match text {
@@ -111,8 +111,8 @@ pub(super) fn without_padding(text: &[u8]) -> Result<&[u8], String> {
     }
 }
 
-/// An integer, also if it is written as `"7"` or `7.0`.
-fn integer(value: &Value) -> Option<i128> {
+/// Parses an integer, also if it is written as `"7"` or `7.0`.
+fn parse_integer(value: &Value) -> Option<i128> {
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
     let number: serde_json::Number = match value {
         Value::Number(number) => number.clone(),
@@ -125,14 +125,14 @@ fn integer(value: &Value) -> Option<i128> {
     number.as_i128().or(whole.map(|float| float as i128))
 }
 
-/// One spelling for a key or a job's firing, so that `7` and `"7"` are the same.
-fn canonical(value: Value) -> Value {
-    let number = integer(&value).and_then(|number| i64::try_from(number).ok());
+/// Normalizes a key or the id of a job's run, so that `7` and `"7"` are equal.
+fn normalize_key(value: Value) -> Value {
+    let number = parse_integer(&value).and_then(|number| i64::try_from(number).ok());
     let is_plain = |number: &i64| value.as_str().is_none_or(|text| text == number.to_string());
     number.filter(is_plain).map_or(value.clone(), Value::from)
 }
 
-/// `None` for a blank line or the heartbeat `{}`.
+/// Parses an event; `None` for a blank line or the heartbeat `{}`.
 pub(super) fn parse(
     text: &[u8],
     origin: &Origin,
@@ -146,19 +146,19 @@ pub(super) fn parse(
         format!("{error}; if the line is not an event, match it with `ignore` in `[events]`")
     })?;
     line.check_spelling()?;
-    line.key = line.key.take().map(canonical);
+    line.key = line.key.take().map(normalize_key);
     line.error.take_if(|error| error.is_empty());
     if line.f == Function::Run {
-        line.value = canonical(line.value.take());
+        line.value = normalize_key(line.value.take());
     }
-    let times = line.times(origin, now_ns)?;
+    let times = line.parse_times(origin, now_ns)?;
     let (begin_ns, end_ns) = times.unwrap_or((now_ns, now_ns));
     // As in the client protocol, these fields may also be inside `value`.
     let number = |field: &str, outer: &Option<Value>| {
         let inner =
             Some(&line.value[field]).filter(|inner| line.f != Function::Run && !inner.is_null());
         let parse = |value: &Value| {
-            let number = integer(value).and_then(|number| u64::try_from(number).ok());
+            let number = parse_integer(value).and_then(|number| u64::try_from(number).ok());
             number.ok_or(format!(
                 "`{field}` must be a non-negative integer, found {value}"
             ))
@@ -212,7 +212,8 @@ pub(super) fn parse(
 }
 
 impl Line {
-    /// Refuses an unknown field that looks like an absent one, whose meaning would be lost.
+    /// Refuses an unknown field whose name resembles an absent one, because its meaning would be
+    /// lost.
     fn check_spelling(&self) -> Result<(), String> {
         let fields = [
             ("by", self.by.is_some()),
@@ -242,7 +243,7 @@ impl Line {
         Ok(())
     }
 
-    fn times(&self, origin: &Origin, now_ns: i64) -> Result<Option<(i64, i64)>, String> {
+    fn parse_times(&self, origin: &Origin, now_ns: i64) -> Result<Option<(i64, i64)>, String> {
         let (begin, end) = match (&self.time, &self.begin, &self.end) {
             (None, None, None) => return Ok(None),
             (Some(time), None, None) => (time, time),
@@ -251,7 +252,7 @@ impl Line {
         };
         let convert = |time: &Value| {
             let during_run = origin.earliest_ns..=now_ns + FUTURE_NS_MAX;
-            timestamp::readings(time, origin.time_zone)?
+            timestamp::candidate_times_ns(time, origin.time_zone)?
                 .into_iter()
                 .map(|ns| ns.saturating_sub(origin.zero_ns))
                 .find(|ns| during_run.contains(ns))
@@ -274,7 +275,7 @@ impl Line {
 pub(super) mod tests {
     use super::*;
 
-    pub fn parsed(text: &str, has_peers: bool) -> Result<Option<Operation>, String> {
+    pub fn parse_line(text: &str, has_peers: bool) -> Result<Option<Operation>, String> {
         let origin = Origin {
             node: "n1".to_owned(),
             has_peers,
@@ -288,12 +289,12 @@ pub(super) mod tests {
     #[test]
     fn times_are_converted_to_the_clock_of_the_log() {
         let line = r#"{"f":"acquire","value":{"token":2},"begin":99.5,"end":"1970-01-01T01:01:41.25+01:00"}"#;
-        let op = parsed(line, true).unwrap().unwrap();
+        let op = parse_line(line, true).unwrap().unwrap();
         assert_eq!(
             (op.begin_ns, op.end_ns, op.token, &*op.by),
             (-500_000_000, 1_250_000_000, Some(2), "n1")
         );
-        assert!(parsed("{}\r", false).unwrap().is_none());
+        assert!(parse_line("{}\r", false).unwrap().is_none());
     }
 
     #[test]
@@ -316,7 +317,7 @@ pub(super) mod tests {
             (r#"{"f":"put","begin":102,"end":101}"#, false, "before"),
             (r#"{"f":"put","begin":102}"#, false, "either"),
         ] {
-            let error = parsed(line, has_peers).unwrap_err();
+            let error = parse_line(line, has_peers).unwrap_err();
             assert!(error.contains(message), "{line}: {error}");
         }
     }
@@ -330,8 +331,8 @@ pub(super) mod tests {
             r#"{"f":"put","key":3.0,"token":7.0,"begin":101500000,"end":"1970-01-01 00:01:41,75+0000"}"#,
         ] {
             assert_eq!(
-                format!("{:?}", parsed(line, true)),
-                format!("{:?}", parsed(plain, true))
+                format!("{:?}", parse_line(line, true)),
+                format!("{:?}", parse_line(plain, true))
             );
         }
         assert_eq!(without_padding("\0\0\u{feff}{}".as_bytes()), Ok(&b"{}"[..]));

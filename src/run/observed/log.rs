@@ -1,4 +1,4 @@
-//! The operations observed so far, and who holds the lock according to them.
+//! The operations observed so far, and the lock holder that they imply.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,21 +20,21 @@ pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long a fault waits for the holder to show that it is working.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(3);
 
-/// Shared by the sources, the nemesis and the run.
+/// The observed operations, shared by the sources, the nemesis and the run.
 #[derive(Clone)]
 pub struct ObservedLog {
     clock: Clock,
     pub(super) sources: usize,
     state: Arc<Mutex<State>>,
-    /// Makes the sources look at their files now.
+    /// Wakes the sources to read their files immediately.
     pub(super) refresh: Arc<Notify>,
 }
 
 #[derive(Default)]
 pub(super) struct State {
-    /// The nodes that an event may name.
+    /// The nodes that an event's `by` may name.
     pub nodes: Vec<String>,
-    /// In order of arrival.
+    /// The operations in order of arrival.
     pub operations: Vec<Operation>,
     /// When the history began, by the log's clock.
     pub zero_ns: i64,
@@ -46,7 +46,7 @@ pub(super) struct State {
     pub read_until_ns: BTreeMap<String, i64>,
     pub aim: Aim,
     pub error: Option<String>,
-    /// For the result of the run.
+    /// Notes for the result of the run.
     pub notes: Vec<String>,
     /// Whether grants have tokens; `None` before the first.
     has_tokens: Option<bool>,
@@ -82,7 +82,7 @@ impl ObservedLog {
     pub fn holder(&self) -> Option<String> {
         let state = self.state();
         state
-            .claim()
+            .holder_operation()
             .filter(|_| !state.is_released)
             .map(|claim| claim.by.clone())
     }
@@ -98,7 +98,7 @@ impl ObservedLog {
     }
 
     /// Waits until the followed files have been read, and then `delay` for commands to convert them.
-    pub(super) async fn catch_up(&self, delay: Duration) {
+    pub(super) async fn wait_for_sources(&self, delay: Duration) {
         let (since_ns, deadline) = (self.now_ns(), Instant::now() + 10 * POLL);
         let is_behind = || self.state().read_until_ns.values().any(|&ns| ns < since_ns);
         while is_behind() && Instant::now() < deadline {
@@ -118,7 +118,7 @@ impl ObservedLog {
     }
 
     /// Returns when a source has failed.
-    pub async fn failed(&self) {
+    pub async fn wait_for_failure(&self) {
         while self.check().is_ok() {
             sleep(5 * POLL).await;
         }
@@ -155,7 +155,7 @@ impl ObservedLog {
         let mut state = self.state();
         state.validate(&op)?;
         if op.kind == Kind::Ok {
-            state.follow(&op, self.now_ns());
+            state.observe(&op, self.now_ns());
         }
         state.operations.push(op);
         Ok(())
@@ -167,7 +167,7 @@ impl ObservedLog {
 }
 
 impl State {
-    fn claim(&self) -> Option<&Operation> {
+    fn holder_operation(&self) -> Option<&Operation> {
         self.operations.get(self.claim?)
     }
 
@@ -188,10 +188,12 @@ impl State {
         }
     }
 
-    /// Takes a successful operation, before it is appended.
-    fn follow(&mut self, op: &Operation, now_ns: i64) {
-        let is_holder = self.claim().is_some_and(|claim| claim.by == op.by);
-        let is_newest = self.claim().is_none_or(|claim| match op.f {
+    /// Updates the holder and the triggers from a successful operation, before it is appended.
+    fn observe(&mut self, op: &Operation, now_ns: i64) {
+        let is_holder = self
+            .holder_operation()
+            .is_some_and(|claim| claim.by == op.by);
+        let is_newest = self.holder_operation().is_none_or(|claim| match op.f {
             Function::Acquire => claim.f != Function::Acquire || claim.end_ns <= op.end_ns,
             _ => (claim.token, claim.end_ns) <= (op.token, op.end_ns),
         });
@@ -206,7 +208,7 @@ impl State {
         if claims && (op.f == Function::Acquire || !is_holder) {
             self.aim.start_hold(op);
         } else if is_holder {
-            self.aim.follow(op);
+            self.aim.observe(op);
         }
         self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
         if op.f.is_work() {
@@ -225,7 +227,7 @@ impl State {
         if claims && (op.f == Function::Acquire || !is_holder) {
             trigger(TriggerEvent::Grant);
         }
-        if claims && !is_holder && !run.leaders.was_ever() {
+        if claims && !is_holder && !run.leaders.has_ever_had_leader() {
             trigger(TriggerEvent::LeaderChange);
         }
     }

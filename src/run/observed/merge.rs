@@ -142,7 +142,8 @@ fn select_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Heade
 fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<Event> {
     let mut order: Vec<&Operation> = operations.iter().collect();
     order.sort_by_key(|op| op.begin_ns);
-    // For each actor, when each of its processes is free again. The first only reports exits.
+    // For each actor, the time at which each of its processes becomes free. The first process only
+    // reports exits.
     let mut busy = vec![vec![i64::MAX]; actors.len()];
     let mut events = Vec::new();
     for op in order {
@@ -169,7 +170,7 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
             event.error = op.error.clone().filter(|_| kind != Kind::Invoke);
             (ns, event)
         };
-        let (input, output) = values(op, zero_ns);
+        let (input, output) = event_values(op, zero_ns);
         match op.f {
             Function::Lost => events.push(event(op.begin_ns, Kind::Info, input)),
             _ => events.extend([
@@ -182,8 +183,8 @@ fn to_events(operations: &[Operation], actors: &[String], zero_ns: i64) -> Vec<E
     events.into_iter().map(|(_, event)| event).collect()
 }
 
-/// Until when the hold that a `release` or `lost` ends may have lasted, if that is after its `begin`:
-/// a `begin` may be as early as the previous line of the log.
+/// The latest time until which the hold that a `release` or `lost` ends may have lasted, if that is
+/// after its `begin`. A `begin` may be as early as the previous line of the log.
 fn latest_end_of_hold_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
     let until_ns = match op.f {
         Function::Lost => op.end_ns,
@@ -194,7 +195,7 @@ fn latest_end_of_hold_ns(op: &Operation, zero_ns: i64) -> Option<i64> {
 }
 
 /// The values of an operation's invocation and completion.
-fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
+fn event_values(op: &Operation, zero_ns: i64) -> (Value, Value) {
     // A lease that began before the history must still end when it really did.
     let elapsed_ms = (zero_ns - op.begin_ns)
         .max(0)
@@ -239,13 +240,13 @@ fn values(op: &Operation, zero_ns: i64) -> (Value, Value) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::line::tests::parsed;
+    use super::super::line::tests::parse_line;
     use super::*;
 
     fn events(lines: &str, from_start: bool) -> Result<Vec<Event>, String> {
         let mut operations: Vec<_> = lines
             .lines()
-            .filter_map(|line| parsed(line, false).unwrap())
+            .filter_map(|line| parse_line(line, false).unwrap())
             .collect();
         mark_ungranted(&mut operations, from_start);
         inherit_from_grants(&mut operations)?;

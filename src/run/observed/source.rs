@@ -48,13 +48,13 @@ impl Source {
         let origin = Origin {
             node: node.name().to_owned(),
             has_peers: log.sources > 1,
-            zero_ns: time_of_day_at_zero(&node, log)
+            zero_ns: wall_clock_at_zero_ns(&node, log)
                 .await
                 .map_err(StageError::node(&node))?,
             earliest_ns: -cell.start_within.cast_signed() - STARTUP_SLACK_NS,
             time_zone: events.time_zone,
         };
-        let mut command = script.map(|script| deploy::shell(EVENTS, &script, &secrets));
+        let mut command = script.map(|script| deploy::shell_service(EVENTS, &script, &secrets));
         if let Some(command) = &mut command {
             command
                 .env
@@ -78,7 +78,7 @@ impl Source {
         })
     }
 
-    /// Reads until it is stopped and up to date, or fails.
+    /// Reads events until the source is stopped and up to date, or fails.
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
         let (log, node) = (self.parser.log.clone(), self.node.clone());
         let file = self
@@ -100,7 +100,7 @@ impl Source {
 
     async fn read_file(&mut self, mut file: FollowedFile) -> Result<(), String> {
         while let Some(lines) = file.next().await? {
-            self.parser.take(&lines)?;
+            self.parser.feed(&lines)?;
         }
         Ok(())
     }
@@ -132,15 +132,15 @@ impl Source {
         };
         let read = async {
             while let Some(bytes) = stdout.read().await {
-                self.parser.take(&bytes)?;
+                self.parser.feed(&bytes)?;
                 if !has_input && *stop.borrow() {
                     return Ok(());
                 }
             }
             let was_fed = is_fed.load(Ordering::Relaxed);
-            self.parser.take(b"\n")?;
+            self.parser.feed(b"\n")?;
             loop {
-                match self.exits.of(self.node.name(), EVENTS) {
+                match self.exits.exit_status(self.node.name(), EVENTS) {
                     Some(how) if was_fed && how == "exit status 0" => return Ok(()),
                     Some(how) => {
                         return Err(format!("`run` ended ({how}), so events may be missing"));
@@ -153,8 +153,9 @@ impl Source {
     }
 }
 
-/// Measures the node's time of day against the log's clock, by the fastest of several round trips.
-async fn time_of_day_at_zero(node: &Node, log: &ObservedLog) -> Result<i64, cluster::Error> {
+/// Measures the node's wall clock against the log's clock, using the fastest of several round
+/// trips.
+async fn wall_clock_at_zero_ns(node: &Node, log: &ObservedLog) -> Result<i64, cluster::Error> {
     let mut best = (i64::MAX, 0);
     for _ in 0..CLOCK_SAMPLES {
         let asked_ns = log.now_ns();
@@ -180,7 +181,7 @@ struct Parser {
 
 impl Parser {
     /// Adds the complete lines to the log, up to the first malformed one.
-    fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let mut result = Ok(());
         let bytes = with_line_feeds(bytes, &mut self.ends_with_return);
         self.lines.take(&bytes, |text| {

@@ -1,4 +1,4 @@
-//! Reads the timestamps of events, in the spellings that logging libraries use.
+//! Parses the timestamps of events, in the formats that logging libraries use.
 
 use std::sync::LazyLock;
 
@@ -15,7 +15,7 @@ static DATE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The times that a value may mean, in nanoseconds since 1970. A number may count seconds,
 /// milliseconds, microseconds or nanoseconds; at most one of those falls into a run.
-pub(super) fn readings(time: &Value, zone: Option<TimeZone>) -> Result<Vec<i64>, String> {
+pub(super) fn candidate_times_ns(time: &Value, zone: Option<TimeZone>) -> Result<Vec<i64>, String> {
     let text = time.as_str().map(str::trim);
     if let Some(number) = time.as_f64().or_else(|| text?.parse().ok()) {
         let micros = [1e6, 1e3, 1.0, 1e-3].map(|factor| (number * factor).round() as i64);
@@ -87,7 +87,7 @@ mod tests {
             json!("2026-01-01 01:00:00.25"),
         ] {
             assert!(
-                readings(&time, berlin)
+                candidate_times_ns(&time, berlin)
                     .unwrap()
                     .contains(&1_767_225_600_250_000_000),
                 "{time}"
@@ -99,7 +99,7 @@ mod tests {
             "2026-13-01T00:00:00Z",
             "2026-01-01 00:00:00 CET",
         ] {
-            assert!(readings(&json!(time), None).is_err(), "{time}");
+            assert!(candidate_times_ns(&json!(time), None).is_err(), "{time}");
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 const STABLE_MIN: Duration = Duration::from_secs(3);
 /// A process that succeeds after running this long has done some work.
 const WORK_MIN: Duration = Duration::from_secs(1);
-/// A process that runs for longer than this may have been ended by a later fault.
+/// A process that runs for longer than this may have been killed by a later fault.
 const UPTIME_MAX: Duration = Duration::from_secs(4);
 const SUCCESS: &str = "exit status 0";
 
@@ -37,7 +37,7 @@ pub(super) struct ExitLog {
 
 impl ExitLog {
     /// Why a service that was last started at `started` has not yet shown that it stays up.
-    pub(super) fn instability(
+    pub(super) fn instability_reason(
         &self,
         (node, service): (&str, &str),
         started: Instant,
@@ -109,7 +109,7 @@ mod tests {
             last_fault: Some(at(8_000)),
         };
         let started = at(exits[exits.len() - 1].1);
-        log.instability(("n1", "app"), started, at(20_000))
+        log.instability_reason(("n1", "app"), started, at(20_000))
             .is_none()
     }
 

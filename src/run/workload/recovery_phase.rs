@@ -1,5 +1,5 @@
-//! The end of a workload: heals the faults while clients go on, and lets them continue for as long as
-//! a unit of progress is stalled and may still recover.
+//! The end of a workload: heals the faults while clients keep running, for as long as a unit of
+//! progress is stalled and may still recover.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use tokio::task::JoinHandle;
 
 use crate::run::nemesis::{NemesisReport, NemesisTask};
 
-/// How often the history is checked at most.
+/// The minimum interval between checks of the history.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The pause after a check is at least this many times as long as the check, to spare the nodes' CPU.
 const IDLE_FACTOR: u32 = 4;
-/// Longer than the recorder keeps an event in memory.
+/// Longer than the recorder buffers an event.
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
-/// A history that ends earlier than this is quiet, not behind. In nanoseconds, like the next.
+/// A history without events for this many nanoseconds is idle, not waiting for a flush.
 const QUIET_AFTER: u64 = 200_000_000;
-/// Host problems are recorded up to this much later, and may then shorten a stall.
+/// Host problems are recorded up to this many nanoseconds late, and may then shorten a stall.
 const MARGIN: u64 = 1_000_000_000;
 /// Host problems do not count toward the time to recover, but prolong it by this factor at most.
 const PROLONGED_MAX: u64 = 3;
@@ -29,9 +29,9 @@ const PROLONGED_MAX: u64 = 3;
 #[derive(Default)]
 pub struct RecoveryPhase {
     pub nemesis: Option<NemesisTask>,
-    /// A task of its own, so that healing goes on if the workload is cancelled.
+    /// A separate task, so that healing continues if the workload is cancelled.
     healing: Option<JoinHandle<NemesisReport>>,
-    /// The time in which progress was judged, once the phase is complete.
+    /// The window in which progress was judged, once the phase is complete.
     pub window: Option<Window>,
 }
 
@@ -49,7 +49,8 @@ impl RecoveryPhase {
         while !healing.is_finished() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        // It follows the events of the nemesis, so a history that has it shows the healing.
+        // This event follows those of the nemesis, so a history that contains it also shows the
+        // healing.
         let healed_ns = clock.now();
         let _ = sink.send(Window::new(healed_ns, within_ns).to_event());
         let deadline_ns = healed_ns + PROLONGED_MAX * within_ns;
@@ -57,7 +58,7 @@ impl RecoveryPhase {
         loop {
             let (path, now_ns) = (path.to_owned(), clock.now());
             let checked =
-                tokio::task::spawn_blocking(move || check(&path, healed_ns, now_ns)).await;
+                tokio::task::spawn_blocking(move || check_progress(&path, healed_ns, now_ns)).await;
             let (window, is_decided) = match checked {
                 Ok(Some(checked)) => checked,
                 _ => (Window::new(now_ns, within_ns), false),
@@ -71,11 +72,11 @@ impl RecoveryPhase {
         }
     }
 
-    /// Heals the faults unless that has happened, and reports on them.
-    pub async fn healed(mut self) -> NemesisReport {
+    /// Heals the faults unless they already are, and returns their outcomes.
+    pub async fn finish_healing(mut self) -> NemesisReport {
         let healed = self.start_healing().await;
         healed.unwrap_or_else(|error| NemesisReport {
-            trouble: Some(error.to_string()),
+            heal_error: Some(error.to_string()),
             ..NemesisReport::default()
         })
     }
@@ -95,7 +96,7 @@ impl RecoveryPhase {
 
 /// The window up to now, and whether waiting longer would change nothing. `None` if the healing has
 /// not reached the file yet.
-fn check(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
+fn check_progress(path: &Path, healed_ns: u64, now_ns: u64) -> Option<(Window, bool)> {
     let history = history::read_path(path).ok()?.history;
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
     let window = Window::new(until_ns, Window::of(&history)?.within_ns);

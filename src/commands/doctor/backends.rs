@@ -1,5 +1,5 @@
 //! Probes the capabilities of each backend or SSH host, and suggests remedies for missing ones. To
-//! add a backend, add a match arm in [`find`].
+//! add a backend, add a match arm in [`probe_all`].
 
 use std::fs::OpenOptions;
 
@@ -12,15 +12,15 @@ use crate::{backend, preflight};
 
 /// The result of probing a backend or an SSH host.
 pub struct BackendStatus {
-    /// The name of the backend or of the machine.
+    /// The name of the backend or host.
     pub name: String,
-    /// Whether a cluster can run there; nothing if somebody else must be asked.
+    /// Whether a cluster can run there; `None` if that was not probed.
     pub works: Option<bool>,
-    /// What was found, in a sentence.
+    /// The probe's findings, in one sentence.
     pub found: String,
-    /// What to change so that it works, or works better.
+    /// Changes that would make it usable, or support more faults.
     pub remedies: Vec<Remedy>,
-    /// What faults lack.
+    /// The capabilities that faults can use.
     can: Capabilities,
     /// The faults whose action the nodes refuse, with the reason.
     refused: Vec<(&'static str, String)>,
@@ -38,60 +38,65 @@ impl BackendStatus {
         }
     }
 
-    /// A place where nothing can be done, and why.
+    /// A backend or host on which no cluster can run, with the reason.
     pub fn unusable(name: &str, why: String) -> BackendStatus {
         BackendStatus::new(name, false, why)
     }
 
-    fn remedy(mut self, remedy: Remedy) -> BackendStatus {
+    fn with_remedy(mut self, remedy: Remedy) -> BackendStatus {
         if !self.remedies.contains(&remedy) {
             self.remedies.push(remedy);
         }
         self
     }
 
-    /// A place of which it was tried what can be done there.
-    pub fn tried(name: &str, tried: &[cluster::Capability]) -> BackendStatus {
+    /// The status that follows from probed capabilities.
+    pub fn from_probes(name: &str, tried: &[cluster::Capability]) -> BackendStatus {
         let lacks: Vec<_> = tried
             .iter()
             .filter(|one| !one.works && !one.optional)
             .collect();
-        let mut place = match lacks.first() {
+        let mut status = match lacks.first() {
             Some(lack) => BackendStatus::new(name, false, &lack.found),
             None => {
                 let last = tried.last().filter(|last| !last.optional);
                 BackendStatus::new(name, true, last.map_or("", |last| &last.found))
             }
         };
-        place.can = preflight::of(tried);
+        status.can = preflight::fault_capabilities(tried);
         let mut failed = tried.iter().filter(|one| !one.works);
         if let Some(lack) = failed.find(|one| one.name == cluster::NODE_NETWORKS) {
-            place.found += &format!("network faults need one host per node: {}", lack.found);
-            place.remedies.extend(lack.remedy.clone());
+            status.found += &format!("network faults need one host per node: {}", lack.found);
+            status.remedies.extend(lack.remedy.clone());
         }
         let remedies = lacks.into_iter().filter_map(|lack| lack.remedy.clone());
-        remedies.fold(place, BackendStatus::remedy)
+        remedies.fold(status, BackendStatus::with_remedy)
     }
 
     /// Also tries the action of each fault on a usable backend.
     pub async fn with_actions(mut self, backend: &Backend) -> BackendStatus {
         let faults = nemeses::FAULTS.iter().filter(|_| self.works == Some(true));
         let (names, actions): (Vec<_>, Vec<_>) = faults
-            .filter_map(|&fault| Some((fault.name(), fault.action(&preflight::defaults(fault))?)))
+            .filter_map(|&fault| {
+                Some((
+                    fault.name(),
+                    fault.action(&preflight::default_params(fault))?,
+                ))
+            })
             .unzip();
         let reasons = names
             .into_iter()
-            .zip(preflight::actions::unsupported(backend, &actions).await);
+            .zip(preflight::actions::probe_actions(backend, &actions).await);
         self.refused = reasons
             .filter_map(|(name, reason)| Some((name, reason?)))
             .collect();
         self
     }
 
-    /// Each fault, and why it cannot be done there.
+    /// Each fault, with the missing capability if it is unsupported.
     pub fn faults(&self) -> impl Iterator<Item = (&'static dyn Fault, Option<Lack>)> {
         nemeses::FAULTS.iter().map(|&fault| {
-            let refused = nemeses::refuse(fault, &preflight::defaults(fault), &self.can);
+            let refused = nemeses::refuse(fault, &preflight::default_params(fault), &self.can);
             (
                 fault,
                 refused
@@ -112,8 +117,8 @@ impl BackendStatus {
         })
     }
 
-    /// All of it for programs.
-    pub fn json(&self) -> Value {
+    /// The status for `--json`.
+    pub fn to_json(&self) -> Value {
         let faults = self.faults().map(|(fault, lack)| match lack {
             _ if self.works != Some(true) => json!({ "name": fault.name(), "works": self.works }),
             None => json!({ "name": fault.name(), "works": true }),
@@ -131,23 +136,23 @@ impl BackendStatus {
     }
 }
 
-/// Looks at all backends. `local` is what was tried for nodes that are namespaces.
-pub async fn find(local: &[cluster::Capability]) -> Vec<BackendStatus> {
-    let places = backend::BACKENDS.iter().map(async |&name| match name {
+/// Probes all backends. `local` has the probed capabilities of the local backend.
+pub async fn probe_all(local: &[cluster::Capability]) -> Vec<BackendStatus> {
+    let statuses = backend::BACKENDS.iter().map(async |&name| match name {
         backend::LOCAL => {
-            BackendStatus::tried(name, local)
+            BackendStatus::from_probes(name, local)
                 .with_actions(&Backend::Local)
                 .await
         }
-        backend::SSH => machines(),
-        backend::VM => guests(),
-        engine => containers(engine).await,
+        backend::SSH => ssh_status(),
+        backend::VM => vm_status(),
+        engine => probe_engine(engine).await,
     });
-    join_all(places).await
+    join_all(statuses).await
 }
 
-/// Tries a cluster of containers, if there is an image to make them of.
-async fn containers(engine: &str) -> BackendStatus {
+/// Probes a container engine by starting a cluster, if an image is available.
+async fn probe_engine(engine: &str) -> BackendStatus {
     if !is_installed(engine) {
         let package = if engine == "docker" {
             "docker.io"
@@ -155,9 +160,9 @@ async fn containers(engine: &str) -> BackendStatus {
             engine
         };
         let install = Remedy::command("as root", format!("apt install {package}"));
-        return BackendStatus::new(engine, false, "not installed").remedy(install);
+        return BackendStatus::new(engine, false, "not installed").with_remedy(install);
     }
-    let images = match cluster::images(engine, backend::IMAGES).await {
+    let images = match cluster::images(engine, backend::IMAGE_PREFIX).await {
         Ok(images) => images,
         Err(error) => {
             let why = error.to_string();
@@ -168,14 +173,14 @@ async fn containers(engine: &str) -> BackendStatus {
                 ),
                 false => Remedy::command("as root", format!("systemctl start {engine}")),
             };
-            return BackendStatus::new(engine, false, why).remedy(remedy);
+            return BackendStatus::new(engine, false, why).with_remedy(remedy);
         }
     };
     let Some(image) = images.into_iter().next() else {
         let build = format!("schism image build conclave --backend {engine}");
         let build = Remedy::command("build a system image", build);
         return BackendStatus::new(engine, false, "available, but no image has been built")
-            .remedy(build);
+            .with_remedy(build);
     };
     let backend = Backend::Containers(Engine {
         command: engine.to_owned(),
@@ -184,21 +189,22 @@ async fn containers(engine: &str) -> BackendStatus {
     let tried = cluster::try_out(backend.clone(), None);
     match tried.await {
         Ok(found) => {
-            let mut place = BackendStatus::new(engine, true, format!("{found}, using {image}"));
-            // Containers have the clock of this machine.
-            place.can = preflight::of(&[]);
-            place.with_actions(&backend).await
+            let mut status = BackendStatus::new(engine, true, format!("{found}, using {image}"));
+            // Containers share this host's clock.
+            status.can = preflight::fault_capabilities(&[]);
+            status.with_actions(&backend).await
         }
         Err(error) => BackendStatus::new(engine, false, format!("{image}: {error}")),
     }
 }
 
-/// Virtual machines that schism starts.
-fn guests() -> BackendStatus {
+/// Checks the prerequisites of the VM backend.
+fn vm_status() -> BackendStatus {
     const QEMU: &str = "qemu-system-x86_64";
     if !is_installed(QEMU) {
         let install = Remedy::command("as root", "apt install qemu-system-x86");
-        return BackendStatus::new(backend::VM, false, "QEMU is not installed").remedy(install);
+        return BackendStatus::new(backend::VM, false, "QEMU is not installed")
+            .with_remedy(install);
     }
     let kvm = OpenOptions::new().read(true).write(true).open("/dev/kvm");
     let found = match kvm {
@@ -206,23 +212,24 @@ fn guests() -> BackendStatus {
         Err(error) => format!("QEMU is installed, but slow without KVM: /dev/kvm: {error}"),
     };
     let build = "schism image build conclave --backend vm";
-    // Starting some takes longer than anybody waits here.
+    // Booting a VM takes too long for a probe.
     BackendStatus::new(backend::VM, None, found)
-        .remedy(Remedy::command("build a system image once", build))
+        .with_remedy(Remedy::command("build a system image once", build))
 }
 
-/// Machines that exist, of which none was named.
-fn machines() -> BackendStatus {
+/// The status of the SSH backend when no hosts are given.
+fn ssh_status() -> BackendStatus {
     if cfg!(feature = "ssh") {
         let ask = Remedy::command("check the hosts", "schism doctor --machines machines.toml");
-        return BackendStatus::new(backend::SSH, None, "depends on the remote hosts").remedy(ask);
+        return BackendStatus::new(backend::SSH, None, "depends on the remote hosts")
+            .with_remedy(ask);
     }
     let build = "cargo build --release --features ssh";
     BackendStatus::new(backend::SSH, false, "schism was built without ssh")
-        .remedy(Remedy::command("rebuild schism", build))
+        .with_remedy(Remedy::command("rebuild schism", build))
 }
 
-/// Whether there is such a program where programs are looked for.
+/// Whether a program is on the `PATH`.
 fn is_installed(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
