@@ -19,14 +19,14 @@ use crate::values::Values;
 
 pub(crate) const MAGIC: &[u8] = b"JEPSEN";
 
-/// Where the first block may begin.
-const FIRST: usize = 18;
+/// The offset of the first block.
+const FIRST_BLOCK: usize = 18;
 
-/// The lengths that the head of a block may have: as Jepsen writes it, and as it is described.
-const HEADS: [usize; 2] = [28, 14];
+/// The possible lengths of a block header: as Jepsen writes it, and as its specification says.
+const HEADER_LENS: [usize; 2] = [28, 14];
 
-/// An error at a byte.
-pub(crate) fn binary(at: usize, message: impl Into<String>) -> Error {
+/// An error at byte offset `at`.
+pub(crate) fn binary_error(at: usize, message: impl Into<String>) -> Error {
     Error::Binary {
         at: at as u64,
         message: message.into(),
@@ -39,18 +39,18 @@ pub(crate) enum BlockKind {
     Index,
     /// One value.
     Value,
-    /// A part of a map, and where the rest of it is.
+    /// A partial map, and a reference to the block with the rest.
     PartOfMap,
-    /// Values, one after the other.
+    /// A stream of values.
     Values,
-    /// The numbers of blocks that hold a list together.
+    /// The numbers of the blocks that together hold one list.
     List,
 }
 
-/// Where the data of a block are.
+/// The kind of a block, and the byte range of its data.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Block {
-    pub(crate) is: BlockKind,
+    pub(crate) kind: BlockKind,
     pub(crate) start: usize,
     pub(crate) end: usize,
 }
@@ -58,11 +58,11 @@ pub(crate) struct Block {
 /// The blocks of a file.
 pub(crate) struct Blocks<'t> {
     text: &'t [u8],
-    /// How long the head of a block is.
-    pub(crate) head: usize,
-    /// The number of the block with the test.
+    /// The length of a block header in this file.
+    pub(crate) header_len: usize,
+    /// The number of the block that holds the test map.
     root: u32,
-    places: FxHashMap<u32, usize>,
+    offsets: FxHashMap<u32, usize>,
 }
 
 impl<'t> Blocks<'t> {
@@ -70,122 +70,130 @@ impl<'t> Blocks<'t> {
     pub(crate) fn of(text: &'t [u8]) -> Result<Blocks<'t>, Error> {
         let version = integer(text, 6, 4)?;
         if version > 1 {
-            return Err(binary(
+            return Err(binary_error(
                 6,
                 format!("expected format version 0 or 1, found {version}"),
             ));
         }
-        let index = place(text, 10)?;
+        let index = read_offset(text, 10)?;
         if index == 0 {
-            return Err(binary(
+            return Err(binary_error(
                 10,
                 "the file has no block index: the run was killed before it started",
             ));
         }
-        let found = HEADS.iter().map(|&head| (head, block(text, index, head)));
+        let found = HEADER_LENS
+            .iter()
+            .map(|&header_len| (header_len, parse_block(text, index, header_len)));
         let mut found: Vec<_> = found.collect();
         let is_good = |(_, block): &(usize, Result<Block, Error>)| block.is_ok();
         let at = found.iter().position(is_good).unwrap_or(0);
-        let (head, index) = found.swap_remove(at);
+        let (header_len, index) = found.swap_remove(at);
         let index = index?;
-        if index.is != BlockKind::Index {
-            return Err(binary(index.start - head, "expected the block index"));
+        if index.kind != BlockKind::Index {
+            return Err(binary_error(
+                index.start - header_len,
+                "expected the block index",
+            ));
         }
         let root = integer(text, index.start, 4)? as u32;
-        let mut places = FxHashMap::default();
+        let mut offsets = FxHashMap::default();
         let mut at = index.start + 4;
         while at < index.end {
-            places.insert(integer(text, at, 4)? as u32, place(text, at + 4)?);
+            offsets.insert(integer(text, at, 4)? as u32, read_offset(text, at + 4)?);
             at += 12;
         }
         Ok(Blocks {
             text,
-            head,
+            header_len,
             root,
-            places,
+            offsets,
         })
     }
 
     /// The block with this number.
     pub(crate) fn get(&self, number: u32) -> Result<Block, Error> {
-        match self.places.get(&number) {
-            Some(&place) => self.at(place),
-            None => Err(binary(FIRST, format!("block {number} is not in the index"))),
+        match self.offsets.get(&number) {
+            Some(&offset) => self.block_at(offset),
+            None => Err(binary_error(
+                FIRST_BLOCK,
+                format!("block {number} is not in the index"),
+            )),
         }
     }
 
-    /// The block that begins here.
-    pub(crate) fn at(&self, place: usize) -> Result<Block, Error> {
-        block(self.text, place, self.head)
+    /// The block at this byte offset.
+    pub(crate) fn block_at(&self, offset: usize) -> Result<Block, Error> {
+        parse_block(self.text, offset, self.header_len)
     }
 
-    /// The block with the history, if the test names one.
-    pub(crate) fn history(&self) -> Result<Option<u32>, Error> {
+    /// The number of the history block, if the test refers to one.
+    pub(crate) fn history_block(&self) -> Result<Option<u32>, Error> {
         let root = self.get(self.root)?;
-        let start = match root.is {
+        let start = match root.kind {
             BlockKind::PartOfMap => root.start + 4,
             _ => root.start,
         };
         let mut values = Values::default();
         let test = Fressian::new(&self.text[..root.end], start).value(&mut values);
-        let test = values.view(test.map_err(wrong)?);
+        let test = values.view(test.map_err(decode_error)?);
         let history = test.get("history").and_then(|history| history.get(BLOCK));
         let number = history.and_then(|number| number.as_u64());
         Ok(number.and_then(|number| u32::try_from(number).ok()))
     }
 
-    /// The end of the last block that is in the index.
+    /// The end offset of the last indexed block.
     pub(crate) fn end(&self) -> Result<usize, Error> {
-        let mut end = FIRST;
-        for &place in self.places.values() {
-            end = end.max(length(self.text, place)?);
+        let mut end = FIRST_BLOCK;
+        for &offset in self.offsets.values() {
+            end = end.max(block_end(self.text, offset)?);
         }
         Ok(end)
     }
 }
 
-/// What is wrong with a value of a block.
-pub(crate) fn wrong(wrong: DecodeError) -> Error {
-    binary(wrong.at, wrong.message)
+/// Converts a Fressian error to a history error.
+pub(crate) fn decode_error(error: DecodeError) -> Error {
+    binary_error(error.at, error.message)
 }
 
-/// An integer of so many bytes.
+/// Reads a big-endian integer of `bytes` bytes at offset `at`.
 pub(crate) fn integer(text: &[u8], at: usize, bytes: usize) -> Result<u64, Error> {
     match text.get(at..at.saturating_add(bytes)) {
         Some(bytes) => Ok(bytes
             .iter()
             .fold(0, |all, &byte| all << 8 | u64::from(byte))),
-        None => Err(binary(
+        None => Err(binary_error(
             text.len(),
             format!("the file ends before byte {at}"),
         )),
     }
 }
 
-/// The place of something in the file, as an integer says it.
-fn place(text: &[u8], at: usize) -> Result<usize, Error> {
-    let place = integer(text, at, 8)?;
-    match usize::try_from(place) {
-        Ok(place) if place <= text.len() => Ok(place),
-        _ => Err(binary(
+/// Reads the file offset stored at `at`, and checks that it is in bounds.
+fn read_offset(text: &[u8], at: usize) -> Result<usize, Error> {
+    let offset = integer(text, at, 8)?;
+    match usize::try_from(offset) {
+        Ok(offset) if offset <= text.len() => Ok(offset),
+        _ => Err(binary_error(
             at,
             format!(
-                "offset {place} is beyond the end of the file ({} bytes)",
+                "offset {offset} is beyond the end of the file ({} bytes)",
                 text.len()
             ),
         )),
     }
 }
 
-/// Where a block ends that begins here.
-fn length(text: &[u8], at: usize) -> Result<usize, Error> {
+/// The end offset of the block that starts at `at`.
+fn block_end(text: &[u8], at: usize) -> Result<usize, Error> {
     let length = integer(text, at, 8)?;
     let end = usize::try_from(length)
         .ok()
         .and_then(|length| at.checked_add(length));
     match end {
         Some(end) if end <= text.len() => Ok(end),
-        _ => Err(binary(
+        _ => Err(binary_error(
             at,
             format!(
                 "truncated block: expected {length} bytes, found {}",
@@ -195,12 +203,12 @@ fn length(text: &[u8], at: usize) -> Result<usize, Error> {
     }
 }
 
-/// The block that begins here, if its checksum is right.
-fn block(text: &[u8], at: usize, head: usize) -> Result<Block, Error> {
-    let end = length(text, at)?;
-    let start = at + head;
+/// Parses the block that starts at `at`, and verifies its checksum.
+fn parse_block(text: &[u8], at: usize, header_len: usize) -> Result<Block, Error> {
+    let end = block_end(text, at)?;
+    let start = at + header_len;
     if end < start {
-        return Err(binary(
+        return Err(binary_error(
             at,
             format!("a block of {} bytes is shorter than its header", end - at),
         ));
@@ -212,20 +220,20 @@ fn block(text: &[u8], at: usize, head: usize) -> Result<Block, Error> {
     sum.update(&text[at + 12..start]);
     let written = integer(text, at + 8, 4)?;
     if u64::from(sum.finalize()) != written {
-        return Err(binary(at, "block checksum mismatch"));
+        return Err(binary_error(at, "block checksum mismatch"));
     }
-    let is = match integer(text, at + 12, 2)? {
+    let kind = match integer(text, at + 12, 2)? {
         1 => BlockKind::Index,
         2 => BlockKind::Value,
         3 => BlockKind::PartOfMap,
         4 => BlockKind::Values,
         5 => BlockKind::List,
         other => {
-            return Err(binary(
+            return Err(binary_error(
                 at + 12,
                 format!("unknown block type {other}; expected 1 to 5"),
             ));
         }
     };
-    Ok(Block { is, start, end })
+    Ok(Block { kind, start, end })
 }

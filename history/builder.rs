@@ -18,7 +18,7 @@ use crate::values::{Packed, Values};
 /// The function whose values are transactions.
 pub(crate) const TXN: &str = "txn";
 
-/// Takes events in order and makes a history of them.
+/// Builds a [`History`] from events in order.
 #[derive(Debug)]
 pub struct HistoryBuilder {
     history: History,
@@ -26,8 +26,8 @@ pub struct HistoryBuilder {
     key_ids: FxHashMap<KeyName, u32>,
     /// The open invocation of each process, [`NONE`] if it has none.
     open: Vec<u32>,
-    /// What the open transactions ask for, by the slot that their value names.
-    asked: Vec<Vec<Mop>>,
+    /// The buffered micro-operations of open transactions, by the slot in their placeholder value.
+    buffered: Vec<Vec<Mop>>,
     free_slots: Vec<usize>,
 }
 
@@ -37,7 +37,7 @@ enum KeyName {
     Text(String),
 }
 
-/// An event whose names are numbers of the builder's tables.
+/// An event whose names are interned as ids.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row {
     pub(crate) time: u64,
@@ -47,8 +47,8 @@ pub(crate) struct Row {
     pub(crate) node: Option<u32>,
     pub(crate) key: Option<u32>,
     pub(crate) error: Option<u32>,
-    /// Argument or result; `None` if it is that of the invocation. A transaction is made of the
-    /// last micro-operations that there are.
+    /// The argument or result; `None` repeats the invocation's. A transaction must consist of the
+    /// most recently pushed micro-operations.
     pub(crate) value: Option<Packed>,
 }
 
@@ -81,7 +81,7 @@ impl HistoryBuilder {
             process_ids: FxHashMap::default(),
             key_ids: FxHashMap::default(),
             open: Vec::new(),
-            asked: Vec::new(),
+            buffered: Vec::new(),
             free_slots: Vec::new(),
         }
     }
@@ -89,8 +89,8 @@ impl HistoryBuilder {
     /// Appends an event.
     ///
     /// # Errors
-    /// [`Error::Inconsistent`] if time goes back, an answer has no question, or a process asks
-    /// while an earlier operation of it is open.
+    /// [`Error::Inconsistent`] if time goes backwards, a completion has no invocation, or a process
+    /// invokes an operation while another is open.
     pub fn push(&mut self, event: &Event) -> Result<(), Error> {
         let txn = (event.f == TXN).then(|| self.history.values.pack_txn(&event.value));
         let row = Row {
@@ -112,7 +112,7 @@ impl HistoryBuilder {
         self.append(row)
     }
 
-    /// Appends an event whose names are numbers.
+    /// Appends an event whose names are already interned.
     ///
     /// # Errors
     /// As [`HistoryBuilder::push`].
@@ -129,9 +129,9 @@ impl HistoryBuilder {
         let this =
             u32::try_from(index).map_err(|_| inconsistent("more than 2^32 events".to_owned()))?;
         let partner = self
-            .pair(this, &row)
+            .pair_with_invocation(this, &row)
             .map_err(|message| Error::Inconsistent { index, message })?;
-        let value = self.value(&row, partner);
+        let value = self.stored_value(&row, partner);
         let history = &mut self.history;
         history.times.push(row.time);
         history.kinds.push(row.kind);
@@ -145,8 +145,8 @@ impl HistoryBuilder {
         Ok(())
     }
 
-    /// Appends a transaction of which only the completion is known, at the time of the event before
-    /// it.
+    /// Appends an invocation and a completion for a transaction that was recorded only by its
+    /// completion. Both get the time of the previous event.
     ///
     /// # Errors
     /// As [`HistoryBuilder::push`].
@@ -164,13 +164,17 @@ impl HistoryBuilder {
             node: None,
             key: None,
             error: None,
-            value: Some(txn.asked()),
+            value: Some(txn.invocation()),
         };
         self.append(invoke)?;
-        let answer = if kind == Kind::Ok { txn } else { txn.asked() };
+        let completion = if kind == Kind::Ok {
+            txn
+        } else {
+            txn.invocation()
+        };
         self.append(Row {
             kind,
-            value: Some(answer),
+            value: Some(completion),
             ..invoke
         })
     }
@@ -180,7 +184,7 @@ impl HistoryBuilder {
         let mut open: Vec<u32> = self.open.iter().copied().filter(|&at| at != NONE).collect();
         open.sort_unstable();
         for at in open {
-            self.settle(at);
+            self.flush_invocation(at);
         }
         let mut history = self.history;
         for column in [
@@ -200,10 +204,10 @@ impl HistoryBuilder {
         history
     }
 
-    /// The finished history, in which every value of a client's operation is a pair of a key and
-    /// the value proper, or for `cas` a key and two values.
+    /// Finishes the history, and splits the key off each client value: `[key, value]`, or `[key,
+    /// old, new]` for `cas`.
     pub(crate) fn finish_keyed(mut self) -> History {
-        let unasked = |history: &History, index: usize| {
+        let is_non_operation = |history: &History, index: usize| {
             let event = history.event(index);
             event.is_nemesis() || event.is_observer() || event.is_unasked()
         };
@@ -213,12 +217,12 @@ impl HistoryBuilder {
             let value = Packed::from_bits(self.history.packed.get(index));
             let pair = value.is_list().then(|| self.history.values.items(value));
             match pair {
-                Some(&[key, value]) if !unasked(&self.history, index) => {
+                Some(&[key, value]) if !is_non_operation(&self.history, index) => {
                     let key = self.key(key);
                     keys.put(index, Some(key));
                     packed.push(value.bits());
                 }
-                Some(&[key, old, new]) if !unasked(&self.history, index) => {
+                Some(&[key, old, new]) if !is_non_operation(&self.history, index) => {
                     let key = self.key(key);
                     keys.put(index, Some(key));
                     packed.push(self.history.values.pack_list(&[old, new]).bits());
@@ -234,46 +238,46 @@ impl HistoryBuilder {
         self.finish()
     }
 
-    /// The table behind the values.
+    /// The arena of packed values.
     pub(crate) fn values(&mut self) -> &mut Values {
         &mut self.history.values
     }
 
-    /// About how many bytes are held for what was read so far.
+    /// An estimate of the heap memory in use, in bytes.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let names = self.process_ids.capacity() * (size_of::<(Process, u32)>() + 1)
             + self.key_ids.capacity() * (size_of::<(KeyName, u32)>() + 1);
         (self.history.heap_bytes() + names + self.open.capacity() * size_of::<u32>()) as u64
     }
 
-    /// What was read so far. The values of open transactions are not there yet.
+    /// The history so far. Open transactions still have placeholder values.
     pub(crate) fn history(&self) -> &History {
         &self.history
     }
 
-    /// The number of a function.
+    /// Interns a function name.
     pub(crate) fn function(&mut self, name: &str) -> u32 {
         self.history.function_names.intern(name)
     }
 
-    /// The number of a node.
+    /// Interns a node name.
     pub(crate) fn node(&mut self, name: &str) -> u32 {
         self.history.node_names.intern(name)
     }
 
-    /// The number of an error.
+    /// Interns an error message.
     pub(crate) fn error(&mut self, text: &str) -> u32 {
         self.history.error_names.intern(text)
     }
 
     /// The open invocation of a process.
-    pub(crate) fn open_of(&self, process: u32) -> Option<usize> {
+    pub(crate) fn open_invocation(&self, process: u32) -> Option<usize> {
         let open = self.open[process as usize];
         (open != NONE).then_some(open as usize)
     }
 
     /// Finds the invocation that an event completes, and links it to the event.
-    fn pair(&mut self, this: u32, row: &Row) -> Result<u32, String> {
+    fn pair_with_invocation(&mut self, this: u32, row: &Row) -> Result<u32, String> {
         let history = &self.history;
         let process = &history.process_names[row.process as usize];
         let is_client = !matches!(process, Process::Name(name)
@@ -309,33 +313,35 @@ impl HistoryBuilder {
         }
     }
 
-    /// The value that a row shows. That of an invoked transaction waits for its answer.
-    fn value(&mut self, row: &Row, partner: u32) -> Packed {
+    /// The value to store for a row. An invoked transaction gets a placeholder until it completes.
+    fn stored_value(&mut self, row: &Row, partner: u32) -> Packed {
         let Some(value) = row.value else {
             return match partner {
                 NONE => Packed::NULL,
-                _ => self.settle(partner),
+                _ => self.flush_invocation(partner),
             };
         };
         if row.kind == Kind::Invoke {
-            return if value.is_txn() && !value.is_asked() && self.is_open(row.process) {
-                self.hold_back(value)
+            return if value.is_txn() && !value.is_invocation() && self.is_open(row.process) {
+                self.buffer_invocation(value)
             } else {
                 value
             };
         }
-        let awaited = (partner != NONE).then(|| self.packed(partner).as_awaited());
-        let Some(slot) = awaited.flatten() else {
+        let placeholder = (partner != NONE).then(|| self.packed_value(partner).as_placeholder());
+        let Some(slot) = placeholder.flatten() else {
             return value;
         };
-        let asked = value.is_txn().then(|| self.as_asked(slot, value, row.kind));
-        match asked.flatten() {
-            Some(asked) => {
+        let invocation = value
+            .is_txn()
+            .then(|| self.shared_invocation(slot, value, row.kind));
+        match invocation.flatten() {
+            Some(invocation) => {
                 self.free_slots.push(slot);
-                self.history.packed.set(partner as usize, asked.bits());
+                self.history.packed.set(partner as usize, invocation.bits());
             }
             None => {
-                self.settle(partner);
+                self.flush_invocation(partner);
             }
         }
         value
@@ -345,51 +351,54 @@ impl HistoryBuilder {
         self.open[process as usize] != NONE
     }
 
-    fn packed(&self, event: u32) -> Packed {
+    fn packed_value(&self, event: u32) -> Packed {
         Packed::from_bits(self.history.packed.get(event as usize))
     }
 
-    /// What a slot asks for, told by the answer: the answer itself if it is the same, or the answer
-    /// with nothing read. What is read by an operation that may not have happened is not taken.
-    fn as_asked(&self, slot: usize, answer: Packed, kind: Kind) -> Option<Packed> {
-        let (asked, answered) = (&self.asked[slot][..], self.history.values.mops_of(answer));
-        if asked == answered {
-            return Some(answer);
+    /// The value of the invocation buffered in `slot`, sharing the completion's storage. This
+    /// requires that the completion is identical, or is `ok` and only fills in the reads.
+    fn shared_invocation(&self, slot: usize, completion: Packed, kind: Kind) -> Option<Packed> {
+        let (invocation, completed) = (
+            &self.buffered[slot][..],
+            self.history.values.mops_of(completion),
+        );
+        if invocation == completed {
+            return Some(completion);
         }
         let is_blank = |mop: &Mop| mop.kind() != MopKind::Read || mop.value() == MopValue::Nil;
         let is_filled = kind == Kind::Ok
-            && asked.len() == answered.len()
-            && asked.iter().all(is_blank)
-            && asked
+            && invocation.len() == completed.len()
+            && invocation.iter().all(is_blank)
+            && invocation
                 .iter()
-                .zip(answered)
-                .all(|(a, b)| a.is_answered_by(*b));
-        is_filled.then(|| answer.asked())
+                .zip(completed)
+                .all(|(a, b)| a.is_completed_by(*b));
+        is_filled.then(|| completion.invocation())
     }
 
-    /// Moves the last micro-operations to a slot.
-    fn hold_back(&mut self, txn: Packed) -> Packed {
+    /// Moves the micro-operations of the latest transaction to a slot, and returns a placeholder.
+    fn buffer_invocation(&mut self, txn: Packed) -> Packed {
         let slot = self.free_slots.pop().unwrap_or_else(|| {
-            self.asked.push(Vec::new());
-            self.asked.len() - 1
+            self.buffered.push(Vec::new());
+            self.buffered.len() - 1
         });
         let mops = self.history.values.mops_of(txn);
-        self.asked[slot].clear();
-        self.asked[slot].extend_from_slice(mops);
+        self.buffered[slot].clear();
+        self.buffered[slot].extend_from_slice(mops);
         let rest = self.history.values.mops_len() - mops.len();
         self.history.values.truncate_mops(rest);
-        Packed::awaited(slot)
+        Packed::placeholder(slot)
     }
 
-    /// Gives an invocation its value if that was held back, and returns it.
-    fn settle(&mut self, event: u32) -> Packed {
-        let packed = self.packed(event);
-        let Some(slot) = packed.as_awaited() else {
+    /// Replaces an invocation's placeholder with its buffered transaction, and returns the value.
+    fn flush_invocation(&mut self, event: u32) -> Packed {
+        let packed = self.packed_value(event);
+        let Some(slot) = packed.as_placeholder() else {
             return packed;
         };
         let values = &mut self.history.values;
         let start = values.mops_len();
-        for &mop in &self.asked[slot] {
+        for &mop in &self.buffered[slot] {
             values.push_mop(mop);
         }
         let txn = values.end_txn(start);
@@ -398,7 +407,7 @@ impl HistoryBuilder {
         txn
     }
 
-    /// The number of a process.
+    /// Interns a process.
     pub(crate) fn process_id(&mut self, process: &Process) -> u32 {
         if let Some(&id) = self.process_ids.get(process) {
             return id;
@@ -410,7 +419,7 @@ impl HistoryBuilder {
         id
     }
 
-    /// The number of a key.
+    /// Interns a key.
     pub(crate) fn key(&mut self, packed: Packed) -> u32 {
         let name = if packed.is_scalar() {
             KeyName::Packed(packed.bits())
@@ -429,7 +438,7 @@ impl HistoryBuilder {
 /// Builds a history from events that are known to be consistent; for tests and examples.
 ///
 /// # Panics
-/// If they are not.
+/// If the events are inconsistent.
 impl FromIterator<Event> for History {
     fn from_iter<I: IntoIterator<Item = Event>>(events: I) -> History {
         let mut builder = HistoryBuilder::new(Header::new("", &[]));
@@ -448,19 +457,19 @@ mod tests {
     use crate::history::Outcome;
     use serde_json::{Value, json};
 
-    fn client(time: u64, process: u64, kind: Kind, f: &str, value: Value) -> Event {
+    fn client_event(time: u64, process: u64, kind: Kind, f: &str, value: Value) -> Event {
         Event::new(time, Process::Number(process), kind, f, value)
     }
 
     #[test]
-    fn completions_find_their_invocations() {
+    fn completions_are_paired_with_their_invocations() {
         let history: History = [
-            client(0, 1, Kind::Invoke, "write", json!(1)).with_key("x"),
-            client(1, 2, Kind::Invoke, "read", Value::Null).with_key("x"),
-            client(2, 2, Kind::Ok, "read", json!(1)).with_key("x"),
-            client(3, 1, Kind::Info, "lost", Value::Null),
-            client(4, 1, Kind::Info, "write", json!(1)).with_error("timeout"),
-            client(5, 2, Kind::Invoke, "read", Value::Null).with_key(7),
+            client_event(0, 1, Kind::Invoke, "write", json!(1)).with_key("x"),
+            client_event(1, 2, Kind::Invoke, "read", Value::Null).with_key("x"),
+            client_event(2, 2, Kind::Ok, "read", json!(1)).with_key("x"),
+            client_event(3, 1, Kind::Info, "lost", Value::Null),
+            client_event(4, 1, Kind::Info, "write", json!(1)).with_error("timeout"),
+            client_event(5, 2, Kind::Invoke, "read", Value::Null).with_key(7),
         ]
         .into_iter()
         .collect();
@@ -483,37 +492,37 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused_with_their_place() {
+    fn inconsistent_events_are_rejected_with_their_index() {
         let cases = [
             (
-                vec![client(0, 1, Kind::Ok, "read", Value::Null)],
+                vec![client_event(0, 1, Kind::Ok, "read", Value::Null)],
                 0,
                 "has not invoked",
             ),
             (
                 vec![
-                    client(0, 1, Kind::Invoke, "read", Value::Null),
-                    client(1, 1, Kind::Invoke, "read", Value::Null),
+                    client_event(0, 1, Kind::Invoke, "read", Value::Null),
+                    client_event(1, 1, Kind::Invoke, "read", Value::Null),
                 ],
                 1,
                 "is still pending",
             ),
             (
                 vec![
-                    client(5, 1, Kind::Invoke, "read", Value::Null),
-                    client(4, 1, Kind::Ok, "read", Value::Null),
+                    client_event(5, 1, Kind::Invoke, "read", Value::Null),
+                    client_event(4, 1, Kind::Ok, "read", Value::Null),
                 ],
                 1,
                 "time goes back",
             ),
         ];
-        for (events, at, says) in cases {
+        for (events, at, expected) in cases {
             let mut builder = HistoryBuilder::new(Header::new("register", &[]));
             let error = events.iter().find_map(|event| builder.push(event).err());
             match error {
                 Some(Error::Inconsistent { index, message }) => {
                     assert_eq!(index, at);
-                    assert!(message.contains(says), "{message}");
+                    assert!(message.contains(expected), "{message}");
                 }
                 other => panic!("expected a contradiction, got {other:?}"),
             }
@@ -521,12 +530,12 @@ mod tests {
     }
 
     #[test]
-    fn a_process_may_go_on_after_an_indeterminate_operation() {
+    fn a_process_may_continue_after_an_indeterminate_operation() {
         let history: History = [
-            client(0, 1, Kind::Invoke, "cas", json!([2, 0])),
-            client(1, 1, Kind::Info, "cas", Value::Null),
-            client(2, 1, Kind::Invoke, "read", Value::Null),
-            client(3, 1, Kind::Ok, "read", json!(0)),
+            client_event(0, 1, Kind::Invoke, "cas", json!([2, 0])),
+            client_event(1, 1, Kind::Info, "cas", Value::Null),
+            client_event(2, 1, Kind::Invoke, "read", Value::Null),
+            client_event(3, 1, Kind::Ok, "read", json!(0)),
         ]
         .into_iter()
         .collect();

@@ -4,7 +4,7 @@ use crate::builder::TXN;
 use crate::{History, ValueRef};
 
 /// Renames the final reads of a counter or set to `final-read`.
-pub(crate) fn name_final_reads(history: &mut History) {
+pub(crate) fn rename_final_reads(history: &mut History) {
     if !history.fields.finals.is_empty() && history.ops_of(&["add"]).next().is_some() {
         // The mark may be on the invocation, the completion, or both.
         for event in std::mem::take(&mut history.fields.finals) {
@@ -15,18 +15,19 @@ pub(crate) fn name_final_reads(history: &mut History) {
     }
 }
 
-fn pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
+fn as_pair(value: ValueRef<'_>) -> Option<(ValueRef<'_>, ValueRef<'_>)> {
     let mut items = value.as_list()?;
     let pair = (items.next()?, items.next()?);
     items.next().is_none().then_some(pair)
 }
 
-/// Whether the values of a register are pairs of a version and a value, as in Jepsen's test of
-/// etcd: nobody knows the version of what he writes before it is answered.
+/// Whether register values are `[version, value]` pairs, as in Jepsen's etcd test, where the
+/// version is null until the operation completes.
 fn has_versions(history: &History) -> bool {
-    let asks = |value: ValueRef<'_>| pair(value).is_some_and(|(version, _)| version.is_null());
-    let says = |value: ValueRef<'_>| {
-        pair(value).is_some_and(|(version, _)| version.is_null() || version.as_u64().is_some())
+    let is_unversioned =
+        |value: ValueRef<'_>| as_pair(value).is_some_and(|(version, _)| version.is_null());
+    let is_versioned = |value: ValueRef<'_>| {
+        as_pair(value).is_some_and(|(version, _)| version.is_null() || version.as_u64().is_some())
     };
     let mut any = false;
     let all = history.ops().all(|op| {
@@ -34,23 +35,23 @@ fn has_versions(history: &History) -> bool {
         // A plain `cas` from null is such a pair too.
         any |= op
             .output()
-            .and_then(pair)
+            .and_then(as_pair)
             .is_some_and(|(version, _)| op.f() != "cas" || !version.is_null());
-        (asks(op.input()) || is_read && op.input().is_null())
+        (is_unversioned(op.input()) || is_read && op.input().is_null())
             && op
                 .output()
-                .is_none_or(|value| says(value) || is_read && value.is_null())
+                .is_none_or(|value| is_versioned(value) || is_read && value.is_null())
     });
     any && all
 }
 
-/// Whether grants of a lock tell their fences, as those of Hazelcast do.
+/// Whether lock grants include a `fence`, as Hazelcast's do.
 fn has_fences(history: &History) -> bool {
-    let mut answers = history.ops_of(&["acquire"]).filter_map(crate::Op::output);
-    answers.any(|answer| answer.get("fence").is_some())
+    let mut results = history.ops_of(&["acquire"]).filter_map(crate::Op::output);
+    results.any(|result| result.get("fence").is_some())
 }
 
-/// The workload whose vocabulary a history certainly uses; nothing where it may be several.
+/// The workload that the history's functions identify; empty if they are ambiguous.
 pub(crate) fn workload(history: &History) -> &'static str {
     let mut is_called = vec![false; history.function_names.len()];
     for op in history.ops() {

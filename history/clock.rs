@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-/// A clock that began at some instant and never goes back. Copies share the beginning.
+/// A monotonic clock. Copies share the same origin.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     origin: Instant,
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn never_goes_back() {
+    fn clock_is_monotonic() {
         let clock = Clock::start();
         let mut last = 0;
         for _ in 0..1000 {

@@ -4,7 +4,7 @@
 //! byte per row and is copied into a wider one when a value no longer fits, which happens at most
 //! three times. An unused column takes no memory.
 
-/// Unsigned numbers, each in as many bytes as the largest of them needs: 1, 2, 4 or 8.
+/// A column of unsigned integers, stored in the width that the largest needs: 1, 2, 4 or 8 bytes.
 #[derive(Debug, Clone)]
 pub(crate) enum Narrow {
     One(Vec<u8>),
@@ -110,10 +110,10 @@ impl Narrow {
     }
 }
 
-/// Numbers of which most rows may have none. Rows after the last number are not kept.
+/// A column of optional ids. Rows after the last id take no memory.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sparse {
-    /// One more than the number; 0 where there is none.
+    /// Each id plus one; 0 encodes `None`.
     rows: Narrow,
 }
 
@@ -123,11 +123,11 @@ impl Sparse {
         if row >= self.rows.len() {
             return None;
         }
-        let one_more = self.rows.get(row);
-        (one_more > 0).then(|| (one_more - 1) as u32)
+        let id_plus_one = self.rows.get(row);
+        (id_plus_one > 0).then(|| (id_plus_one - 1) as u32)
     }
 
-    /// Says what stands in a row that is not before the last one that has a number.
+    /// Sets the id of a row, which must come after every row that already has one.
     #[inline]
     pub(crate) fn put(&mut self, row: usize, number: Option<u32>) {
         let Some(number) = number else {
@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_come_back(
+        fn narrow_column_round_trips(
             values in prop::collection::vec((any::<u64>(), 0u32..64), 0..50),
             changed in any::<prop::sample::Index>(),
         ) {
@@ -175,7 +175,7 @@ mod tests {
         }
 
         #[test]
-        fn gaps_come_back(numbers in prop::collection::vec(prop::option::of(any::<u32>()), 0..50)) {
+        fn sparse_column_round_trips(numbers in prop::collection::vec(prop::option::of(any::<u32>()), 0..50)) {
             let mut column = Sparse::default();
             for (row, &number) in numbers.iter().enumerate() {
                 column.put(row, number);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_said_costs_nothing() {
+    fn empty_sparse_column_uses_no_memory() {
         let mut column = Sparse::default();
         (0..1000).for_each(|row| column.put(row, None));
         assert_eq!(column.heap_bytes(), 0);

@@ -4,12 +4,12 @@
 
 use std::fmt;
 
-/// Why a history is not all that was recorded.
+/// How a history file is damaged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Damage {
-    /// It ends too early. What is there is as it was recorded.
+    /// The file is truncated; the part that remains is intact.
     Cut(String),
-    /// Something in it was changed, and nobody knows what.
+    /// The file is corrupt at an unknown position.
     Garbled(String),
 }
 

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use crate::folder;
+use crate::directory;
 use crate::formats::formats;
 use crate::mapping::{REWRITES, ROLES};
 
-/// The formats of histories as a Markdown page.
+/// The Markdown reference page for history formats.
 pub fn markdown() -> String {
     let mut page = String::from(
         "# Histories\n\nWhat `schism check PATH` reads. Generated from the registry in \
@@ -17,7 +17,7 @@ pub fn markdown() -> String {
     for format in formats() {
         let _ = writeln!(page, "| `{}` | {} |", format.name(), format.about());
     }
-    let files = folder::FILES.iter().map(|file| format!("`{file}`"));
+    let files = directory::FILES.iter().map(|file| format!("`{file}`"));
     let files = files.collect::<Vec<String>>().join(", ");
     let _ = write!(
         page,
@@ -31,7 +31,7 @@ pub fn markdown() -> String {
          information, such as the initial state of a register or set, it is `unknown` and names \
          the parameter to set. Transactions with only completions, as in Elle's examples, have no \
          real-time order.\n",
-        folder::OPERATIONS
+        directory::OPERATIONS
     );
     let table = |title: &str, rows: &[(&str, &str)]| {
         let mut table = format!("| {title} | meaning |\n|---|---|\n");
@@ -50,11 +50,11 @@ pub fn markdown() -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_page_is_that_of_the_registry() {
+    fn histories_page_matches_the_registry() {
         let written = include_str!("../docs/histories.md");
         assert!(
             written == super::markdown(),
-            "docs/histories.md is old; `schism docs --write docs` writes it again"
+            "docs/histories.md is stale; regenerate it with `schism docs --write docs`"
         );
     }
 }

@@ -1,63 +1,63 @@
 //! The error type of this crate.
 
-/// What can go wrong when a history is read or written.
+/// An error in reading or writing a history.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file could not be opened, read or written.
     #[error("{path}: {source}")]
     Io {
-        /// The file as it was named.
+        /// The path as it was given.
         path: String,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// A line of the file is not what it should be.
+    /// A line of a text file is malformed.
     #[error("line {line}, column {column}: {message}")]
     Malformed {
         /// One-based line of the file.
         line: usize,
-        /// One-based column (in bytes) of that line; 0 where the whole line is meant.
+        /// One-based column in bytes; 0 if the error concerns the whole line.
         column: usize,
-        /// What was found and what was expected.
+        /// A description of the expected and the actual input.
         message: String,
     },
-    /// A byte of a binary file is not what it should be.
+    /// A binary file is malformed.
     #[error("byte {at}: {message}")]
     Binary {
-        /// The place of the byte in the file, from 0 on.
+        /// Zero-based byte offset in the file.
         at: u64,
-        /// What was found and what was expected.
+        /// A description of the expected and the actual input.
         message: String,
     },
-    /// What is wrong with one file of several.
+    /// An error in one file of a history that spans several.
     #[error("{file}: {error}")]
     InFile {
-        /// The file, as it is named in its folder.
+        /// The file's path within the history's directory.
         file: String,
-        /// What is wrong.
+        /// The error in that file.
         error: Box<Error>,
     },
-    /// Reading it takes more memory than it may.
+    /// Reading the history exceeds the memory limit.
     #[error("line {line}: reading the history needs more than {} MiB of memory", .bytes_max >> 20)]
     TooLarge {
         /// One-based line of the file.
         line: usize,
-        /// How many bytes it may take.
+        /// The memory limit in bytes.
         bytes_max: u64,
     },
-    /// The text is in no format that is known.
+    /// The input is in no known format.
     #[error("{0}")]
     Unrecognised(String),
     /// The first line is not the header of a history that this version can read.
     #[error("line 1: {0}")]
     Header(String),
-    /// The events contradict each other (an answer without a question, a process with two open
-    /// ops).
+    /// The events are inconsistent: a completion has no invocation, or a process has two open
+    /// operations.
     #[error("event {index}: {message}")]
     Inconsistent {
         /// Zero-based index of the event.
         index: usize,
-        /// The contradiction.
+        /// A description of the inconsistency.
         message: String,
     },
 }

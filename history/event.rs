@@ -5,24 +5,24 @@ use serde_json::Value;
 
 use crate::header::END;
 
-/// What an event says about its operation.
+/// The type of an event: an invocation or one of three completions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
 pub enum Kind {
     /// The operation is about to be sent.
     Invoke,
-    /// It happened.
+    /// The operation succeeded.
     Ok,
-    /// It did not happen and never will.
+    /// The operation did not take effect and never will.
     Fail,
-    /// It may have happened, and may yet; or something that nobody asked for (a fault, an
-    /// observation, a lock that a client reports as lost).
+    /// The outcome is unknown: the operation may have taken effect, or may later. Also the type of
+    /// unsolicited events, such as faults, observations and lost locks.
     Info,
 }
 
 impl Kind {
-    /// The name in the file.
+    /// The name in the history file.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Invoke => "invoke",
@@ -33,7 +33,7 @@ impl Kind {
     }
 }
 
-/// Who did something: a logically single-threaded client, the nemesis, or the observer.
+/// The source of an event: a logically single-threaded client, the nemesis, or the observer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Process {
@@ -69,16 +69,16 @@ impl std::fmt::Display for Process {
     }
 }
 
-/// One line of the history file, owned. In memory a history is columns: see [`crate::History`].
+/// An owned event: one line of the history file. [`crate::History`] stores events in columns.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Event {
     /// Nanoseconds since the run began.
     pub time: u64,
-    /// Who.
+    /// The process that the event belongs to.
     pub process: Process,
-    /// The node that the event is about or was answered by, where that means something.
+    /// The node that the event concerns or that responded, if any.
     pub node: Option<String>,
-    /// Invocation, completion, or something unasked.
+    /// Invocation, completion, or unsolicited event.
     pub kind: Kind,
     /// The function: `read`, `acquire`, `pause`, ...
     pub f: String,
@@ -105,24 +105,24 @@ impl Event {
         }
     }
 
-    /// The last event of a history whose header [says](crate::Header::with_end) that there is one.
+    /// The end marker of a history whose header [declares](crate::Header::with_end) one.
     pub fn end(time: u64) -> Event {
         Event::new(time, Process::observer(), Kind::Info, END, Value::Null)
     }
 
-    /// The same event, about a key.
+    /// Sets the key.
     pub fn with_key(mut self, key: impl Into<Value>) -> Event {
         self.key = Some(key.into());
         self
     }
 
-    /// The same event, about a node.
+    /// Sets the node.
     pub fn with_node(mut self, node: impl Into<String>) -> Event {
         self.node = Some(node.into());
         self
     }
 
-    /// The same event, with a reason.
+    /// Sets the error message.
     pub fn with_error(mut self, error: impl Into<String>) -> Event {
         self.error = Some(error.into());
         self

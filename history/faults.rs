@@ -1,15 +1,15 @@
 //! Pairs the nemesis events of a history into faults. Checkers, the policy and reports all read
 //! faults through this module.
 //!
-//! A run records a fault as two events, `{"id":3,"phase":"begin","target":"c1","verified":true}` and
-//! the same with `end`. Other tools record only a name and perhaps a target. There a fault lasts
-//! until a healing event (`resume`, `heal`, ...) of its target, or one without a target.
+//! A run records a fault as two events, `{"id":3,"phase":"begin","target":"c1","verified":true}`
+//! and the same with `end`. Other tools record only a name and perhaps a target. There a fault
+//! lasts until a healing event (`resume`, `heal`, ...) of its target, or one without a target.
 
 use rustc_hash::FxHashMap;
 
 use crate::{EventRef, History, ValueRef};
 
-/// Names of events that end faults where no phases are recorded.
+/// The functions that heal faults in histories that record no phases.
 const HEALING: &[&str] = &[
     "resume", "heal", "start", "restart", "thaw", "restore", "recover",
 ];
@@ -18,47 +18,48 @@ const HEALING: &[&str] = &[
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct RecordedFault<'h> {
-    /// The event that began it.
+    /// The event that began the fault.
     pub begin: EventRef<'h>,
-    /// The event that ended it; `None` if it lasted to the end of the history.
+    /// The event that ended the fault; `None` if it lasted to the end of the history.
     pub end: Option<EventRef<'h>>,
 }
 
 impl<'h> RecordedFault<'h> {
-    /// Its number in the plan; `None` in histories of other tools.
+    /// The fault's id in the plan; `None` in histories from other tools.
     pub fn id(&self) -> Option<u64> {
         self.begin.value().get("id")?.as_u64()
     }
 
-    /// A text field of its first event, such as `programs` or `links`.
+    /// A string field of the `begin` event, such as `programs` or `links`.
     pub fn text(&self, field: &str) -> Option<&'h str> {
         self.begin.value().get(field)?.as_str()
     }
 
-    /// The earliest time at which it can have had an effect. Its first event is later, because it
-    /// is recorded after verification.
+    /// The earliest time at which the fault can have had an effect. The `begin` event is later,
+    /// because it is recorded after verification.
     pub fn begin_time(&self) -> u64 {
         let since = self.begin.value().get("since_ns");
         let since = since.and_then(ValueRef::as_u64).unwrap_or(u64::MAX);
         self.begin.time().min(since)
     }
 
-    /// When it was healed; `u64::MAX` if it never was.
+    /// The time at which the fault was healed; `u64::MAX` if it never was.
     pub fn end_time(&self) -> u64 {
         self.end.map_or(u64::MAX, EventRef::time)
     }
 
-    /// Whether its injection was verified. Other tools do not verify faults, so theirs count.
+    /// Whether the injection was verified. Faults from other tools, which do not verify, count as
+    /// verified.
     pub fn is_verified(&self) -> bool {
         is_verified(self.begin)
     }
 
-    /// Whether it was verified both after injection and before healing.
+    /// Whether the fault was verified both after injection and before healing.
     pub fn held(&self) -> bool {
         self.is_verified() && self.end.is_some_and(is_verified)
     }
 
-    /// The nodes or links that it hit.
+    /// The nodes or links that the fault targeted.
     pub fn targets(&self) -> Vec<&'h str> {
         let Some(target) = self.begin.value().get("target") else {
             return Vec::new();

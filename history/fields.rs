@@ -20,7 +20,7 @@ pub(crate) const WELL_KNOWN: &[&str] = &[
     "ttl_ms",
 ];
 
-/// What a history holds in addition to its columns.
+/// The extra fields of a history's events.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Fields {
     /// The names of the fields to keep.
@@ -30,14 +30,14 @@ pub(crate) struct Fields {
     value_bytes: usize,
     /// The events that are marked as final.
     pub(crate) finals: Vec<usize>,
-    /// The paths that a mapping has assigned a role to.
+    /// The paths to which a mapping has assigned a role.
     pub(crate) mapped: Vec<String>,
 }
 
 impl Fields {
     /// The index of a field that is to be kept.
-    pub(crate) fn wanted(&self, name: &str) -> Option<usize> {
-        self.names.iter().position(|wanted| wanted == name)
+    pub(crate) fn field_index(&self, name: &str) -> Option<usize> {
+        self.names.iter().position(|kept| kept == name)
     }
 
     /// Records a field of the latest event.

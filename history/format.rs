@@ -4,45 +4,45 @@ use crate::error::Error;
 use crate::history::History;
 use crate::source::Source;
 
-/// A way to write a history down.
+/// A history file format.
 pub trait Format: Sync {
-    /// Its name, as users write it.
+    /// The name that selects this format.
     fn name(&self) -> &'static str;
 
-    /// What it is and who writes it, in one sentence.
+    /// A one-sentence description of the format and the tools that write it.
     fn about(&self) -> &'static str;
 
-    /// Whether a text that begins like this is in this format.
+    /// Whether a file that starts with these bytes is in this format.
     fn recognises(&self, begin: &[u8]) -> bool;
 }
 
-/// What a format can do besides being described.
+/// The parser of a format.
 pub(crate) trait Reader: Format {
-    /// Reads a history that is in this format.
+    /// Parses a history in this format.
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error>;
 }
 
-/// How a history shall be read.
+/// Options for reading a history.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// The name of the format; found out by the content if it is not given.
+    /// The name of the format; autodetected if `None`.
     pub format: Option<String>,
-    /// Whether the values are pairs of a key and a value, as `jepsen.independent` makes them. Found
-    /// out if it is not said: they are if all are pairs and a read asked for a key alone.
+    /// Whether values are `[key, value]` pairs, as in `jepsen.independent`. If `None`, they are if
+    /// every value is a pair and some read was invoked as `[key, nil]`.
     pub independent: Option<bool>,
-    /// How many bytes may be held for it; as many as there are if it is not said.
+    /// The memory limit in bytes; unlimited if `None`.
     pub bytes_max: Option<u64>,
 }
 
-/// A history as read, with what the reader has to say about the file.
+/// A parsed history, with its format and diagnostics.
 #[derive(Debug)]
 pub struct Read {
     /// The events.
     pub history: History,
-    /// The name of the format that was found.
+    /// The name of the file's format.
     pub format: &'static str,
-    /// What was dropped, in words; empty for an undamaged file.
+    /// Warnings about dropped data and unused mapping rules.
     pub warnings: Vec<String>,
-    /// What else a reader should know of the file, in words.
+    /// Informational messages about the file.
     pub notes: Vec<String>,
 }

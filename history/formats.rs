@@ -13,15 +13,15 @@ use std::path::Path;
 
 pub use crate::format::{Format, Options, Read};
 
+use crate::directory::{Location, ResultsFile};
 use crate::error::Error;
-use crate::folder::{Place, Results};
 use crate::format::Reader;
 use crate::history::History;
 use crate::mapping::{self, Mapping};
 use crate::source::Source;
 use crate::syntax::excerpt;
 
-/// All formats. A text is in the first one that recognises it.
+/// All formats. Autodetection picks the first that recognizes the input.
 static READERS: &[&dyn Reader] = &[
     &schism::Schism,
     &jepsen::Jepsen,
@@ -41,12 +41,12 @@ pub fn formats() -> impl Iterator<Item = &'static dyn Format> + Clone {
 /// Reads a history file, or the history in the directory of a run or of a Jepsen test.
 ///
 /// # Errors
-/// [`Error::Io`] if it cannot be read, otherwise as [`read_bytes`].
+/// [`Error::Io`] if the file cannot be read, otherwise as [`read_bytes`].
 pub fn read_path(path: &Path) -> Result<Read, Error> {
     read_path_with(path, &Options::default())
 }
 
-/// Reads a history file as it is told to.
+/// Reads a history file with the given options.
 ///
 /// # Errors
 /// As [`read_path`], and [`Error::Unrecognised`] if there is no format of the given name.
@@ -63,15 +63,17 @@ pub fn read_path_mapped(path: &Path, options: &Options, mapping: &Mapping) -> Re
         independent: options.independent.or(mapping.has_key().then_some(false)),
         ..options.clone()
     };
-    let file = match Place::of(path)? {
-        Place::File(file) => file,
-        Place::Clients(files) => return translate(etcd::read_clients(&files, options)?, mapping),
+    let file = match Location::of(path)? {
+        Location::File(file) => file,
+        Location::Clients(files) => {
+            return apply_mapping(etcd::read_clients(&files, options)?, mapping);
+        }
     };
     let source = Source::open(&file)?;
-    let Some(results) = Results::of(&file, source.text()) else {
+    let Some(results) = ResultsFile::of(&file, source.text()) else {
         return read(source, options, mapping);
     };
-    let (history, note) = results.beside(&file)?;
+    let (history, note) = results.sibling_history(&file)?;
     let mut read = read(Source::open(&history)?, options, mapping)?;
     read.notes.push(note);
     Ok(read)
@@ -80,14 +82,14 @@ pub fn read_path_mapped(path: &Path, options: &Options, mapping: &Mapping) -> Re
 /// Reads a history from memory.
 ///
 /// # Errors
-/// [`Error::Unrecognised`] if the text is in no known format, [`Error::Header`] if the first line
-/// is no header of a known version, [`Error::Malformed`] for a place at which there is no event
-/// where one is expected, or one that contradicts those before it.
+/// [`Error::Unrecognised`] if the input is in no known format, [`Error::Header`] if the first line
+/// is not a header of a known version, [`Error::Malformed`] if an event is invalid or contradicts
+/// earlier ones.
 pub fn read_bytes(bytes: &[u8]) -> Result<Read, Error> {
     read_bytes_with(bytes, &Options::default())
 }
 
-/// Reads a history from memory as it is told to.
+/// Reads a history from memory with the given options.
 ///
 /// # Errors
 /// As [`read_bytes`].
@@ -95,12 +97,12 @@ pub fn read_bytes_with(bytes: &[u8], options: &Options) -> Result<Read, Error> {
     read(Source::of_bytes(bytes)?, options, &Mapping::default())
 }
 
-fn translate(mut read: Read, mapping: &Mapping) -> Result<Read, Error> {
+fn apply_mapping(mut read: Read, mapping: &Mapping) -> Result<Read, Error> {
     let applied = mapping.apply(&mut read.history);
     read.warnings
         .extend(applied.map_err(|error| Error::Unrecognised(error.to_string()))?);
     mapping::adopt_tokens(&mut read.history);
-    crate::classify::name_final_reads(&mut read.history);
+    crate::classify::rename_final_reads(&mut read.history);
     Ok(read)
 }
 
@@ -112,7 +114,10 @@ fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<
             .copied()
             .find(|reader| reader.name() == name)
             .ok_or_else(|| {
-                Error::Unrecognised(format!("unknown format `{name}`; known: {}", names()))
+                Error::Unrecognised(format!(
+                    "unknown format `{name}`; known: {}",
+                    format_names()
+                ))
             })?,
         None => READERS
             .iter()
@@ -128,7 +133,7 @@ fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<
     let mut history = if is_certain {
         reader.read(&mut source, options)?
     } else {
-        late_log(&mut source, options)?
+        read_as_log(&mut source, options)?
     };
     let damage = source.damage();
     let warnings = damage.iter().map(ToString::to_string).collect();
@@ -139,13 +144,13 @@ fn read(mut source: Source<'_>, options: &Options, mapping: &Mapping) -> Result<
         warnings,
         notes: Vec::new(),
     };
-    translate(read, mapping)
+    apply_mapping(read, mapping)
 }
 
-/// Reads what begins like no history: a log in which much else stands before the first operation.
-fn late_log(source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
+/// Reads unrecognized input as a log, whose first operation may come after much other output.
+fn read_as_log(source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
     let error = unrecognised(source.text());
-    if source.is_over() || source.text().contains(&0) {
+    if source.is_at_end() || source.text().contains(&0) {
         return Err(error);
     }
     let history = log::Log.read(source, options)?;
@@ -155,7 +160,7 @@ fn late_log(source: &mut Source<'_>, options: &Options) -> Result<History, Error
     }
 }
 
-fn names() -> String {
+fn format_names() -> String {
     let names: Vec<&str> = formats().map(Format::name).collect();
     names.join(", ")
 }
@@ -166,7 +171,7 @@ fn unrecognised(text: &[u8]) -> Error {
     }
     Error::Unrecognised(format!(
         "expected a history in one of the formats {}, found {}",
-        names(),
+        format_names(),
         excerpt(text)
     ))
 }
@@ -176,9 +181,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_of_the_folder_is_registered() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
-        let mut files: Vec<String> = std::fs::read_dir(folder)
+    fn every_format_file_is_registered() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
+        let mut files: Vec<String> = std::fs::read_dir(directory)
             .unwrap()
             .map(|entry| {
                 entry

@@ -13,59 +13,59 @@
 
 use serde_json::Number;
 
-use crate::source::LONGEST;
+use crate::source::EVENT_BYTES_MAX;
 use crate::values::{Packed, Values};
 
 const DEPTH_MAX: usize = 128;
 
-/// What was read, or where and why it cannot be.
+/// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, DecodeError>;
 
 /// An error in decoding a Fressian value.
 #[derive(Debug)]
 pub(crate) struct DecodeError {
-    /// The byte at which it stands.
+    /// The byte offset of the error.
     pub(crate) at: usize,
     pub(crate) message: String,
 }
 
-/// A tag, and of how many values it speaks.
+/// A tag name and its number of fields.
 #[derive(Debug, Clone)]
 pub(crate) struct Tag {
     pub(crate) name: String,
     pub(crate) fields: usize,
 }
 
-/// How many values a list has.
+/// The length of a list.
 pub(crate) enum Length {
     Known(usize),
-    /// It goes on to its end.
+    /// The list ends at an end marker.
     Closed,
-    /// It goes on to its end or that of the text.
+    /// The list ends at an end marker or at the end of the input.
     Open,
 }
 
-/// A text, how far it was read, and what it said so far.
+/// A Fressian decoder: input, position and caches.
 pub(crate) struct Fressian<'t> {
     text: &'t [u8],
     at: usize,
-    /// Where the event begins that is being read.
+    /// The offset at which the current event starts.
     event: usize,
-    /// Values that may come again by their numbers; none while it is read.
-    kept: Vec<Option<Packed>>,
+    /// The value cache; an entry is `None` while its value is being decoded.
+    cached: Vec<Option<Packed>>,
     tags: Vec<Tag>,
 }
 
 const END: u8 = 0xfd;
 
 impl<'t> Fressian<'t> {
-    /// Reads from a place in a text on.
+    /// A decoder that starts at offset `at`.
     pub(crate) fn new(text: &'t [u8], at: usize) -> Fressian<'t> {
         Fressian {
             text,
             at,
             event: at,
-            kept: Vec::new(),
+            cached: Vec::new(),
             tags: Vec::new(),
         }
     }
@@ -74,56 +74,60 @@ impl<'t> Fressian<'t> {
         self.at
     }
 
-    /// Says that an event begins here, which must not be too long.
+    /// Marks the start of an event, from which the size limit is measured.
     pub(crate) fn begin_event(&mut self) {
         self.event = self.at;
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.at >= self.text.len()
     }
 
-    pub(crate) fn wrong<T>(&self, at: usize, message: impl Into<String>) -> Decoded<T> {
+    pub(crate) fn fail<T>(&self, at: usize, message: impl Into<String>) -> Decoded<T> {
         let message = message.into();
         Err(DecodeError { at, message })
     }
 
-    /// About how many bytes are held for what may come again.
+    /// An estimate of the caches' heap memory, in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.kept.capacity() * size_of::<Option<Packed>>() + self.tags.capacity() * size_of::<Tag>()
+        self.cached.capacity() * size_of::<Option<Packed>>()
+            + self.tags.capacity() * size_of::<Tag>()
     }
 
     fn take(&mut self, count: usize) -> Decoded<&'t [u8]> {
         let end = self.at.saturating_add(count);
         let Some(bytes) = self.text.get(self.at..end) else {
-            let there = self.text.len().saturating_sub(self.at);
-            let message = format!("expected {count} more bytes, found {there}");
-            return self.wrong(self.at, message);
+            let available = self.text.len().saturating_sub(self.at);
+            let message = format!("expected {count} more bytes, found {available}");
+            return self.fail(self.at, message);
         };
-        if end - self.event > LONGEST {
-            let message = format!("the value that starts here exceeds {} MiB", LONGEST >> 20);
-            return self.wrong(self.event, message);
+        if end - self.event > EVENT_BYTES_MAX {
+            let message = format!(
+                "the value that starts here exceeds {} MiB",
+                EVENT_BYTES_MAX >> 20
+            );
+            return self.fail(self.event, message);
         }
         self.at = end;
         Ok(bytes)
     }
 
-    fn byte(&mut self) -> Decoded<u8> {
+    fn read_byte(&mut self) -> Decoded<u8> {
         Ok(self.take(1)?[0])
     }
 
-    /// An unsigned integer of so many bytes.
-    fn raw(&mut self, bytes: usize) -> Decoded<u64> {
+    /// Reads a big-endian unsigned integer of `bytes` bytes.
+    fn read_unsigned(&mut self, bytes: usize) -> Decoded<u64> {
         let bytes = self.take(bytes)?.iter();
         Ok(bytes.fold(0, |all, &byte| all << 8 | u64::from(byte)))
     }
 
-    /// The rest of an integer that begins with this byte, if one does.
-    fn integer_after(&mut self, code: u8) -> Decoded<Option<i64>> {
+    /// Reads the rest of an integer if `code` starts one.
+    fn integer_for_code(&mut self, code: u8) -> Decoded<Option<i64>> {
         let (zero, bytes) = match code {
             0x00..=0x3f => return Ok(Some(i64::from(code))),
             0xff => return Ok(Some(-1)),
-            0xf8 => return Ok(Some(self.raw(8)?.cast_signed())),
+            0xf8 => return Ok(Some(self.read_unsigned(8)?.cast_signed())),
             0x40..=0x5f => (0x50, 1),
             0x60..=0x6f => (0x68, 2),
             0x70..=0x73 => (0x72, 3),
@@ -134,40 +138,44 @@ impl<'t> Fressian<'t> {
         };
         let high = i64::from(code) - zero;
         Ok(Some(
-            high << (8 * bytes) | self.raw(bytes as usize)?.cast_signed(),
+            high << (8 * bytes) | self.read_unsigned(bytes as usize)?.cast_signed(),
         ))
     }
 
-    /// An integer.
     pub(crate) fn integer(&mut self) -> Decoded<i64> {
         let start = self.at;
-        let code = self.byte()?;
-        match self.integer_after(code)? {
+        let code = self.read_byte()?;
+        match self.integer_for_code(code)? {
             Some(integer) => Ok(integer),
-            None => self.wrong(start, format!("expected an integer, found 0x{code:02x}")),
+            None => self.fail(start, format!("expected an integer, found 0x{code:02x}")),
         }
     }
 
-    fn count(&mut self) -> Decoded<usize> {
+    fn read_length(&mut self) -> Decoded<usize> {
         let start = self.at;
         match usize::try_from(self.integer()?) {
             Ok(count) => Ok(count),
-            Err(_) => self.wrong(start, "negative length"),
+            Err(_) => self.fail(start, "negative length"),
         }
     }
 
-    /// The tag that comes next, if one does.
+    /// Reads a tag if one comes next.
     pub(crate) fn tag(&mut self, values: &mut Values) -> Decoded<Option<Tag>> {
         let start = self.at;
-        let code = self.byte()?;
-        let tag = self.tag_after(code, values, 0)?;
+        let code = self.read_byte()?;
+        let tag = self.tag_for_code(code, values, 0)?;
         if tag.is_none() {
             self.at = start;
         }
         Ok(tag)
     }
 
-    fn tag_after(&mut self, code: u8, values: &mut Values, depth: usize) -> Decoded<Option<Tag>> {
+    fn tag_for_code(
+        &mut self,
+        code: u8,
+        values: &mut Values,
+        depth: usize,
+    ) -> Decoded<Option<Tag>> {
         let known = |name: &str, fields| {
             let name = name.to_owned();
             Ok(Some(Tag { name, fields }))
@@ -185,47 +193,47 @@ impl<'t> Fressian<'t> {
             0xc9 => return known("sym", 2),
             0xca => return known("key", 2),
             0xef => {
-                let name = self.value_at(values, depth + 1)?;
+                let name = self.nested_value(values, depth + 1)?;
                 let Some(name) = values.view(name).as_str().map(str::to_owned) else {
-                    return self.wrong(start, "expected a string as tag name");
+                    return self.fail(start, "expected a string as tag name");
                 };
-                let fields = self.count()?;
+                let fields = self.read_length()?;
                 self.tags.push(Tag { name, fields });
                 self.tags.len() - 1
             }
-            0xf0 => self.count()?,
+            0xf0 => self.read_length()?,
             0xa0..=0xaf => usize::from(code - 0xa0),
             _ => return Ok(None),
         };
         match self.tags.get(number) {
             Some(tag) => Ok(Some(tag.clone())),
-            None => self.wrong(start, format!("reference to undefined tag {number}")),
+            None => self.fail(start, format!("reference to undefined tag {number}")),
         }
     }
 
-    /// How long the list is that comes next, if one does.
+    /// Reads the start of a list if one comes next, and returns its length.
     pub(crate) fn list(&mut self) -> Decoded<Option<Length>> {
         let start = self.at;
-        let code = self.byte()?;
-        let length = self.list_after(code)?;
+        let code = self.read_byte()?;
+        let length = self.list_for_code(code)?;
         if length.is_none() {
             self.at = start;
         }
         Ok(length)
     }
 
-    fn list_after(&mut self, code: u8) -> Decoded<Option<Length>> {
+    fn list_for_code(&mut self, code: u8) -> Decoded<Option<Length>> {
         Ok(match code {
             0xe4..=0xeb => Some(Length::Known(usize::from(code - 0xe4))),
-            0xec => Some(Length::Known(self.count()?)),
+            0xec => Some(Length::Known(self.read_length()?)),
             0xed => Some(Length::Closed),
             0xee => Some(Length::Open),
             _ => None,
         })
     }
 
-    /// Whether the list goes on after so many values; its end is taken.
-    pub(crate) fn goes_on(&mut self, length: &Length, done: usize) -> bool {
+    /// Whether the list has another item after `done` items. Consumes the end marker.
+    pub(crate) fn has_next_item(&mut self, length: &Length, done: usize) -> bool {
         match length {
             Length::Known(length) => done < *length,
             Length::Closed | Length::Open if self.text.get(self.at) == Some(&END) => {
@@ -233,102 +241,102 @@ impl<'t> Fressian<'t> {
                 false
             }
             Length::Closed => true,
-            Length::Open => !self.is_over(),
+            Length::Open => !self.is_at_end(),
         }
     }
 
-    /// One value.
+    /// Decodes one value into `values`.
     pub(crate) fn value(&mut self, values: &mut Values) -> Decoded<Packed> {
-        self.value_at(values, 0)
+        self.nested_value(values, 0)
     }
 
-    fn value_at(&mut self, values: &mut Values, depth: usize) -> Decoded<Packed> {
+    fn nested_value(&mut self, values: &mut Values, depth: usize) -> Decoded<Packed> {
         let start = self.at;
         if depth > DEPTH_MAX {
-            return self.wrong(start, "value nested more than 128 deep");
+            return self.fail(start, "value nested more than 128 deep");
         }
-        let code = self.byte()?;
-        if let Some(integer) = self.integer_after(code)? {
+        let code = self.read_byte()?;
+        if let Some(integer) = self.integer_for_code(code)? {
             return Ok(values.pack_integer(i128::from(integer)));
         }
-        if let Some(length) = self.list_after(code)? {
-            let items = self.items(&length, values, depth)?;
+        if let Some(length) = self.list_for_code(code)? {
+            let items = self.read_items(&length, values, depth)?;
             return Ok(values.pack_list(&items));
         }
-        if let Some(tag) = self.tag_after(code, values, depth)? {
-            return self.tagged(&tag, values, depth);
+        if let Some(tag) = self.tag_for_code(code, values, depth)? {
+            return self.read_tagged(&tag, values, depth);
         }
         match code {
             0xf5 | 0xf6 => Ok(Packed::bool(code == 0xf5)),
             0xf7 => Ok(Packed::NULL),
-            0xf9..=0xfc => self.float(code, values),
-            0x80..=0x9f => self.kept(start, usize::from(code - 0x80)),
+            0xf9..=0xfc => self.read_float(code, values),
+            0x80..=0x9f => self.cached_value(start, usize::from(code - 0x80)),
             0xcc => {
-                let number = self.count()?;
-                self.kept(start, number)
+                let number = self.read_length()?;
+                self.cached_value(start, number)
             }
             0xcd => {
-                let number = self.kept.len();
-                self.kept.push(None);
-                let value = self.value_at(values, depth + 1)?;
-                match self.kept.get_mut(number) {
-                    Some(place) => *place = Some(value),
+                let number = self.cached.len();
+                self.cached.push(None);
+                let value = self.nested_value(values, depth + 1)?;
+                match self.cached.get_mut(number) {
+                    Some(entry) => *entry = Some(value),
                     None => {
-                        return self.wrong(start, "cache reset inside a cached value");
+                        return self.fail(start, "cache reset inside a cached value");
                     }
                 }
                 Ok(value)
             }
             0xda..=0xe3 => {
-                let text = self.string(code)?;
+                let text = self.read_string(code)?;
                 Ok(values.pack_str(&text))
             }
             0xd0..=0xd9 => {
-                let bytes = self.bytes(code)?;
+                let bytes = self.read_bytes(code)?;
                 let items = bytes.iter().map(|&byte| Packed::int(i64::from(byte)));
                 Ok(values.pack_list(&items.collect::<Vec<Packed>>()))
             }
             0xb0..=0xb5 => {
-                let length = Length::Known(self.count()?);
-                let items = self.items(&length, values, depth)?;
+                let length = Length::Known(self.read_length()?);
+                let items = self.read_items(&length, values, depth)?;
                 Ok(values.pack_list(&items))
             }
             0xfe => {
-                self.kept.clear();
+                self.cached.clear();
                 self.tags.clear();
-                self.value_at(values, depth + 1)
+                self.nested_value(values, depth + 1)
             }
-            _ => self.wrong(start, format!("unknown type code 0x{code:02x}")),
+            _ => self.fail(start, format!("unknown type code 0x{code:02x}")),
         }
     }
 
-    /// A value that came before. Only words are taken: lists of lists that name each other would be
-    /// larger than any text.
-    fn kept(&self, at: usize, number: usize) -> Decoded<Packed> {
-        match self.kept.get(number).copied().flatten() {
+    /// Looks up a cached value. Only scalars are allowed: cached lists that refer to each other
+    /// could expand exponentially.
+    fn cached_value(&self, at: usize, number: usize) -> Decoded<Packed> {
+        match self.cached.get(number).copied().flatten() {
             Some(value) if value.is_scalar() => Ok(value),
-            Some(_) => self.wrong(at, format!("cached value {number} is not a scalar")),
-            None => self.wrong(at, format!("reference to undefined cached value {number}")),
+            Some(_) => self.fail(at, format!("cached value {number} is not a scalar")),
+            None => self.fail(at, format!("reference to undefined cached value {number}")),
         }
     }
 
-    fn items(
+    fn read_items(
         &mut self,
         length: &Length,
         values: &mut Values,
         depth: usize,
     ) -> Decoded<Vec<Packed>> {
         let mut items = Vec::new();
-        while self.goes_on(length, items.len()) {
-            items.push(self.value_at(values, depth + 1)?);
+        while self.has_next_item(length, items.len()) {
+            items.push(self.nested_value(values, depth + 1)?);
         }
         Ok(items)
     }
 
-    fn float(&mut self, code: u8, values: &mut Values) -> Decoded<Packed> {
+    fn read_float(&mut self, code: u8, values: &mut Values) -> Decoded<Packed> {
         let float = match code {
-            0xf9 => f64::from(f32::from_bits(self.raw(4)? as u32)),
-            0xfa => f64::from_bits(self.raw(8)?),
+            0xf9 => f64::from(f32::from_bits(self.read_unsigned(4)? as u32)),
+            0xfa => f64::from_bits(self.read_unsigned(8)?),
             _ => f64::from(code - 0xfb),
         };
         Ok(match Number::from_f64(float) {
@@ -337,51 +345,55 @@ impl<'t> Fressian<'t> {
         })
     }
 
-    fn bytes(&mut self, code: u8) -> Decoded<Vec<u8>> {
+    fn read_bytes(&mut self, code: u8) -> Decoded<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut code = code;
         loop {
             let length = match code {
                 0xd0..=0xd7 => usize::from(code - 0xd0),
-                0xd8 | 0xd9 => self.count()?,
-                _ => return self.wrong(self.at - 1, "expected the next chunk of a byte array"),
+                0xd8 | 0xd9 => self.read_length()?,
+                _ => return self.fail(self.at - 1, "expected the next chunk of a byte array"),
             };
             bytes.extend_from_slice(self.take(length)?);
             if code != 0xd8 {
                 return Ok(bytes);
             }
-            code = self.byte()?;
+            code = self.read_byte()?;
         }
     }
 
-    fn string(&mut self, code: u8) -> Decoded<String> {
+    fn read_string(&mut self, code: u8) -> Decoded<String> {
         let mut bytes = Vec::new();
         let mut code = code;
         loop {
             let length = match code {
                 0xda..=0xe1 => usize::from(code - 0xda),
-                0xe2 | 0xe3 => self.count()?,
-                _ => return self.wrong(self.at - 1, "expected the next chunk of a string"),
+                0xe2 | 0xe3 => self.read_length()?,
+                _ => return self.fail(self.at - 1, "expected the next chunk of a string"),
             };
             bytes.extend_from_slice(self.take(length)?);
             if code != 0xe2 {
                 return Ok(decode_utf8(bytes));
             }
-            code = self.byte()?;
+            code = self.read_byte()?;
         }
     }
 
-    fn tagged(&mut self, tag: &Tag, values: &mut Values, depth: usize) -> Decoded<Packed> {
+    fn read_tagged(&mut self, tag: &Tag, values: &mut Values, depth: usize) -> Decoded<Packed> {
         let start = self.at;
         let name = tag.name.as_str();
         if matches!(name, "bigint" | "bigdec" | "uuid") {
-            let code = self.byte()?;
-            let bytes = self.bytes(code)?;
+            let code = self.read_byte()?;
+            let bytes = self.read_bytes(code)?;
             return match name {
-                "bigint" => Ok(values.pack_integer(big(&bytes))),
+                "bigint" => Ok(values.pack_integer(decode_bigint(&bytes))),
                 "bigdec" => {
                     let scale = self.integer()?;
-                    Ok(values.pack_str(&format!("{}E{}M", big(&bytes), -i128::from(scale))))
+                    Ok(values.pack_str(&format!(
+                        "{}E{}M",
+                        decode_bigint(&bytes),
+                        -i128::from(scale)
+                    )))
                 }
                 _ => {
                     let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
@@ -389,7 +401,7 @@ impl<'t> Fressian<'t> {
                 }
             };
         }
-        let fields = self.items(&Length::Known(tag.fields), values, depth)?;
+        let fields = self.read_items(&Length::Known(tag.fields), values, depth)?;
         let word = |at: usize, values: &Values| {
             let field = fields.get(at).copied().unwrap_or(Packed::NULL);
             values.view(field).as_str().map(str::to_owned)
@@ -410,7 +422,7 @@ impl<'t> Fressian<'t> {
             ("key" | "sym", &[_, _]) => match (word(0, values), word(1, values)) {
                 (Some(space), Some(name)) => Ok(values.pack_str(&format!("{space}/{name}"))),
                 (None, Some(name)) => Ok(values.pack_str(&name)),
-                (_, None) => self.wrong(start, "a keyword without a name"),
+                (_, None) => self.fail(start, "a keyword without a name"),
             },
             ("ratio", &[over, under]) => {
                 let text = format!("{}/{}", values.view(over), values.view(under));
@@ -420,11 +432,11 @@ impl<'t> Fressian<'t> {
                 let code = code.as_int().and_then(|code| u32::try_from(code).ok());
                 match code.and_then(char::from_u32) {
                     Some(character) => Ok(values.pack_str(&character.to_string())),
-                    None => self.wrong(start, "invalid character"),
+                    None => self.fail(start, "invalid character"),
                 }
             }
             ("record", &[_, fields]) => Ok(fields),
-            // Jepsen writes an empty set so.
+            // Jepsen encodes an empty set as null.
             ("persistent-hash-set" | "persistent-sorted-set", &[only]) if only.is_null() => {
                 Ok(values.pack_list(&[]))
             }
@@ -438,20 +450,18 @@ impl<'t> Fressian<'t> {
     }
 }
 
-/// The tag of what stands in another block of a file of Jepsen, and the key under which its number
-/// is kept.
+/// The tag of a reference to another block of a Jepsen file, and the map key that holds its number.
 pub(crate) const BLOCK: &str = "block-ref";
 
-/// A big-endian integer in two's complement; one of more than 128 bits is cut to these.
-fn big(bytes: &[u8]) -> i128 {
+/// Decodes a big-endian two's complement integer, truncated to 128 bits.
+fn decode_bigint(bytes: &[u8]) -> i128 {
     let is_negative = bytes.first().is_some_and(|&first| first >= 0x80);
     let begin = if is_negative { -1 } else { 0 };
     let bytes = bytes.iter();
     bytes.fold(begin, |all: i128, &byte| all << 8 | i128::from(byte))
 }
 
-/// Text in which characters beyond 16 bits are pairs of surrogates, three bytes each, as Java
-/// writes them.
+/// Decodes UTF-8, or Java's variant, which encodes each half of a surrogate pair in three bytes.
 fn decode_utf8(bytes: Vec<u8>) -> String {
     let bytes = match String::from_utf8(bytes) {
         Ok(text) => return text,
@@ -489,12 +499,12 @@ mod tests {
         let mut values = Values::default();
         let mut text = Fressian::new(bytes, 0);
         let value = text.value(&mut values)?;
-        assert!(text.is_over());
+        assert!(text.is_at_end());
         Ok(values.view(value).to_json())
     }
 
     #[test]
-    fn values_come_as_near_as_json_can() {
+    fn values_map_to_their_closest_json_equivalent() {
         for (bytes, expected) in [
             (&[0x3f][..], json!(63)),
             (&[0xff], json!(-1)),
@@ -509,7 +519,7 @@ mod tests {
             (&[0xca, 0xf7, 0xdc, b'o', b'k'], json!("ok")),
             (&[0xca, 0xdb, b'a', 0xdb, b'b'], json!("a/b")),
             (&[0xc0, 0xe8, 7, 1, 0xdb, b'b', 2], json!({"7": 1, "b": 2})),
-            // A word that is kept and comes again; a tag, too.
+            // A cached string and a cached tag, each referenced again.
             (&[0xe6, 0xcd, 0xdb, b'x', 0x80], json!(["x", "x"])),
             (&[0xe6, 0xef, 0xdb, b't', 1, 5, 0xa0, 6], json!([5, 6])),
             (&[0xc6, 0xd2, 0xff, 0x00], json!(-256)),
@@ -517,7 +527,7 @@ mod tests {
                 &[&[0xef, 0xe3, 19][..], b"persistent-hash-set", &[1, 0xf7]].concat(),
                 json!([]),
             ),
-            // The two halves of U+1F600.
+            // The surrogate pair of U+1F600.
             (
                 &[0xe0, 0xed, 0xa0, 0xbd, 0xed, 0xb8, 0x80],
                 json!("\u{1f600}"),
@@ -528,10 +538,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_or_too_little_is_refused_with_its_place() {
+    fn malformed_values_are_rejected_with_their_offset() {
         let open = vec![0xe5; 1000];
         let laughs = [0xe6, 0xcd, 0xe5, 1, 0x80];
-        for (bytes, at, says) in [
+        for (bytes, at, expected) in [
             (
                 &[0xe3, 0x76, 0x7f, 0xff, 0xff, 0xff][..],
                 6,
@@ -547,9 +557,9 @@ mod tests {
             (&[0xa3], 1, "tag 3"),
             (&[0xf4], 0, "unknown type code 0xf4"),
         ] {
-            let wrong = read(bytes).expect_err("no value");
-            assert!(wrong.message.contains(says), "{}", wrong.message);
-            assert_eq!(wrong.at, at, "{says}");
+            let error = read(bytes).expect_err("no value");
+            assert!(error.message.contains(expected), "{}", error.message);
+            assert_eq!(error.at, at, "{expected}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The first line of a history: what ran, and what the checkers need to know to check it.
+//! The first line of a history: a description of the run, and the parameters of its checkers.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -6,17 +6,16 @@ use serde_json::{Map, Value};
 /// The version of the file format that this code writes and reads.
 pub const FORMAT_VERSION: u64 = 1;
 
-/// The function of the observer's event that ends a history, and the field of the header that says
-/// whether there is one.
+/// The function of the end marker event, and the header field that declares it.
 pub(crate) const END: &str = "end";
 
-/// What that field says.
+/// The value of the header field [`END`].
 pub(crate) const MARKED: &str = "marked";
 
 /// The version of the verdict rules that new runs record.
 const RULES_VERSION: u64 = 2;
 
-/// The header field with that version.
+/// The header field that holds the rules version.
 const RULES: &str = "rules";
 
 /// The header of a history file.
@@ -38,14 +37,13 @@ pub struct Header {
     /// The checkers that check this history when none is named.
     #[serde(default)]
     pub checkers: Vec<String>,
-    /// Those of them whose properties were asserted: the others are reported, and no more. All, if
-    /// it is absent.
+    /// The checkers whose properties are asserted; the others are only reported. All if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asserts: Option<Vec<String>>,
     /// Parameters of checkers and workload, with their units in their names (`ttl_ms`).
     #[serde(default)]
     pub params: Map<String, Value>,
-    /// Whatever else the header said; kept, so that a copy loses nothing.
+    /// All other header fields, kept so that a copy is lossless.
     #[serde(flatten)]
     pub extra: Map<String, Value>,
 }
@@ -66,8 +64,8 @@ impl Header {
         }
     }
 
-    /// Says that the history will end with [`Event::end`](crate::Event::end), so that one without
-    /// it is known to be cut short.
+    /// Declares that the history ends with [`Event::end`](crate::Event::end), so that truncation is
+    /// detectable.
     #[must_use]
     pub fn with_end(mut self) -> Header {
         self.extra.insert(END.to_owned(), MARKED.into());

@@ -37,7 +37,7 @@ pub struct History {
     pub(crate) packed: Narrow,
     pub(crate) errors: Sparse,
     pub(crate) partners: Vec<u32>,
-    /// Where each event was recorded; empty if that is where it stands.
+    /// The original index of each event; empty unless events were reordered.
     pub(crate) recorded: Vec<u32>,
     pub(crate) function_names: Symbols,
     pub(crate) process_names: Vec<Process>,
@@ -51,7 +51,7 @@ pub struct History {
 }
 
 impl History {
-    /// How many events there are.
+    /// The number of events.
     pub fn len(&self) -> usize {
         self.kinds.len()
     }
@@ -61,13 +61,13 @@ impl History {
         self.kinds.is_empty()
     }
 
-    /// Why this is not all that was recorded, if something is known to be missing or wrong.
+    /// The truncation or corruption of the history's file, if any was detected.
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
     }
 
-    /// Whether another tool wrote it, so that what the header does not say is not known. Whoever
-    /// writes our own format says by that how it is meant.
+    /// Whether another tool wrote the history. If so, a parameter that the header omits is unknown;
+    /// in the native format it has its default.
     pub fn is_imported(&self) -> bool {
         self.is_imported
     }
@@ -91,8 +91,8 @@ impl History {
         })
     }
 
-    /// The operations of clients in the order of their invocations. Faults, observations and
-    /// unasked events are not among them.
+    /// The client operations in invocation order, without faults, observations and unsolicited
+    /// events.
     #[inline]
     pub fn ops(&self) -> impl DoubleEndedIterator<Item = Op<'_>> {
         self.events()
@@ -113,22 +113,22 @@ impl History {
         self.times.last().unwrap_or(0)
     }
 
-    /// How many distinct keys there are; keys are numbered from 0 in order of first use.
+    /// The number of distinct keys. Their ids count from 0 in order of first use.
     pub fn key_count(&self) -> usize {
         self.key_values.len()
     }
 
-    /// The key with this number.
+    /// The key with this id.
     pub fn key_value(&self, id: u32) -> ValueRef<'_> {
         self.values.view(self.key_values[id as usize])
     }
 
-    /// How many distinct processes there are; numbered from 0 in order of first use.
+    /// The number of distinct processes. Their ids count from 0 in order of first use.
     pub fn process_count(&self) -> usize {
         self.process_names.len()
     }
 
-    /// The process with this number.
+    /// The process with this id.
     pub fn process_name(&self, id: u32) -> &Process {
         &self.process_names[id as usize]
     }
@@ -138,12 +138,12 @@ impl History {
         self.function_names.iter()
     }
 
-    /// All strings among the values, by their numbers.
+    /// All strings that occur in values, indexed by id.
     pub fn strings(&self) -> Arc<Strings> {
         self.values.strings.shared()
     }
 
-    /// The number of this string, if it is among the values.
+    /// The id of a string, if it occurs in a value.
     pub fn find_string(&self, text: &str) -> Option<u32> {
         self.values.strings.find(text)
     }
@@ -154,7 +154,7 @@ impl History {
         self.values.view(packed)
     }
 
-    /// The micro-operations of all transactions; those of one are a part of them.
+    /// The micro-operations of all transactions; each transaction is a range of them.
     pub fn mops(&self) -> &[Mop] {
         &self.values.txns.mops
     }
@@ -164,18 +164,18 @@ impl History {
         &self.values.txns.elements
     }
 
-    /// The value that a word of a transaction stands for.
+    /// The value that a word of a transaction encodes.
     pub fn word(&self, word: Word) -> ValueRef<'_> {
         self.values.view_word(word)
     }
 
-    /// Says that the order in which operations stand is none of real time.
-    pub(crate) fn declare_no_times(&mut self) {
+    /// Declares that the order of events says nothing about real time.
+    pub(crate) fn declare_no_real_time(&mut self) {
         let ties = "concurrent".into();
         self.header.params.insert("ties".to_owned(), ties);
     }
 
-    /// Bytes that this history holds, for the budget of a checker.
+    /// The heap memory of this history in bytes, for a checker's budget.
     pub fn heap_bytes(&self) -> usize {
         let narrow = [&self.times, &self.fs, &self.processes, &self.packed];
         let sparse = [&self.nodes, &self.keys, &self.errors];
@@ -204,21 +204,20 @@ pub struct EventRef<'h> {
 }
 
 impl<'h> EventRef<'h> {
-    /// The history that it is of.
+    /// The history that contains this event.
     #[inline]
     pub fn history(self) -> &'h History {
         self.history
     }
 
-    /// Its place in the history.
+    /// The event's index in the history.
     #[inline]
     pub fn index(self) -> usize {
         self.index
     }
 
-    /// Its place in the history as it was recorded: another one only where answers were put off,
-    /// see
-    /// [`History::answered_late`].
+    /// The event's original index. It differs only after [`History::answered_late`] has delayed
+    /// completions.
     #[inline]
     pub fn recorded(self) -> usize {
         let recorded = self.history.recorded.get(self.index);
@@ -231,7 +230,7 @@ impl<'h> EventRef<'h> {
         self.history.times.get(self.index)
     }
 
-    /// Invocation, completion, or something unasked.
+    /// Invocation, completion, or unsolicited event.
     #[inline]
     pub fn kind(self) -> Kind {
         self.history.kinds[self.index]
@@ -243,13 +242,13 @@ impl<'h> EventRef<'h> {
         self.history.function_names.name(self.f_id())
     }
 
-    /// The number of the function, in the order of [`History::functions`].
+    /// The id of the function: its index in [`History::functions`].
     #[inline]
     pub fn f_id(self) -> u32 {
         self.history.fs.get(self.index) as u32
     }
 
-    /// The number of the process; see [`History::process_name`].
+    /// The id of the process; see [`History::process_name`].
     #[inline]
     pub fn process_id(self) -> u32 {
         self.history.processes.get(self.index) as u32
@@ -261,20 +260,20 @@ impl<'h> EventRef<'h> {
         self.history.process_name(self.process_id())
     }
 
-    /// The node, where one is named.
+    /// The node, if the event has one.
     #[inline]
     pub fn node(self) -> Option<&'h str> {
         let node = self.history.nodes.get(self.index)?;
         Some(self.history.node_names.name(node))
     }
 
-    /// The number of the key, where one is named; see [`History::key_value`].
+    /// The id of the key, if the event has one; see [`History::key_value`].
     #[inline]
     pub fn key_id(self) -> Option<u32> {
         self.history.keys.get(self.index)
     }
 
-    /// The key, where one is named.
+    /// The key, if the event has one.
     #[inline]
     pub fn key(self) -> Option<ValueRef<'h>> {
         self.key_id().map(|id| self.history.key_value(id))
@@ -288,26 +287,26 @@ impl<'h> EventRef<'h> {
             .view(Packed::from_bits(self.history.packed.get(self.index)))
     }
 
-    /// The reason of a failure or an indeterminate result.
+    /// The error message of a failed or indeterminate operation.
     #[inline]
     pub fn error(self) -> Option<&'h str> {
         let error = self.history.errors.get(self.index)?;
         Some(self.history.error_names.name(error))
     }
 
-    /// Whether the nemesis did this.
+    /// Whether this is a nemesis event.
     #[inline]
     pub fn is_nemesis(self) -> bool {
         matches!(self.process(), Process::Name(name) if name == Process::NEMESIS)
     }
 
-    /// Whether an observer saw this.
+    /// Whether this is an observer event.
     #[inline]
     pub fn is_observer(self) -> bool {
         matches!(self.process(), Process::Name(name) if name == Process::OBSERVER)
     }
 
-    /// Whether a client said this without being asked: a lost lock, a watch event.
+    /// Whether this is an unsolicited client event, such as a lost lock or a watch event.
     #[inline]
     pub fn is_unasked(self) -> bool {
         self.kind() == Kind::Info
@@ -344,7 +343,7 @@ impl<'h> EventRef<'h> {
         }
     }
 
-    /// The event as it stands in the file.
+    /// An owned copy of the event.
     pub fn to_event(self) -> crate::Event {
         crate::Event {
             time: self.time(),
@@ -359,23 +358,23 @@ impl<'h> EventRef<'h> {
     }
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// It happened.
+    /// The operation succeeded.
     Ok,
-    /// It did not happen and never will.
+    /// The operation did not take effect and never will.
     Fail,
-    /// It may have happened, and may yet. An operation without an answer is one of these.
+    /// The operation may have taken effect, or may later. Includes operations without a completion.
     Info,
 }
 
 /// An invocation with its completion, if it has one.
 #[derive(Clone, Copy)]
 pub struct Op<'h> {
-    /// Where it begins.
+    /// The invocation event.
     pub invoke: EventRef<'h>,
-    /// Where it ends; `None` if it was never answered.
+    /// The completion event; `None` if the operation never completed.
     pub completion: Option<EventRef<'h>>,
 }
 
@@ -386,7 +385,7 @@ impl<'h> Op<'h> {
         self.invoke.f()
     }
 
-    /// What became of it.
+    /// The outcome; [`Outcome::Info`] if there is no completion.
     #[inline]
     pub fn outcome(self) -> Outcome {
         match self.completion.map(EventRef::kind) {
@@ -396,20 +395,20 @@ impl<'h> Op<'h> {
         }
     }
 
-    /// Whether it certainly happened.
+    /// Whether the operation succeeded.
     #[inline]
     pub fn is_ok(self) -> bool {
         self.outcome() == Outcome::Ok
     }
 
-    /// When it was invoked.
+    /// The invocation time.
     #[inline]
     pub fn start(self) -> u64 {
         self.invoke.time()
     }
 
-    /// When it was over for certain: `None` for an indeterminate one, which may take effect at
-    /// any later time.
+    /// The completion time; `None` for an indeterminate operation, which may take effect at any
+    /// later time.
     #[inline]
     pub fn end(self) -> Option<u64> {
         self.completion
@@ -423,7 +422,7 @@ impl<'h> Op<'h> {
         self.invoke.value()
     }
 
-    /// The result of an operation that happened.
+    /// The result, if the operation succeeded.
     #[inline]
     pub fn output(self) -> Option<ValueRef<'h>> {
         self.completion
@@ -431,25 +430,25 @@ impl<'h> Op<'h> {
             .map(EventRef::value)
     }
 
-    /// The reason why it failed or is indeterminate.
+    /// The error message, if the operation failed or is indeterminate.
     #[inline]
     pub fn error(self) -> Option<&'h str> {
         self.completion.and_then(EventRef::error)
     }
 
-    /// The number of its key.
+    /// The id of the operation's key.
     #[inline]
     pub fn key_id(self) -> Option<u32> {
         self.invoke.key_id()
     }
 
-    /// The number of its process.
+    /// The id of the operation's process.
     #[inline]
     pub fn process_id(self) -> u32 {
         self.invoke.process_id()
     }
 
-    /// The node that answered, or that was asked.
+    /// The node that responded, or else the node that the request was sent to.
     #[inline]
     pub fn node(self) -> Option<&'h str> {
         self.completion

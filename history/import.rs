@@ -25,7 +25,7 @@ use crate::symbols::Symbols;
 use crate::txn::{Mop, MopKind, MopValue};
 use crate::values::{Packed, Values};
 
-/// An event as far as it was given.
+/// An event as parsed, before missing fields are filled in.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     pub(crate) time: Option<i64>,
@@ -36,9 +36,9 @@ pub(crate) struct Draft {
     pub(crate) key: Option<Packed>,
     pub(crate) error: Option<u32>,
     pub(crate) value: Option<Packed>,
-    /// Whether it is marked as one of the last: everything was settled before.
+    /// Whether the event is marked `:final?`, that is, recorded after the system had settled.
     pub(crate) is_final: bool,
-    /// Further fields, by [`Importer::wanted`].
+    /// Extra fields, indexed by [`Importer::field_index`].
     pub(crate) fields: Vec<(usize, serde_json::Value)>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Draft {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ProcessLabel {
     Number(u64),
-    /// A name: its number among the names of the importer.
+    /// The id of a name that the importer has interned.
     Name(u32),
 }
 
@@ -54,9 +54,9 @@ pub(crate) enum ProcessLabel {
 #[derive(Debug, Clone, Copy)]
 struct ProcessSlot {
     process: u32,
-    /// How often it went on after an `info`.
-    lives: u32,
-    is_gone: bool,
+    /// The number of times that the process continued after an `info`.
+    restarts: u32,
+    is_retired: bool,
     is_nemesis: bool,
 }
 
@@ -66,36 +66,36 @@ pub(crate) struct Importer {
     builder: HistoryBuilder,
     names: Symbols,
     numbered: Vec<Option<ProcessSlot>>,
-    far: FxHashMap<u64, ProcessSlot>,
+    hashed: FxHashMap<u64, ProcessSlot>,
     named: FxHashMap<u32, ProcessSlot>,
-    /// The processes given to open invocations that have none, by what they call.
-    nameless: FxHashMap<Call, Vec<u32>>,
+    /// The processes assigned to open invocations that name none, by call.
+    anonymous: FxHashMap<Call, Vec<u32>>,
     last_time: Option<u64>,
-    /// Whether operations are invoked, or known by their completions alone; not known before the
-    /// first.
+    /// Whether the input records invocations or only completions; `None` before the first
+    /// operation.
     has_invocations: Option<bool>,
     fields: Fields,
     shape: Shape,
 }
 
-/// What an invocation and its completion have in common.
+/// The part of an operation that matches a completion to its invocation.
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Call {
     Of(Option<u32>),
     Txn(Vec<Mop>),
 }
 
-/// What the operations seen so far have in common.
+/// Evidence on whether values are `[key, value]` pairs.
 #[derive(Debug)]
 struct Shape {
-    /// Whether the values of all operations of clients are pairs, as far as they are known.
+    /// Whether every client value so far is a pair.
     pairs: bool,
-    /// Whether a read asked for a key without a value.
+    /// Whether some operation was invoked with a key and no value.
     keyed_read: bool,
 }
 
-/// The number below which the seats of processes stand in a table.
-const NEAR: u64 = 1 << 16;
+/// Process numbers below this are looked up in a table, others by hash.
+const TABLE_MAX: u64 = 1 << 16;
 
 impl Importer {
     /// An importer that keeps the fields with these names.
@@ -106,9 +106,9 @@ impl Importer {
             builder: HistoryBuilder::new(Header::new("", &[])),
             names: Symbols::default(),
             numbered: Vec::new(),
-            far: FxHashMap::default(),
+            hashed: FxHashMap::default(),
             named: FxHashMap::default(),
-            nameless: FxHashMap::default(),
+            anonymous: FxHashMap::default(),
             last_time: None,
             has_invocations: None,
             fields,
@@ -119,17 +119,17 @@ impl Importer {
         }
     }
 
-    /// The number of the next event.
+    /// The number of events so far.
     pub(crate) fn len(&self) -> usize {
         self.builder.history().len()
     }
 
-    /// About how many bytes are held for what was read so far.
+    /// An estimate of the heap memory in use, in bytes.
     pub(crate) fn heap_bytes(&self) -> u64 {
-        let seats = self.numbered.capacity() + self.far.capacity() + self.named.capacity();
+        let slots = self.numbered.capacity() + self.hashed.capacity() + self.named.capacity();
         self.builder.heap_bytes()
             + self.fields.heap_bytes() as u64
-            + (seats * (size_of::<ProcessSlot>() + size_of::<u64>() + 1)) as u64
+            + (slots * (size_of::<ProcessSlot>() + size_of::<u64>() + 1)) as u64
     }
 
     pub(crate) fn builder(&mut self) -> &mut HistoryBuilder {
@@ -141,43 +141,43 @@ impl Importer {
     }
 
     /// The index of a field that is to be kept.
-    pub(crate) fn wanted(&self, name: &str) -> Option<usize> {
-        self.fields.wanted(name)
+    pub(crate) fn field_index(&self, name: &str) -> Option<usize> {
+        self.fields.field_index(name)
     }
 
-    /// Who has this name.
-    pub(crate) fn who(&mut self, name: &str) -> ProcessLabel {
+    /// Interns a process name.
+    pub(crate) fn process_label(&mut self, name: &str) -> ProcessLabel {
         ProcessLabel::Name(self.names.intern(name))
     }
 
     /// Appends an event.
     ///
     /// # Errors
-    /// Why it cannot be one, in words.
+    /// A message that says why the event is invalid.
     pub(crate) fn push(&mut self, draft: &Draft) -> Result<(), String> {
         let kind = draft.kind.ok_or("missing type")?;
         if self.has_invocations != Some(true)
-            && let Some(txn) = self.uninvoked(draft, kind)?
+            && let Some(txn) = self.completion_only_txn(draft, kind)?
         {
-            return self.completed(draft, kind, txn);
+            return self.push_completion_only(draft, kind, txn);
         }
         let (process, kind) = match draft.process {
-            Some(who) => self.seat(who, kind),
-            None if kind == Kind::Invoke => (self.nameless_process(draft), kind),
-            None => match self.nameless_completed(draft, kind)? {
+            Some(label) => self.resolve_process(label, kind),
+            None if kind == Kind::Invoke => (self.new_anonymous_process(draft), kind),
+            None => match self.match_anonymous_completion(draft, kind)? {
                 Some(process) => (process, kind),
                 None => return Ok(()),
             },
         };
         let open = match kind {
             Kind::Invoke => None,
-            _ => self.builder.open_of(process),
+            _ => self.builder.open_invocation(process),
         };
-        let function = self.function(draft, open)?;
+        let function = self.resolve_function(draft, open)?;
         let value = self.as_txn(draft.value, function);
         let key = draft.key.map(|key| self.builder.key(key));
-        let asked = open.and_then(|open| self.builder.history().keys.get(open));
-        let key = key.or(asked);
+        let invoked = open.and_then(|open| self.builder.history().keys.get(open));
+        let key = key.or(invoked);
         let value = match (open, kind) {
             (Some(_), Kind::Info) => None,
             _ => value,
@@ -189,14 +189,14 @@ impl Importer {
             self.fields.push(self.len(), *name, value.clone());
         }
         if kind == Kind::Info
-            && let Some((name, value)) = self.wanted("value").zip(draft.value)
+            && let Some((name, value)) = self.field_index("value").zip(draft.value)
         {
             let value = self.values().view(value).to_json();
             self.fields.push(self.len(), name, value);
         }
-        let time = self.time(draft.time);
+        let time = self.next_timestamp(draft.time);
         if open.is_some() || kind == Kind::Invoke {
-            self.observe(kind, function, value);
+            self.update_shape(kind, function, value);
         }
         let row = Row {
             time,
@@ -211,8 +211,8 @@ impl Importer {
         self.builder.append(row).map_err(Error::into_message)
     }
 
-    /// The transaction, if it is one that is known by its completion alone.
-    fn uninvoked(&mut self, draft: &Draft, kind: Kind) -> Result<Option<Packed>, String> {
+    /// The event's transaction, if the input records transactions only by their completions.
+    fn completion_only_txn(&mut self, draft: &Draft, kind: Kind) -> Result<Option<Packed>, String> {
         if self.is_nemesis(draft.process) {
             return Ok(None);
         }
@@ -229,10 +229,15 @@ impl Importer {
         }
     }
 
-    /// Appends a transaction of which only the completion is known.
-    fn completed(&mut self, draft: &Draft, kind: Kind, txn: Packed) -> Result<(), String> {
+    /// Appends a transaction that was recorded only by its completion.
+    fn push_completion_only(
+        &mut self,
+        draft: &Draft,
+        kind: Kind,
+        txn: Packed,
+    ) -> Result<(), String> {
         let process = match draft.process {
-            Some(who) => self.seat(who, Kind::Invoke).0,
+            Some(label) => self.resolve_process(label, Kind::Invoke).0,
             None => {
                 let name = Process::Name(format!("op{}", self.len()));
                 self.builder.process_id(&name)
@@ -240,104 +245,109 @@ impl Importer {
         };
         self.shape.pairs = false;
         let appended = self.builder.append_completed(process, kind, txn);
-        if let (Some(who), Kind::Info) = (draft.process, kind) {
-            self.leave(who);
+        if let (Some(label), Kind::Info) = (draft.process, kind) {
+            self.retire(label);
         }
         appended.map_err(Error::into_message)
     }
 
-    fn is_nemesis(&self, who: Option<ProcessLabel>) -> bool {
-        matches!(who, Some(ProcessLabel::Name(name)) if self.names.name(name) == Process::NEMESIS)
+    fn is_nemesis(&self, label: Option<ProcessLabel>) -> bool {
+        matches!(label, Some(ProcessLabel::Name(name)) if self.names.name(name) == Process::NEMESIS)
     }
 
-    fn known(&self, who: ProcessLabel) -> Option<ProcessSlot> {
-        match who {
-            ProcessLabel::Number(number) if number < NEAR => {
+    fn slot_of(&self, label: ProcessLabel) -> Option<ProcessSlot> {
+        match label {
+            ProcessLabel::Number(number) if number < TABLE_MAX => {
                 self.numbered.get(number as usize).copied().flatten()
             }
-            ProcessLabel::Number(number) => self.far.get(&number).copied(),
+            ProcessLabel::Number(number) => self.hashed.get(&number).copied(),
             ProcessLabel::Name(name) => self.named.get(&name).copied(),
         }
     }
 
-    /// Whoever sits here goes on as somebody else.
-    fn leave(&mut self, who: ProcessLabel) {
-        if let Some(seat) = self.known(who) {
-            let is_gone = true;
-            self.keep(who, ProcessSlot { is_gone, ..seat });
+    /// Retires the label's current process, so that its next invocation starts a new one.
+    fn retire(&mut self, label: ProcessLabel) {
+        if let Some(slot) = self.slot_of(label) {
+            let is_retired = true;
+            self.store_slot(label, ProcessSlot { is_retired, ..slot });
         }
     }
 
-    /// The process that sits where this one is named. One that is gone has a successor.
-    fn seat(&mut self, who: ProcessLabel, kind: Kind) -> (u32, Kind) {
-        let seat = match self.known(who) {
-            Some(seat) if !(seat.is_gone && kind == Kind::Invoke) => seat,
+    /// The current process of a label, starting a new one after an `info`, and the kind to record
+    /// for the event.
+    fn resolve_process(&mut self, label: ProcessLabel, kind: Kind) -> (u32, Kind) {
+        let slot = match self.slot_of(label) {
+            Some(slot) if !(slot.is_retired && kind == Kind::Invoke) => slot,
             other => {
-                let lives = other.map_or(0, |seat| seat.lives + 1);
-                let seat = self.sit(who, lives);
-                self.keep(who, seat);
-                seat
+                let restarts = other.map_or(0, |slot| slot.restarts + 1);
+                let slot = self.new_slot(label, restarts);
+                self.store_slot(label, slot);
+                slot
             }
         };
-        if seat.is_nemesis {
-            return (seat.process, Kind::Info);
+        if slot.is_nemesis {
+            return (slot.process, Kind::Info);
         }
-        if kind == Kind::Info && self.builder.open_of(seat.process).is_some() {
-            self.leave(who);
+        if kind == Kind::Info && self.builder.open_invocation(slot.process).is_some() {
+            self.retire(label);
         }
-        (seat.process, kind)
+        (slot.process, kind)
     }
 
-    fn keep(&mut self, who: ProcessLabel, seat: ProcessSlot) {
-        match who {
-            ProcessLabel::Number(number) if number < NEAR => {
+    fn store_slot(&mut self, label: ProcessLabel, slot: ProcessSlot) {
+        match label {
+            ProcessLabel::Number(number) if number < TABLE_MAX => {
                 let number = number as usize;
                 if self.numbered.len() <= number {
                     self.numbered.resize(number + 1, None);
                 }
-                self.numbered[number] = Some(seat);
+                self.numbered[number] = Some(slot);
             }
             ProcessLabel::Number(number) => {
-                self.far.insert(number, seat);
+                self.hashed.insert(number, slot);
             }
             ProcessLabel::Name(name) => {
-                self.named.insert(name, seat);
+                self.named.insert(name, slot);
             }
         }
     }
 
-    fn sit(&mut self, who: ProcessLabel, lives: u32) -> ProcessSlot {
-        let process = match who {
+    fn new_slot(&mut self, label: ProcessLabel, restarts: u32) -> ProcessSlot {
+        let process = match label {
             ProcessLabel::Number(number) => Process::Number(number),
             ProcessLabel::Name(name) => Process::Name(self.names.name(name).to_owned()),
         };
         let is_nemesis = process == Process::nemesis();
-        let process = match lives {
+        let process = match restarts {
             0 => process,
-            _ => Process::Name(format!("{process}/{}", lives + 1)),
+            _ => Process::Name(format!("{process}/{}", restarts + 1)),
         };
         ProcessSlot {
             process: self.builder.process_id(&process),
-            lives,
-            is_gone: false,
+            restarts,
+            is_retired: false,
             is_nemesis,
         }
     }
 
-    /// A process of its own for an invocation that names none.
-    fn nameless_process(&mut self, draft: &Draft) -> u32 {
+    /// Creates a process for an invocation that names none.
+    fn new_anonymous_process(&mut self, draft: &Draft) -> u32 {
         let name = Process::Name(format!("op{}", self.len()));
         let process = self.builder.process_id(&name);
-        let call = self.call(draft);
-        self.nameless.entry(call).or_default().push(process);
+        let call_key = self.call_key(draft);
+        self.anonymous.entry(call_key).or_default().push(process);
         process
     }
 
-    /// The process of the one open invocation without a process that a completion can belong to;
-    /// `None` if none can and the completion says nothing.
-    fn nameless_completed(&mut self, draft: &Draft, kind: Kind) -> Result<Option<u32>, String> {
-        let call = self.call(draft);
-        let open = self.nameless.entry(call).or_default();
+    /// Finds the process of the only open anonymous invocation that matches a completion; `None`
+    /// for an unmatched `info`.
+    fn match_anonymous_completion(
+        &mut self,
+        draft: &Draft,
+        kind: Kind,
+    ) -> Result<Option<u32>, String> {
+        let call_key = self.call_key(draft);
+        let open = self.anonymous.entry(call_key).or_default();
         match (open.pop(), open.is_empty()) {
             (Some(process), true) => Ok(Some(process)),
             (Some(process), false) => {
@@ -349,9 +359,9 @@ impl Importer {
         }
     }
 
-    /// What an invocation and its completion have in common: of transactions what they do but not
-    /// what they read, of other operations the function.
-    fn call(&mut self, draft: &Draft) -> Call {
+    /// The key that matches a completion to its invocation: a transaction without its read results,
+    /// or otherwise the function.
+    fn call_key(&mut self, draft: &Draft) -> Call {
         let Some(txn) = draft.value.filter(|value| value.is_txn()) else {
             return Call::Of(draft.function);
         };
@@ -362,7 +372,7 @@ impl Importer {
         Call::Txn(self.values().mops_of(txn).iter().map(blank).collect())
     }
 
-    fn function(&mut self, draft: &Draft, open: Option<usize>) -> Result<u32, String> {
+    fn resolve_function(&mut self, draft: &Draft, open: Option<usize>) -> Result<u32, String> {
         if let Some(function) = draft.function {
             return Ok(function);
         }
@@ -375,7 +385,7 @@ impl Importer {
         Err("missing function, and the value is not a transaction".to_owned())
     }
 
-    /// The empty list as a transaction, where it is one.
+    /// Converts an empty list to an empty transaction if the function is `txn`.
     fn as_txn(&mut self, value: Option<Packed>, function: u32) -> Option<Packed> {
         let value = value?;
         let values = &self.builder.history().values;
@@ -388,19 +398,19 @@ impl Importer {
         Some(value)
     }
 
-    fn time(&mut self, given: Option<i64>) -> u64 {
+    fn next_timestamp(&mut self, recorded: Option<i64>) -> u64 {
         if self.has_invocations == Some(false) {
             return self.builder.history().end();
         }
         let least = self.last_time.map_or(0, |last| last.saturating_add(1));
-        let given = given.and_then(|time| u64::try_from(time).ok());
-        let time = given.unwrap_or(0).max(least);
+        let recorded = recorded.and_then(|time| u64::try_from(time).ok());
+        let time = recorded.unwrap_or(0).max(least);
         self.last_time = Some(time);
         time
     }
 
-    /// Looks whether values may still be pairs of a key and a value.
-    fn observe(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
+    /// Updates the evidence on whether values are `[key, value]` pairs.
+    fn update_shape(&mut self, kind: Kind, function: u32, value: Option<Packed>) {
         let Some(value) = value else {
             return;
         };
@@ -410,14 +420,14 @@ impl Importer {
         let values = &self.builder.history().values;
         let pair = value.is_list().then(|| values.items(value));
         match pair {
-            // A key is something; what stands first and may be missing is a version.
+            // A key is never null; a first item that may be null is a version.
             Some([first, second]) if !first.is_null() => {
-                // A version and a value that are both asked for are as good as none.
+                // `[nil, nil]`, an unknown version and value, counts as no value.
                 let is_unknown = |value: Packed| {
-                    let asked = value.is_list().then(|| values.items(value));
-                    let all_null = |asked: &[Packed]| asked.iter().all(|part| part.is_null());
+                    let invoked = value.is_list().then(|| values.items(value));
+                    let all_null = |invoked: &[Packed]| invoked.iter().all(|part| part.is_null());
                     value.is_null()
-                        || asked.is_some_and(|asked| asked.len() == 2 && all_null(asked))
+                        || invoked.is_some_and(|invoked| invoked.len() == 2 && all_null(invoked))
                 };
                 self.shape.keyed_read |= kind == Kind::Invoke && is_unknown(*second);
             }
@@ -429,11 +439,11 @@ impl Importer {
         }
     }
 
-    /// The finished history. `keyed` says whether values are pairs of a key and a value; where
-    /// nothing is said, they are if all of them are pairs and a read asked for a key alone.
+    /// Finishes the history. `keyed` says whether values are `[key, value]` pairs. If it is `None`,
+    /// they are if every value is a pair and some read was invoked as `[key, nil]`.
     ///
     /// # Errors
-    /// If they shall be pairs and are not.
+    /// If `keyed` is true but some value is not a pair.
     pub(crate) fn finish(self, keyed: Option<bool>) -> Result<History, String> {
         let certain = self.shape.pairs && self.shape.keyed_read;
         if keyed == Some(true) && !self.shape.pairs {
@@ -445,7 +455,7 @@ impl Importer {
             self.builder.finish()
         };
         if self.has_invocations == Some(false) {
-            history.declare_no_times();
+            history.declare_no_real_time();
         }
         history.fields = self.fields;
         history.header.workload = crate::classify::workload(&history).to_owned();

@@ -1,37 +1,37 @@
 //! The op and event model of schism, the history file, and the history in memory.
 //!
 //! A history is the append-only, totally ordered record of a run: every invocation and completion
-//! of every client process, every fault, and every observation of who leads. It is written by one
+//! of every client process, every fault, and every observation of the leader. It is written by one
 //! recorder ([`writer::HistoryWriter`]), read back into compact columns ([`History`]) by
-//! [`formats`], and checked by the `checkers` crate. This crate knows nothing about clusters.
+//! [`formats`], and checked by the `checkers` crate. This crate does not depend on clusters.
 
 mod blocks;
 pub mod builder;
 mod classify;
 pub mod clock;
 mod columns;
+mod compression;
 mod damage;
+mod delay;
+mod directory;
 pub mod docs;
 mod error;
 pub mod event;
 mod exits;
 mod faults;
 mod fields;
-mod folder;
 mod format;
 pub mod formats;
 mod fressian;
 pub mod header;
 mod history;
 mod import;
-mod late;
 mod line;
 mod mapping;
 mod meaning;
 mod member_reads;
 mod operations;
 mod ops;
-mod packed;
 mod source;
 pub mod symbols;
 mod syntax;
@@ -40,12 +40,13 @@ pub mod values;
 pub mod writer;
 
 pub use builder::HistoryBuilder;
+pub use compression::{pack, read_unpacked};
 pub use damage::Damage;
+pub use directory::has_history;
 pub use error::Error;
 pub use event::{Event, Kind, Process};
 pub use exits::is_crash_signal;
 pub use faults::RecordedFault;
-pub use folder::has_history;
 pub use formats::{
     Options, Read, read_bytes, read_bytes_with, read_path, read_path_mapped, read_path_with,
 };
@@ -55,7 +56,6 @@ pub use mapping::{Mapping, MappingError};
 pub use meaning::{FUNCTIONS, Meaning, NUMBERED, is_grant};
 pub use member_reads::{MEMBER_READ, MemberRead};
 pub use operations::{Access, Keys, Operation, Operations};
-pub use packed::{pack, read_unpacked};
 pub use txn::{Mop, MopKind, MopValue, Txn, Word};
 pub use values::{Packed, ValueRef};
 pub use writer::HistoryWriter;

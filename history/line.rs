@@ -13,17 +13,17 @@ use crate::values::{Packed, Values};
 /// Deeper values are left to `serde_json`.
 const DEPTH_MAX: usize = 16;
 
-/// Reads lines, and remembers the names that it saw.
+/// Parses lines, and caches the ids of the names in them.
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
     functions: Names,
     nodes: Names,
-    /// The numbers of the processes that are named by a number, at the place of that number.
+    /// The ids of numbered processes, indexed by process number.
     numbered: Vec<Option<u32>>,
     items: Vec<Packed>,
 }
 
-/// An event as read: its index, its columns, and how many bytes of text it took with its end.
+/// A parsed event: its index, its columns, and the length of its line including the newline.
 pub(crate) struct Scanned {
     pub(crate) index: u64,
     pub(crate) row: Row,
@@ -31,27 +31,27 @@ pub(crate) struct Scanned {
 }
 
 impl LineReader {
-    /// Reads the line at the front of a text; `None` if it is unusual or not whole.
+    /// Parses the first line of `text`; `None` if it is incomplete or needs the general parser.
     #[inline]
     pub(crate) fn read(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<Scanned> {
         let mark = builder.values().mark();
-        let scanned = self.line(text, builder);
+        let scanned = self.parse_line(text, builder);
         if scanned.is_none() {
-            builder.values().back_to(mark);
+            builder.values().rewind_to(mark);
             self.items.clear();
         }
         scanned
     }
 
-    fn line(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<Scanned> {
+    fn parse_line(&mut self, text: &[u8], builder: &mut HistoryBuilder) -> Option<Scanned> {
         let mut at = Scan { text, at: 0 };
         at.literal(b"{\"i\":")?;
-        let index = at.natural()?;
+        let index = at.unsigned()?;
         at.literal(b",\"t\":")?;
-        let time = at.natural()?;
+        let time = at.unsigned()?;
         at.literal(b",\"p\":")?;
-        let process = self.process(&mut at, builder)?;
-        let node = match at.has(b",\"node\":") {
+        let process = self.parse_process(&mut at, builder)?;
+        let node = match at.consume(b",\"node\":") {
             true => Some(self.nodes.id(at.string()?, |name| builder.node(name))),
             false => None,
         };
@@ -66,16 +66,16 @@ impl LineReader {
         at.literal(b",\"f\":")?;
         let name = at.string()?;
         let function = self.functions.id(name, |name| builder.function(name));
-        let key = match at.has(b",\"key\":") {
+        let key = match at.consume(b",\"key\":") {
             true => Some(self.value(&mut at, builder.values(), 0)?),
             false => None,
         };
         at.literal(b",\"value\":")?;
         let value = match name == TXN {
-            true => self.txn(&mut at, builder.values())?,
+            true => self.parse_txn(&mut at, builder.values())?,
             false => self.value(&mut at, builder.values(), 0)?,
         };
-        let error = match at.has(b",\"error\":") {
+        let error = match at.consume(b",\"error\":") {
             true => Some(builder.error(at.string()?)),
             false => None,
         };
@@ -98,23 +98,23 @@ impl LineReader {
         })
     }
 
-    fn process(&mut self, at: &mut Scan<'_>, builder: &mut HistoryBuilder) -> Option<u32> {
+    fn parse_process(&mut self, at: &mut Scan<'_>, builder: &mut HistoryBuilder) -> Option<u32> {
         if at.byte() == Some(b'"') {
             let name = at.string()?;
             return Some(builder.process_id(&Process::Name(name.to_owned())));
         }
-        let number = at.natural()?;
-        let near = usize::try_from(number)
+        let number = at.unsigned()?;
+        let small = usize::try_from(number)
             .ok()
             .filter(|&number| number < 1 << 16);
-        let Some(near) = near else {
+        let Some(small) = small else {
             return Some(builder.process_id(&Process::Number(number)));
         };
-        if self.numbered.len() <= near {
-            self.numbered.resize(near + 1, None);
+        if self.numbered.len() <= small {
+            self.numbered.resize(small + 1, None);
         }
-        let place = &mut self.numbered[near];
-        Some(*place.get_or_insert_with(|| builder.process_id(&Process::Number(number))))
+        let index = &mut self.numbered[small];
+        Some(*index.get_or_insert_with(|| builder.process_id(&Process::Number(number))))
     }
 
     fn value(&mut self, at: &mut Scan<'_>, values: &mut Values, depth: usize) -> Option<Packed> {
@@ -123,25 +123,30 @@ impl LineReader {
             b't' => at.literal(b"true").map(|()| Packed::bool(true)),
             b'f' => at.literal(b"false").map(|()| Packed::bool(false)),
             b'"' => Some(values.pack_str(at.string()?)),
-            b'[' if depth < DEPTH_MAX => self.list(at, values, depth),
-            b'{' if depth < DEPTH_MAX => self.map(at, values, depth),
+            b'[' if depth < DEPTH_MAX => self.parse_list(at, values, depth),
+            b'{' if depth < DEPTH_MAX => self.parse_map(at, values, depth),
             b'-' => {
                 at.at += 1;
-                let number = at.natural().filter(|&number| number > 0)?;
+                let number = at.unsigned().filter(|&number| number > 0)?;
                 Some(values.pack_integer(-i128::from(number)))
             }
-            _ => Some(values.pack_integer(i128::from(at.natural()?))),
+            _ => Some(values.pack_integer(i128::from(at.unsigned()?))),
         }
     }
 
-    fn list(&mut self, at: &mut Scan<'_>, values: &mut Values, depth: usize) -> Option<Packed> {
+    fn parse_list(
+        &mut self,
+        at: &mut Scan<'_>,
+        values: &mut Values,
+        depth: usize,
+    ) -> Option<Packed> {
         let base = self.items.len();
         at.literal(b"[")?;
-        if !at.has(b"]") {
+        if !at.consume(b"]") {
             loop {
                 let item = self.value(at, values, depth + 1)?;
                 self.items.push(item);
-                if !at.has(b",") {
+                if !at.consume(b",") {
                     break;
                 }
             }
@@ -152,17 +157,22 @@ impl LineReader {
         Some(list)
     }
 
-    fn map(&mut self, at: &mut Scan<'_>, values: &mut Values, depth: usize) -> Option<Packed> {
+    fn parse_map(
+        &mut self,
+        at: &mut Scan<'_>,
+        values: &mut Values,
+        depth: usize,
+    ) -> Option<Packed> {
         let base = self.items.len();
         at.literal(b"{")?;
-        if !at.has(b"}") {
+        if !at.consume(b"}") {
             loop {
                 let key = values.pack_str(at.string()?);
                 at.literal(b":")?;
                 self.items.push(key);
                 let item = self.value(at, values, depth + 1)?;
                 self.items.push(item);
-                if !at.has(b",") {
+                if !at.consume(b",") {
                     break;
                 }
             }
@@ -173,23 +183,23 @@ impl LineReader {
         Some(map)
     }
 
-    /// A transaction; another value of the function is left to `serde_json`.
-    fn txn(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Packed> {
+    /// Parses a transaction; any other value of a `txn` event is left to `serde_json`.
+    fn parse_txn(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Packed> {
         let start = values.mops_len();
         at.literal(b"[")?;
-        while !at.has(b"]") {
+        while !at.consume(b"]") {
             if values.mops_len() > start {
                 at.literal(b",")?;
             }
             at.literal(b"[")?;
             let kind = MopKind::of(at.string()?)?;
             at.literal(b",")?;
-            let key = self.word(at, values)?;
+            let key = self.parse_word(at, values)?;
             at.literal(b",")?;
             let value = match at.byte()? {
                 b'n' => at.literal(b"null").map(|()| MopValue::Nil)?,
-                b'[' if kind == MopKind::Read => self.elements(at, values)?,
-                _ => MopValue::One(self.word(at, values)?),
+                b'[' if kind == MopKind::Read => self.parse_elements(at, values)?,
+                _ => MopValue::One(self.parse_word(at, values)?),
             };
             at.literal(b"]")?;
             values.push_mop(Mop::new(kind, key, value));
@@ -197,26 +207,26 @@ impl LineReader {
         Some(values.end_txn(start))
     }
 
-    fn elements(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<MopValue> {
+    fn parse_elements(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<MopValue> {
         let start = values.elements_len();
         at.literal(b"[")?;
-        while !at.has(b"]") {
+        while !at.consume(b"]") {
             if values.elements_len() > start {
                 at.literal(b",")?;
             }
-            let word = self.word(at, values)?;
+            let word = self.parse_word(at, values)?;
             values.push_element(word);
         }
         Some(values.end_list(start))
     }
 
-    fn word(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Word> {
+    fn parse_word(&mut self, at: &mut Scan<'_>, values: &mut Values) -> Option<Word> {
         let packed = self.value(at, values, 0)?;
         Some(values.word_of_packed(packed))
     }
 }
 
-/// The first names of a column, to find them without hashing.
+/// A cache of the first few names of a column, searched without hashing.
 #[derive(Debug, Default)]
 struct Names {
     first: Symbols,
@@ -225,8 +235,8 @@ struct Names {
 
 impl Names {
     fn id(&mut self, name: &str, mut intern: impl FnMut(&str) -> u32) -> u32 {
-        if let Some(place) = self.first.iter().position(|known| known == name) {
-            return self.ids[place];
+        if let Some(index) = self.first.iter().position(|known| known == name) {
+            return self.ids[index];
         }
         let id = intern(name);
         if self.ids.len() < 8 {
@@ -237,7 +247,7 @@ impl Names {
     }
 }
 
-/// A text and how far it was read.
+/// A cursor over one line.
 struct Scan<'t> {
     text: &'t [u8],
     at: usize,
@@ -249,9 +259,9 @@ impl<'t> Scan<'t> {
         self.text.get(self.at).copied()
     }
 
-    /// Takes these bytes, if they stand here.
+    /// Consumes `bytes` if they come next, and returns whether they did.
     #[inline]
-    fn has<const N: usize>(&mut self, bytes: &[u8; N]) -> bool {
+    fn consume<const N: usize>(&mut self, bytes: &[u8; N]) -> bool {
         let is_here = self.text[self.at..].first_chunk::<N>() == Some(bytes);
         if is_here {
             self.at += N;
@@ -261,12 +271,12 @@ impl<'t> Scan<'t> {
 
     #[inline]
     fn literal<const N: usize>(&mut self, bytes: &[u8; N]) -> Option<()> {
-        self.has(bytes).then_some(())
+        self.consume(bytes).then_some(())
     }
 
-    /// A number of at most 18 digits, followed by something that no number has.
+    /// Parses an unsigned integer of at most 18 digits that is followed by a delimiter.
     #[inline]
-    fn natural(&mut self) -> Option<u64> {
+    fn unsigned(&mut self) -> Option<u64> {
         let rest = &self.text[self.at..];
         let mut value: u64 = 0;
         let mut length = 0;
@@ -288,7 +298,7 @@ impl<'t> Scan<'t> {
         Some(value)
     }
 
-    /// A string without escapes.
+    /// Parses a string without escapes.
     #[inline]
     fn string(&mut self) -> Option<&'t str> {
         let start = self.at + 1;
@@ -353,26 +363,26 @@ mod tests {
     }
 
     proptest! {
-        /// The same lines, and the same with spaces that only `serde_json` takes.
+        /// Extra spaces force the same lines through `serde_json`.
         #[test]
-        fn lines_mean_what_they_mean_to_serde(events in prop::collection::vec(event(), 0..8)) {
+        fn fast_parser_agrees_with_serde_json(events in prop::collection::vec(event(), 0..8)) {
             let mut writer = HistoryWriter::new(Vec::new(), &Header::new("", &[])).unwrap();
             for event in &events {
                 writer.append(event).unwrap();
             }
-            let usual = writer.into_inner().unwrap();
-            let unusual = String::from_utf8(usual.clone()).unwrap().replace("{\"i\":", "{ \"i\":");
+            let compact = writer.into_inner().unwrap();
+            let spaced = String::from_utf8(compact.clone()).unwrap().replace("{\"i\":", "{ \"i\":");
             let read = |text: &[u8]| -> Vec<Event> {
                 let history = read_bytes(text).unwrap().history;
                 history.events().map(|event| event.to_event()).collect()
             };
-            prop_assert_eq!(read(&usual), read(unusual.as_bytes()));
+            prop_assert_eq!(read(&compact), read(spaced.as_bytes()));
         }
     }
 
-    /// A line that is given up half-way has given numbers to words; they go on to mean the same.
+    /// Words interned before the fast parser abandons a line must keep their values.
     #[test]
-    fn words_of_a_line_that_is_given_up_keep_their_meaning() {
+    fn words_from_an_abandoned_line_keep_their_values() {
         let event = |key: Value, value: Value| {
             let txn = json!([["w", 0, value]]);
             Event::new(0, Process::Name("a".to_owned()), Kind::Info, "txn", txn)

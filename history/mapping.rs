@@ -79,7 +79,7 @@ pub struct MappingError {
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct Mapping {
-    /// The name in the file, and the name for checkers.
+    /// Pairs of a function's name in the file and its name for checkers.
     functions: Vec<(String, String)>,
     /// Rules for one function come last, so that they override general ones.
     fields: Vec<FieldRule>,
@@ -191,13 +191,13 @@ impl Mapping {
         REWRITES.iter().map(|&(name, _)| name)
     }
 
-    /// Whether a rule says where the key is.
+    /// Whether a rule assigns the role `key`.
     pub(crate) fn has_key(&self) -> bool {
         self.fields.iter().any(|rule| rule.role == "key")
     }
 
-    /// The fields that readers must keep. `value` stands for that of an `info` completion, which
-    /// is otherwise discarded.
+    /// The fields that readers must keep. `value` means the value of an `info` completion, which is
+    /// otherwise discarded.
     pub(crate) fn field_names(&self) -> Vec<String> {
         let roots = self
             .fields

@@ -8,40 +8,41 @@ use serde_json::Value;
 
 use crate::{EventRef, Header, History, ValueRef};
 
-/// The header parameter that maps functions to what they do.
+/// The header parameter that maps function names to their [`Meaning`].
 pub const FUNCTIONS: &str = "functions";
 
-/// The key of a grant whose token is a number of the harness, for a lock that has none of its own.
+/// The key in a grant's value that marks its token as assigned by the harness, for a lock without
+/// tokens.
 pub const NUMBERED: &str = "numbered";
 
-/// What a function does.
+/// The semantics of a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Meaning {
-    /// It looks and changes nothing.
+    /// Reads state without changing it.
     Read,
-    /// It replaces a value.
+    /// Replaces a value.
     Write,
-    /// It replaces a value that is the expected one.
+    /// Replaces a value if it equals the expected one.
     CompareAndSet,
-    /// It adds to a collection, a queue or a counter.
+    /// Adds to a collection, a queue or a counter.
     Add,
-    /// It takes a lock, a lease or a leadership.
+    /// Acquires a lock, a lease or leadership.
     Acquire,
-    /// It asks for more time of what is held.
+    /// Extends a held lock or lease.
     Renew,
-    /// It gives back what is held.
+    /// Releases a lock, a lease or leadership.
     Release,
-    /// A client says, unasked, that what it held is lost.
+    /// An unsolicited notice that a client has lost its lock, lease or leadership.
     Lost,
-    /// It changes a resource that looks at the fencing token of whoever asks.
+    /// Changes a resource that checks the caller's fencing token.
     Guarded,
-    /// Anything else.
+    /// Any other function.
     Other,
 }
 
 impl Meaning {
-    /// What a function of this name does, where nobody says otherwise.
+    /// The default meaning of a function name.
     pub fn of_name(function: &str) -> Meaning {
         match function {
             "read" | "get" | "final-read" | "list" | "drain" => Meaning::Read,
@@ -59,7 +60,7 @@ impl Meaning {
 }
 
 impl Header {
-    /// What a function of this history does.
+    /// The meaning of a function: as declared in the header, or else the default for its name.
     pub fn meaning(&self, function: &str) -> Meaning {
         let declared = self.params.get(FUNCTIONS).and_then(Value::as_object);
         declared
@@ -69,7 +70,7 @@ impl Header {
 }
 
 impl History {
-    /// What each function does, by its number: see [`EventRef::f_id`].
+    /// The meaning of each function, indexed by [`EventRef::f_id`].
     pub fn meanings(&self) -> Vec<Meaning> {
         let functions = self.functions();
         functions.map(|name| self.header.meaning(name)).collect()
@@ -77,16 +78,16 @@ impl History {
 }
 
 impl EventRef<'_> {
-    /// What its function does. Whoever asks this of every event takes [`History::meanings`].
+    /// The meaning of the event's function. For many events, [`History::meanings`] is faster.
     pub fn meaning(self) -> Meaning {
         self.history().header.meaning(self.f())
     }
 }
 
-/// Whether an `acquire` that is ok was granted. It was, with a fencing token or without one, for
-/// many locks have none; only `false` says that it was not.
-pub fn is_grant(answer: ValueRef<'_>) -> bool {
-    answer.as_bool() != Some(false)
+/// Whether the result of an `ok` `acquire` is a grant. Many locks have no fencing token, so every
+/// result but `false` is.
+pub fn is_grant(result: ValueRef<'_>) -> bool {
+    result.as_bool() != Some(false)
 }
 
 #[cfg(test)]
@@ -95,7 +96,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_header_knows_better_than_the_name() {
+    fn header_overrides_default_meanings() {
         let mut header = Header::new("kv", &[]);
         assert_eq!(header.meaning("put"), Meaning::Guarded);
         assert_eq!(header.meaning("read-serializable"), Meaning::Other);

@@ -1,9 +1,9 @@
 //! The periods in which a server was read just before it was removed from the cluster.
 //!
-//! Two observer events `member-read` on the server's node enclose each: `{"phase":"begin"}` and
-//! `{"phase":"end","complete":true,"disturbed":false}`. The first is the marker: the server must
-//! catch up to what was acknowledged before it. The workload goes on meanwhile, so the reads are
-//! made by processes of their own, whose names begin with `reader`.
+//! Two `member-read` observer events on the server's node enclose each period: `{"phase":"begin"}`
+//! and `{"phase":"end","complete":true,"disturbed":false}`. The first is the marker: the server
+//! must catch up with all writes acknowledged before it. The workload continues meanwhile, so the
+//! reads use separate processes, whose names begin with `reader`.
 
 use crate::{EventRef, History, Op, Process, ValueRef};
 
@@ -14,20 +14,20 @@ pub const MEMBER_READ: &str = "member-read";
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct MemberRead<'h> {
-    /// The server.
+    /// The departing server.
     pub node: &'h str,
-    /// The marker.
+    /// The marker event that begins the period.
     pub begin: EventRef<'h>,
-    /// Whether the server caught up, or refused to be read, before the time limit.
+    /// Whether the server caught up, or refused reads, before the time limit.
     pub is_complete: bool,
-    /// Whether another fault may have kept it from catching up.
+    /// Whether another fault may have kept the server from catching up.
     pub is_disturbed: bool,
-    /// The event after its last operation.
+    /// The event that ends the period.
     pub end: EventRef<'h>,
 }
 
 impl<'h> MemberRead<'h> {
-    /// All finished ones, in order.
+    /// All completed periods of a history, in order.
     pub fn all(history: &'h History) -> Vec<MemberRead<'h>> {
         let events = history.events();
         let events = events.filter(|event| event.is_observer() && event.f() == MEMBER_READ);
@@ -46,7 +46,7 @@ impl<'h> MemberRead<'h> {
         pairs.collect()
     }
 
-    /// Its operations.
+    /// The reads of this period.
     pub fn ops(self) -> impl Iterator<Item = Op<'h>> {
         let ops = self.begin.history().ops();
         ops.skip_while(move |op| op.invoke.index() < self.begin.index())
@@ -56,7 +56,7 @@ impl<'h> MemberRead<'h> {
 }
 
 impl Op<'_> {
-    /// Whether a departing server was asked, while the workload went on.
+    /// Whether this operation reads a departing server, concurrently with the workload.
     pub fn is_member_read(self) -> bool {
         matches!(self.invoke.process(), Process::Name(name) if name.starts_with("reader-"))
             && self.invoke.history().header.is_of_run()

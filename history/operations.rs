@@ -1,5 +1,5 @@
-//! What a workload declares about its functions. A run records it in the header, so that the rules
-//! for a pass need not know any workload by name.
+//! A workload's declaration of its functions. A run records it in the header, so that the verdict
+//! policy need not know any workload by name.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,18 @@ use crate::{Header, MopKind, Txn, ValueRef};
 /// The header parameter with the [`Operations`].
 const OPERATIONS: &str = "operations";
 
-/// What a function does to the system under test.
+/// How a function accesses the system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Access {
-    /// It changes no stored state.
+    /// Changes no stored state.
     Read,
-    /// It changes stored state.
+    /// Changes stored state.
     Write,
-    /// Its argument is a list of steps, and it writes unless every step is `["r", ...]`.
+    /// Takes a list of micro-operations, and writes unless every one is `["r", ...]`.
     Transaction,
-    /// It goes to the protected resource instead.
+    /// Accesses the protected resource instead of the system.
     Resource,
 }
 
@@ -30,9 +30,10 @@ pub enum Access {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Operation {
-    /// What it does to the system.
+    /// How the function accesses the system.
     pub access: Access,
-    /// Whether it succeeds throughout a run of a healthy system, so that its absence is a stall.
+    /// Whether the function succeeds throughout a healthy run, so that a lack of successes is a
+    /// stall.
     pub steady: bool,
 }
 
@@ -45,7 +46,7 @@ impl Operation {
         }
     }
 
-    /// A function that a healthy run may go without for a long time.
+    /// A function that may not succeed for long periods of a healthy run.
     pub const fn occasional(access: Access) -> Operation {
         Operation {
             access,
@@ -72,9 +73,9 @@ pub enum Keys {
     /// There are no keys, or they are replaced during a run.
     #[default]
     None,
-    /// In its `key`.
+    /// In the operation's `key`.
     Key,
-    /// In the first step of its argument, `[[function, key, ...]]`.
+    /// In the first micro-operation of the argument, `[[function, key, ...]]`.
     FirstStep,
 }
 
@@ -85,17 +86,17 @@ pub enum Keys {
 pub struct Operations {
     /// The functions by name.
     pub functions: BTreeMap<String, Operation>,
-    /// The keys.
+    /// Where operations name their keys.
     pub keys: Keys,
 }
 
 impl Operations {
-    /// What a run recorded; `None` for imported histories and for runs of schism 0.1.
+    /// The declaration in a header; `None` for imported histories and for runs of schism 0.1.
     pub fn of(header: &Header) -> Option<Operations> {
         Operations::deserialize(header.params.get(OPERATIONS)?).ok()
     }
 
-    /// The header parameter that records them.
+    /// The name and value of the header parameter that records this declaration.
     pub fn to_param(&self) -> (String, Value) {
         (OPERATIONS.to_owned(), serde_json::json!(self))
     }

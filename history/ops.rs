@@ -1,5 +1,5 @@
-//! Operations as maps, `{:type :invoke, :f :read, ...}`, in EDN or JSON: what Jepsen, Knossos, Elle
-//! and elle-cli write, and Porcupine's tests read. They appear in one list or as a sequence of
+//! Parses operation maps, `{:type :invoke, :f :read, ...}`, in EDN or JSON, as used by Jepsen,
+//! Knossos, Elle, elle-cli and Porcupine's tests. They appear in one list or as a sequence of
 //! top-level maps.
 
 use crate::error::Error;
@@ -12,10 +12,10 @@ use crate::syntax::{Cursor, Dialect, Parsed, SyntaxError, ValueReader};
 use crate::txn::{Mop, MopKind, MopValue, Word};
 use crate::values::{Packed, Values};
 
-/// Reads all operations of a text.
+/// Reads all operations of the input.
 ///
 /// # Errors
-/// The first place at which there is no operation, or one that contradicts those before it.
+/// At the first operation that is malformed or contradicts earlier ones.
 pub(crate) fn read(
     source: &mut Source<'_>,
     dialect: Dialect,
@@ -31,29 +31,29 @@ pub(crate) fn read(
         let mut cursor = Cursor::new(source.text(), dialect);
         let mut taken = 0;
         let stopped = loop {
-            match reader.next(&mut cursor, &mut end) {
+            match reader.parse_next(&mut cursor, &mut end) {
                 Ok(()) => taken = cursor.at(),
-                Err(trouble) => break trouble,
+                Err(error) => break error,
             }
         };
         source.take(taken);
         match stopped {
-            SyntaxError::Invalid(wrong) => {
-                let (at, message) = *wrong;
+            SyntaxError::Invalid(invalid) => {
+                let (at, message) = *invalid;
                 return Err(source.malformed(at.saturating_sub(taken), message));
             }
-            SyntaxError::Short(expected) if source.is_over() => {
+            SyntaxError::Incomplete(expected) if source.is_at_end() => {
                 return finish(source, reader.importer, end, expected, options);
             }
-            SyntaxError::Short(_) => {
-                source.hold(reader.importer.heap_bytes())?;
-                source.more()?;
+            SyntaxError::Incomplete(_) => {
+                source.check_memory(reader.importer.heap_bytes())?;
+                source.read_more()?;
             }
         }
     }
 }
 
-/// The history, if the text may end here.
+/// Finishes the history at the end of the input. Fails inside an operation or an unclosed list.
 fn finish(
     source: &Source<'_>,
     importer: Importer,
@@ -69,29 +69,29 @@ fn finish(
                 format!("unexpected end of input; expected {expected}, and a closing `{end}`");
             Err(source.malformed(len, message))
         }
-        None if expected == BETWEEN => importer
+        None if expected == EXPECTED_OP => importer
             .finish(options.independent)
             .map_err(|message| source.malformed(len, message)),
         None => Err(source.malformed(len, format!("unexpected end of input; expected {expected}"))),
     }
 }
 
-/// What may stand between operations.
-const BETWEEN: &str = "an operation";
+/// The description of what the parser expects between operations.
+const EXPECTED_OP: &str = "an operation";
 
 struct OpReader {
     importer: Importer,
     values: ValueReader,
-    /// The first functions, to find them fast.
+    /// A cache of the first few function names and their ids.
     functions: Vec<(String, u32)>,
 }
 
 impl OpReader {
-    /// Reads on to the end of an operation, or of a bracket around all of them.
-    fn next(&mut self, cursor: &mut Cursor<'_>, end: &mut Option<u8>) -> Parsed<()> {
-        let byte = cursor.peek(BETWEEN)?;
+    /// Parses the next operation, or a bracket of the enclosing list.
+    fn parse_next(&mut self, cursor: &mut Cursor<'_>, end: &mut Option<u8>) -> Parsed<()> {
+        let byte = cursor.peek(EXPECTED_OP)?;
         match byte {
-            b'{' => self.op(cursor)?,
+            b'{' => self.parse_op(cursor)?,
             b'[' | b'(' if end.is_none() && self.importer.len() == 0 => {
                 *end = Some(if byte == b'[' { b']' } else { b')' });
                 cursor.take();
@@ -104,68 +104,68 @@ impl OpReader {
                 cursor.take();
                 cursor.name("a tag")?;
                 if cursor.peek("a tagged operation")? != b'{' {
-                    return Err(cursor.wrong("an operation map"));
+                    return Err(cursor.syntax_error("an operation map"));
                 }
-                self.op(cursor)?;
+                self.parse_op(cursor)?;
             }
-            _ => return Err(cursor.wrong("an operation map")),
+            _ => return Err(cursor.syntax_error("an operation map")),
         }
         Ok(())
     }
 
-    fn op(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
+    fn parse_op(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
         let mark = self.importer.values().mark();
-        let result = self.map(cursor);
+        let result = self.parse_map(cursor);
         if result.is_err() {
-            self.importer.values().back_to(mark);
+            self.importer.values().rewind_to(mark);
         }
         result
     }
 
-    fn map(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
+    fn parse_map(&mut self, cursor: &mut Cursor<'_>) -> Parsed<()> {
         let start = cursor.at();
         cursor.take();
         let mut draft = Draft::default();
         while cursor.peek("a key or the end of the operation")? != b'}' {
             let key = cursor.name("a key of an operation")?;
-            cursor.colon()?;
+            cursor.expect_colon()?;
             match &*key {
-                "type" => draft.kind = Some(kind(cursor)?),
-                "f" => draft.function = self.function(cursor)?,
-                "process" => draft.process = self.process(cursor)?,
+                "type" => draft.kind = Some(parse_kind(cursor)?),
+                "f" => draft.function = self.parse_function(cursor)?,
+                "process" => draft.process = self.parse_process(cursor)?,
                 "time" => draft.time = cursor.integer_or_nil("a time in integer nanoseconds")?,
                 "value" => {
                     let values = self.importer.values();
-                    draft.value = Some(value(cursor, values, &mut self.values)?);
+                    draft.value = Some(parse_value(cursor, values, &mut self.values)?);
                 }
                 "key" => draft.key = Some(self.values.read(cursor, self.importer.values())?),
-                "error" => draft.error = self.error(cursor)?,
+                "error" => draft.error = self.parse_error(cursor)?,
                 other => {
                     cursor.peek("a value")?;
                     let start = cursor.at();
                     cursor.skip_value()?;
-                    draft.is_final |= other == "final?" && cursor.since(start) == b"true";
+                    draft.is_final |= other == "final?" && cursor.text_since(start) == b"true";
                     if other != "index"
-                        && let Some(name) = self.importer.wanted(other)
+                        && let Some(name) = self.importer.field_index(other)
                     {
                         draft
                             .fields
-                            .extend(field(cursor, start).map(|value| (name, value)));
+                            .extend(reparse_field(cursor, start).map(|value| (name, value)));
                     }
                 }
             }
         }
         cursor.take();
         let index = self.importer.len();
-        let told = |message| {
+        let to_error = |message| {
             SyntaxError::Invalid(Box::new((start, format!("operation {index}: {message}"))))
         };
-        self.importer.push(&draft).map_err(told)
+        self.importer.push(&draft).map_err(to_error)
     }
 
-    fn function(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
+    fn parse_function(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
         cursor.peek("a function")?;
-        if cursor.nil() {
+        if cursor.consume_nil() {
             return Ok(None);
         }
         let name = cursor.name("a function")?;
@@ -179,26 +179,26 @@ impl OpReader {
         Ok(Some(id))
     }
 
-    fn process(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<ProcessLabel>> {
+    fn parse_process(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<ProcessLabel>> {
         let byte = cursor.peek("a process")?;
         if byte.is_ascii_digit() || byte == b'-' {
             let number = cursor.integer_or_nil("a process (an integer or a name)")?;
             return Ok(number.map(|number| match u64::try_from(number) {
                 Ok(number) => ProcessLabel::Number(number),
-                Err(_) => self.importer.who(&number.to_string()),
+                Err(_) => self.importer.process_label(&number.to_string()),
             }));
         }
-        if cursor.nil() {
+        if cursor.consume_nil() {
             return Ok(None);
         }
         let name = cursor.name("a process (an integer or a name)")?;
-        Ok(Some(self.importer.who(&name)))
+        Ok(Some(self.importer.process_label(&name)))
     }
 
-    /// An error as text.
-    fn error(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
+    /// Parses an error of any type, and interns its text.
+    fn parse_error(&mut self, cursor: &mut Cursor<'_>) -> Parsed<Option<u32>> {
         let byte = cursor.peek("an error")?;
-        if cursor.nil() {
+        if cursor.consume_nil() {
             return Ok(None);
         }
         if matches!(byte, b'"' | b':') {
@@ -207,22 +207,22 @@ impl OpReader {
         }
         let start = cursor.at();
         cursor.skip_value()?;
-        let text = String::from_utf8_lossy(cursor.since(start));
+        let text = String::from_utf8_lossy(cursor.text_since(start));
         Ok(Some(self.importer.builder().error(&text)))
     }
 }
 
 /// The value that was just skipped, from `start` on; `None` if it has no JSON equivalent.
-fn field(cursor: &mut Cursor<'_>, start: usize) -> Option<serde_json::Value> {
+fn reparse_field(cursor: &mut Cursor<'_>, start: usize) -> Option<serde_json::Value> {
     let end = cursor.at();
-    cursor.back_to(start);
+    cursor.rewind_to(start);
     let mut values = Values::default();
     let packed = ValueReader::default().read(cursor, &mut values);
-    cursor.back_to(end);
+    cursor.rewind_to(end);
     Some(values.view(packed.ok()?).to_json())
 }
 
-fn kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
+fn parse_kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
     const EXPECTED: &str = "invoke, ok, fail or info";
     cursor.peek(EXPECTED)?;
     let start = cursor.at();
@@ -231,12 +231,12 @@ fn kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
         "ok" => Ok(Kind::Ok),
         "fail" => Ok(Kind::Fail),
         "info" => Ok(Kind::Info),
-        _ => Err(cursor.wrong_at(start, EXPECTED)),
+        _ => Err(cursor.syntax_error_at(start, EXPECTED)),
     }
 }
 
-/// The value of an operation.
-pub(crate) fn value(
+/// Parses the value of an operation, as a transaction if it is one.
+pub(crate) fn parse_value(
     cursor: &mut Cursor<'_>,
     values: &mut Values,
     reader: &mut ValueReader,
@@ -244,17 +244,17 @@ pub(crate) fn value(
     if cursor.peek("a value")? == b'[' {
         let start = cursor.at();
         let mark = values.mark();
-        if let Some(txn) = txn(cursor, values, reader)? {
+        if let Some(txn) = parse_txn(cursor, values, reader)? {
             return Ok(txn);
         }
-        values.back_to(mark);
-        cursor.back_to(start);
+        values.rewind_to(mark);
+        cursor.rewind_to(start);
     }
     reader.read(cursor, values)
 }
 
-/// A value that is a transaction; `None`, at any place, if it is not one.
-fn txn(
+/// Parses a transaction. Returns `None`, without restoring the cursor, for any other value.
+fn parse_txn(
     cursor: &mut Cursor<'_>,
     values: &mut Values,
     reader: &mut ValueReader,
@@ -267,18 +267,18 @@ fn txn(
             b']' if values.mops_len() > start => break,
             _ => return Ok(None),
         }
-        let Some(kind) = mop_kind(cursor)? else {
+        let Some(kind) = parse_mop_kind(cursor)? else {
             return Ok(None);
         };
         if cursor.peek("a key")? == b']' {
             return Ok(None);
         }
-        let key = word(cursor, values, reader)?;
+        let key = parse_word(cursor, values, reader)?;
         let value = match cursor.peek("a value or the end of a micro-operation")? {
             b']' => return Ok(None),
-            b'[' if kind == MopKind::Read => list(cursor, values, reader)?,
-            _ if cursor.nil() => MopValue::Nil,
-            _ => MopValue::One(word(cursor, values, reader)?),
+            b'[' if kind == MopKind::Read => parse_list(cursor, values, reader)?,
+            _ if cursor.consume_nil() => MopValue::Nil,
+            _ => MopValue::One(parse_word(cursor, values, reader)?),
         };
         if cursor.peek("the end of a micro-operation")? != b']' {
             return Ok(None);
@@ -290,7 +290,7 @@ fn txn(
     Ok(Some(values.end_txn(start)))
 }
 
-fn mop_kind(cursor: &mut Cursor<'_>) -> Parsed<Option<MopKind>> {
+fn parse_mop_kind(cursor: &mut Cursor<'_>) -> Parsed<Option<MopKind>> {
     match cursor.peek("the function of a micro-operation")? {
         b':' | b'"' => Ok(MopKind::of(
             &cursor.name("the function of a micro-operation")?,
@@ -299,8 +299,8 @@ fn mop_kind(cursor: &mut Cursor<'_>) -> Parsed<Option<MopKind>> {
     }
 }
 
-/// A list that was read.
-fn list(
+/// Parses the list that a read returned.
+fn parse_list(
     cursor: &mut Cursor<'_>,
     values: &mut Values,
     reader: &mut ValueReader,
@@ -308,32 +308,36 @@ fn list(
     let start = values.elements_len();
     cursor.take();
     while cursor.peek("an element or the end of a list")? != b']' {
-        let element = word(cursor, values, reader)?;
+        let element = parse_word(cursor, values, reader)?;
         values.push_element(element);
     }
     cursor.take();
     Ok(values.end_list(start))
 }
 
-fn word(cursor: &mut Cursor<'_>, values: &mut Values, reader: &mut ValueReader) -> Parsed<Word> {
-    if let Some(small) = cursor.small() {
+fn parse_word(
+    cursor: &mut Cursor<'_>,
+    values: &mut Values,
+    reader: &mut ValueReader,
+) -> Parsed<Word> {
+    if let Some(small) = cursor.small_integer() {
         return Ok(Word::small(small));
     }
     let packed = reader.read(cursor, values)?;
     Ok(values.word_of_packed(packed))
 }
 
-/// Whether a text begins as operations in this language do.
-pub(crate) fn begins(text: &[u8], dialect: Dialect) -> bool {
+/// Whether `text` starts with operation maps in this dialect.
+pub(crate) fn starts_with_operations(text: &[u8], dialect: Dialect) -> bool {
     let mut cursor = Cursor::new(text, dialect);
     begins_with_op(&mut cursor, dialect).unwrap_or(false)
 }
 
 fn begins_with_op(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
-    let mut byte = cursor.peek(BETWEEN)?;
+    let mut byte = cursor.peek(EXPECTED_OP)?;
     if byte == b'[' || byte == b'(' && dialect == Dialect::Edn {
         cursor.take();
-        byte = cursor.peek(BETWEEN)?;
+        byte = cursor.peek(EXPECTED_OP)?;
         if matches!(byte, b']' | b')') {
             return Ok(true);
         }
@@ -341,7 +345,7 @@ fn begins_with_op(cursor: &mut Cursor<'_>, dialect: Dialect) -> Parsed<bool> {
     if byte == b'#' {
         cursor.take();
         cursor.name("a tag")?;
-        byte = cursor.peek(BETWEEN)?;
+        byte = cursor.peek(EXPECTED_OP)?;
     }
     if byte != b'{' {
         return Ok(false);

@@ -1,32 +1,32 @@
 //! Buffered, incremental input for history readers.
 //!
-//! A reader inspects [`Source::text`], consumes what it has parsed, and calls [`Source::more`] when
-//! it needs more input. The input is never held in full, and the position of every byte is tracked.
-//! Compressed input is decompressed on the fly.
+//! A reader inspects [`Source::text`], consumes what it has parsed, and calls [`Source::read_more`]
+//! when it needs more input. The input is never held in full, and the position of every byte is
+//! tracked. Compressed input is decompressed on the fly.
 
 use std::io::Read;
 use std::path::Path;
 
+use crate::compression;
 use crate::damage::Damage;
 use crate::error::Error;
-use crate::packed;
 
-/// Small enough to stay in the cache of a core between being read and being parsed.
-const PIECE: usize = 256 * 1024;
+/// The read size: small enough for a chunk to stay in a core's cache until it is parsed.
+const CHUNK_BYTES: usize = 256 * 1024;
 
-/// No event is longer. Reading one takes many times its length.
-pub(crate) const LONGEST: usize = 16 << 20;
+/// The maximum size of an event in bytes. Parsing one takes many times its size in memory.
+pub(crate) const EVENT_BYTES_MAX: usize = 16 << 20;
 
-/// A text, and how far it was taken.
+/// A buffered input and the current position in it.
 pub(crate) struct Source<'r> {
     name: String,
     input: Box<dyn Read + 'r>,
-    is_packed: bool,
-    is_over: bool,
+    is_compressed: bool,
+    is_at_end: bool,
     buffer: Vec<u8>,
-    /// How much of the buffer was taken.
+    /// The number of consumed bytes in `buffer`.
     taken: usize,
-    /// How many lines were taken as a whole, and how many bytes of the one after them.
+    /// The number of complete lines consumed; `column` counts the bytes consumed of the next.
     lines: usize,
     column: usize,
     damage: Option<Damage>,
@@ -36,10 +36,10 @@ pub(crate) struct Source<'r> {
 }
 
 impl<'r> Source<'r> {
-    /// A file.
+    /// Opens a file.
     ///
     /// # Errors
-    /// [`Error::Io`] if it cannot be read.
+    /// [`Error::Io`] if the file cannot be read.
     pub(crate) fn open(path: &Path) -> Result<Source<'static>, Error> {
         let name = path.display().to_string();
         match std::fs::File::open(path) {
@@ -48,10 +48,10 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// A text in memory.
+    /// A source that reads from memory.
     ///
     /// # Errors
-    /// [`Error::Io`] if it is compressed and cannot be unpacked.
+    /// [`Error::Io`] if the bytes are compressed and cannot be decompressed.
     pub(crate) fn of_bytes(bytes: &'r [u8]) -> Result<Source<'r>, Error> {
         Source::new("text".to_owned(), Box::new(bytes))
     }
@@ -60,8 +60,8 @@ impl<'r> Source<'r> {
         let mut source = Source {
             name,
             input,
-            is_packed: false,
-            is_over: false,
+            is_compressed: false,
+            is_at_end: false,
             buffer: Vec::new(),
             taken: 0,
             lines: 0,
@@ -71,50 +71,53 @@ impl<'r> Source<'r> {
             field_names: Vec::new(),
         };
         source.fill()?;
-        if let Some(unpacked) = packed::unpacked(&source.buffer) {
+        if let Some(decompressor) = compression::decompressor(&source.buffer) {
             let begin = std::io::Cursor::new(std::mem::take(&mut source.buffer));
             let rest = std::mem::replace(&mut source.input, Box::new(std::io::empty()));
-            source.input = unpacked(Box::new(begin.chain(rest)));
-            source.is_packed = true;
-            source.is_over = false;
+            source.input = decompressor(Box::new(begin.chain(rest)));
+            source.is_compressed = true;
+            source.is_at_end = false;
             source.fill()?;
         }
         Ok(source)
     }
 
-    fn io(&self, source: std::io::Error) -> Error {
+    fn io_error(&self, source: std::io::Error) -> Error {
         Error::Io {
             path: self.name.clone(),
             source,
         }
     }
 
-    /// What follows, as far as it was read.
+    /// The buffered input that has not been consumed.
     pub(crate) fn text(&self) -> &[u8] {
         &self.buffer[self.taken..]
     }
 
-    /// Whether nothing follows what was read.
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over
+    /// Whether all input has been read into the buffer.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.is_at_end
     }
 
-    /// Takes so many bytes off the front.
+    /// Consumes `count` bytes.
     pub(crate) fn take(&mut self, count: usize) {
-        let (lines, column) = self.ahead(count);
+        let (lines, column) = self.position_ahead(count);
         self.lines = lines;
         self.column = column;
         self.taken += count;
     }
 
-    /// Reads on, so that the text is longer or over.
+    /// Reads more input into the buffer, or reaches the end of the input.
     ///
     /// # Errors
-    /// [`Error::Io`] if it cannot be read, [`Error::Malformed`] if what is there already is longer
-    /// than any event.
-    pub(crate) fn more(&mut self) -> Result<(), Error> {
-        if self.text().len() >= LONGEST {
-            let message = format!("the entry that starts here exceeds {} MiB", LONGEST >> 20);
+    /// [`Error::Io`] if reading fails, [`Error::Malformed`] if the buffered input already reaches
+    /// the size limit of an event.
+    pub(crate) fn read_more(&mut self) -> Result<(), Error> {
+        if self.text().len() >= EVENT_BYTES_MAX {
+            let message = format!(
+                "the entry that starts here exceeds {} MiB",
+                EVENT_BYTES_MAX >> 20
+            );
             return Err(self.malformed(0, message));
         }
         self.buffer.drain(..self.taken);
@@ -123,36 +126,38 @@ impl<'r> Source<'r> {
     }
 
     fn fill(&mut self) -> Result<(), Error> {
-        let goal = (self.buffer.len() * 2).max(PIECE);
+        let goal = (self.buffer.len() * 2).max(CHUNK_BYTES);
         let mut length = self.buffer.len();
         self.buffer.resize(goal, 0);
-        while length < goal && !self.is_over {
+        while length < goal && !self.is_at_end {
             match self.input.read(&mut self.buffer[length..]) {
-                Ok(0) => self.is_over = true,
+                Ok(0) => self.is_at_end = true,
                 Ok(count) => length += count,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) if self.is_packed && (length > 0 || self.lines + self.column > 0) => {
-                    self.damaged(match error.kind() {
+                Err(error)
+                    if self.is_compressed && (length > 0 || self.lines + self.column > 0) =>
+                {
+                    self.record_damage(match error.kind() {
                         std::io::ErrorKind::UnexpectedEof => {
                             Damage::Cut("the compressed file is truncated".to_owned())
                         }
                         _ => Damage::Garbled(format!("the compressed file is damaged ({error})")),
                     });
-                    self.is_over = true;
+                    self.is_at_end = true;
                 }
-                Err(error) if self.is_packed => {
+                Err(error) if self.is_compressed => {
                     let why = format!("cannot decompress the file ({error})");
-                    return Err(self.io(std::io::Error::other(why)));
+                    return Err(self.io_error(std::io::Error::other(why)));
                 }
-                Err(error) => return Err(self.io(error)),
+                Err(error) => return Err(self.io_error(error)),
             }
         }
         self.buffer.truncate(length);
         Ok(())
     }
 
-    /// Lines and column so many bytes further on.
-    fn ahead(&self, count: usize) -> (usize, usize) {
+    /// The zero-based line and column `count` bytes ahead.
+    fn position_ahead(&self, count: usize) -> (usize, usize) {
         let text = &self.text()[..count];
         let ends = memchr::memchr_iter(b'\n', text).count();
         match memchr::memrchr(b'\n', text) {
@@ -161,14 +166,14 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// The one-based line of what is so many bytes further on.
+    /// The one-based line number `ahead` bytes ahead.
     pub(crate) fn line_at(&self, ahead: usize) -> usize {
-        self.ahead(ahead).0 + 1
+        self.position_ahead(ahead).0 + 1
     }
 
-    /// An error at a place so many bytes further on.
+    /// A syntax error at the position `ahead` bytes ahead.
     pub(crate) fn malformed(&self, ahead: usize, message: String) -> Error {
-        let (lines, column) = self.ahead(ahead.min(self.text().len()));
+        let (lines, column) = self.position_ahead(ahead.min(self.text().len()));
         Error::Malformed {
             line: lines + 1,
             column: column + 1,
@@ -176,10 +181,10 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// The next line, without its end, and how many bytes it takes with it.
+    /// Buffers the next line without consuming it; `None` at the end of the input.
     ///
     /// # Errors
-    /// [`Error::Io`] if it cannot be read.
+    /// As [`Source::read_more`].
     pub(crate) fn line(&mut self) -> Result<Option<Line>, Error> {
         let mut searched = 0;
         loop {
@@ -187,41 +192,41 @@ impl<'r> Source<'r> {
                 let len = searched + end;
                 return Ok(Some(Line { len, ended: true }));
             }
-            if self.is_over {
+            if self.is_at_end {
                 let len = self.text().len();
                 return Ok((len > 0).then_some(Line { len, ended: false }));
             }
             searched = self.text().len();
-            self.more()?;
+            self.read_more()?;
         }
     }
 
-    /// All that follows, for what cannot be read from the front to the end. What was said to be
-    /// over because of damage ends there.
+    /// Reads all remaining input, for formats that cannot be streamed. Damaged input ends at the
+    /// damage.
     ///
     /// # Errors
-    /// [`Error::Io`] if it cannot be read, [`Error::TooLarge`] if it is more than may be held.
-    pub(crate) fn whole(&mut self) -> Result<Vec<u8>, Error> {
-        while !self.is_over {
-            self.hold(2 * self.buffer.len() as u64)?;
+    /// [`Error::Io`] if reading fails, [`Error::TooLarge`] if the input exceeds the memory limit.
+    pub(crate) fn read_to_end(&mut self) -> Result<Vec<u8>, Error> {
+        while !self.is_at_end {
+            self.check_memory(2 * self.buffer.len() as u64)?;
             self.fill()?;
         }
-        let mut whole = std::mem::take(&mut self.buffer);
-        whole.drain(..std::mem::take(&mut self.taken));
-        self.hold(whole.len() as u64)?;
-        Ok(whole)
+        let mut rest = std::mem::take(&mut self.buffer);
+        rest.drain(..std::mem::take(&mut self.taken));
+        self.check_memory(rest.len() as u64)?;
+        Ok(rest)
     }
 
-    /// Sets how many bytes may be held for what is read.
+    /// Sets the memory limit in bytes.
     pub(crate) fn limit(&mut self, bytes_max: Option<u64>) {
         self.bytes_max = bytes_max.unwrap_or(u64::MAX);
     }
 
-    /// Says how many bytes are held for what was read. Readers call it for every piece or line.
+    /// Checks a reader's memory use against the limit. Readers call this for every chunk or line.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if that is more than may be.
-    pub(crate) fn hold(&self, bytes: u64) -> Result<(), Error> {
+    /// [`Error::TooLarge`] if `bytes` exceeds the limit.
+    pub(crate) fn check_memory(&self, bytes: u64) -> Result<(), Error> {
         match bytes > self.bytes_max {
             true => Err(Error::TooLarge {
                 line: self.line_at(0),
@@ -231,29 +236,29 @@ impl<'r> Source<'r> {
         }
     }
 
-    /// Notes that the text is not what was written. What was found first is the cause of the rest.
-    pub(crate) fn damaged(&mut self, damage: Damage) {
+    /// Records damage to the input. Only the first is kept, because it causes the rest.
+    pub(crate) fn record_damage(&mut self, damage: Damage) {
         self.damage.get_or_insert(damage);
     }
 
-    /// What is wrong with the text as a whole.
+    /// Takes the recorded damage.
     pub(crate) fn damage(&mut self) -> Option<Damage> {
         self.damage.take()
     }
 }
 
-/// A line at the front of the text.
+/// The extent of the next line of a [`Source`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Line {
-    /// Its length without its end.
+    /// The length without the newline.
     pub(crate) len: usize,
-    /// Whether it has an end.
+    /// Whether the line ends with a newline.
     pub(crate) ended: bool,
 }
 
 impl Line {
-    /// Its length with its end.
-    pub(crate) fn whole(self) -> usize {
+    /// The length including the newline.
+    pub(crate) fn len_with_newline(self) -> usize {
         self.len + usize::from(self.ended)
     }
 }

@@ -9,23 +9,23 @@ use std::sync::Arc;
 
 use rustc_hash::FxHasher;
 
-/// Strings in order of their numbers.
+/// A list of strings in one buffer, indexed by id.
 #[derive(Debug, Clone, Default)]
 pub struct Strings {
     text: String,
-    /// Where each ends.
+    /// The end offset of each string.
     ends: Vec<usize>,
 }
 
 impl Strings {
-    /// The string with this number.
+    /// The string with this id.
     #[inline]
     pub fn get(&self, id: u32) -> &str {
         self.at(self.place(id))
     }
 
-    /// Where a string stands. Who needs many of them does well to ask for all places first: then
-    /// the memory is waited for once and not for each.
+    /// The byte range of a string. To read many strings, look up all ranges first, so that their
+    /// cache misses overlap.
     #[inline]
     pub fn place(&self, id: u32) -> Range<usize> {
         let at = id as usize;
@@ -33,13 +33,13 @@ impl Strings {
         start..self.ends[at]
     }
 
-    /// The string that stands there.
+    /// The string in a byte range that [`Strings::place`] returned.
     #[inline]
-    pub fn at(&self, place: Range<usize>) -> &str {
-        &self.text[place]
+    pub fn at(&self, range: Range<usize>) -> &str {
+        &self.text[range]
     }
 
-    /// All of them, in order.
+    /// All strings, in order of their ids.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         (0u32..).take(self.ends.len()).map(|id| self.get(id))
     }
@@ -54,16 +54,15 @@ impl Strings {
 #[derive(Debug, Clone, Default)]
 pub struct Symbols {
     names: Arc<Strings>,
-    /// Where the hash of a string says, or in one of the next free places: one more than its
-    /// number. At most half of the places are taken.
-    index: Vec<Place>,
+    /// A hash table with linear probing, at most half full.
+    index: Vec<Slot>,
 }
 
-/// A part of the hash, and one more than the number; 0 for none.
+/// A hash table slot: the upper half of a string's hash, and its id plus one (0 if empty).
 #[derive(Debug, Clone, Copy, Default)]
-struct Place {
+struct Slot {
     hash: u32,
-    one_more: u32,
+    id_plus_one: u32,
 }
 
 fn hash(name: &str) -> u64 {
@@ -73,42 +72,42 @@ fn hash(name: &str) -> u64 {
 }
 
 impl Symbols {
-    /// The number of `name`, given now if it had none.
+    /// Returns the id of `name`, assigning one if it is new.
     pub fn intern(&mut self, name: &str) -> u32 {
         if 2 * self.len() >= self.index.len() {
             self.grow();
         }
         let hash = hash(name);
-        let place = self.place(name, hash);
-        if let Some(id) = self.index[place].one_more.checked_sub(1) {
+        let slot = self.find_slot(name, hash);
+        if let Some(id) = self.index[slot].id_plus_one.checked_sub(1) {
             return id;
         }
-        let one_more = u32::try_from(self.len() + 1).expect("fewer than 2^32 distinct strings");
-        self.index[place] = Place {
+        let id_plus_one = u32::try_from(self.len() + 1).expect("fewer than 2^32 distinct strings");
+        self.index[slot] = Slot {
             hash: (hash >> 32) as u32,
-            one_more,
+            id_plus_one,
         };
         Arc::make_mut(&mut self.names).push(name);
-        one_more - 1
+        id_plus_one - 1
     }
 
-    /// The number of `name`, if it was ever seen.
+    /// The id of `name`, if it is interned.
     pub fn find(&self, name: &str) -> Option<u32> {
         if self.index.is_empty() {
             return None;
         }
-        let place = self.place(name, hash(name));
-        self.index[place].one_more.checked_sub(1)
+        let slot = self.find_slot(name, hash(name));
+        self.index[slot].id_plus_one.checked_sub(1)
     }
 
-    /// Where a string is in the index, or where it would be.
-    fn place(&self, name: &str, hash: u64) -> usize {
+    /// The slot that holds `name`, or the empty slot where it belongs.
+    fn find_slot(&self, name: &str, hash: u64) -> usize {
         let most = self.index.len() - 1;
         let mut at = hash as usize & most;
         loop {
-            let place = self.index[at];
-            let is_here = |id| place.hash == (hash >> 32) as u32 && self.name(id) == name;
-            if place.one_more.checked_sub(1).is_none_or(is_here) {
+            let slot = self.index[at];
+            let is_here = |id| slot.hash == (hash >> 32) as u32 && self.name(id) == name;
+            if slot.id_plus_one.checked_sub(1).is_none_or(is_here) {
                 return at;
             }
             at = (at + 1) & most;
@@ -116,39 +115,39 @@ impl Symbols {
     }
 
     fn grow(&mut self) {
-        let places = (4 * self.len()).next_power_of_two().max(8);
-        let mut index = vec![Place::default(); places];
-        for (one_more, name) in (1u32..).zip(self.iter()) {
+        let slots = (4 * self.len()).next_power_of_two().max(8);
+        let mut index = vec![Slot::default(); slots];
+        for (id_plus_one, name) in (1u32..).zip(self.iter()) {
             let hash = hash(name);
-            let mut at = hash as usize & (places - 1);
-            while index[at].one_more > 0 {
-                at = (at + 1) & (places - 1);
+            let mut at = hash as usize & (slots - 1);
+            while index[at].id_plus_one > 0 {
+                at = (at + 1) & (slots - 1);
             }
-            index[at] = Place {
+            index[at] = Slot {
                 hash: (hash >> 32) as u32,
-                one_more,
+                id_plus_one,
             };
         }
         self.index = index;
     }
 
-    /// The string with this number.
+    /// The string with this id.
     #[inline]
     pub fn name(&self, id: u32) -> &str {
         self.names.get(id)
     }
 
-    /// All of them, to keep: they are not copied.
+    /// A shared handle to all strings, without copying them.
     pub fn shared(&self) -> Arc<Strings> {
         self.names.clone()
     }
 
-    /// How many distinct strings there are.
+    /// The number of distinct strings.
     pub fn len(&self) -> usize {
         self.names.ends.len()
     }
 
-    /// Whether no string was ever seen.
+    /// Whether no string is interned.
     pub fn is_empty(&self) -> bool {
         self.names.ends.is_empty()
     }
@@ -158,18 +157,18 @@ impl Symbols {
         self.names.iter()
     }
 
-    /// Gives back the room that was taken for growth.
+    /// Releases unused capacity.
     pub fn shrink_to_fit(&mut self) {
         let names = Arc::make_mut(&mut self.names);
         names.text.shrink_to_fit();
         names.ends.shrink_to_fit();
     }
 
-    /// Bytes that they hold.
+    /// The heap memory in use, in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.names.text.capacity()
             + self.names.ends.capacity() * size_of::<usize>()
-            + self.index.capacity() * size_of::<Place>()
+            + self.index.capacity() * size_of::<Slot>()
     }
 }
 
@@ -179,7 +178,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_string_has_one_number() {
+    fn interning_is_idempotent() {
         let mut symbols = Symbols::default();
         assert_eq!(symbols.find("read"), None);
         let read = symbols.intern("read");
@@ -194,7 +193,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strings_are_numbered_as_they_come(names in prop::collection::vec("[aé]{0,5}", 0..200)) {
+        fn ids_follow_the_order_of_first_use(names in prop::collection::vec("[aé]{0,5}", 0..200)) {
             let mut symbols = Symbols::default();
             let mut expected: Vec<&String> = Vec::new();
             for name in &names {

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 pub(crate) use values::ValueReader;
 
-/// Which of the two languages a text is in.
+/// The syntax of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Edn,
@@ -21,16 +21,16 @@ pub(crate) enum Dialect {
 /// An error in parsing an EDN or JSON value.
 #[derive(Debug)]
 pub(crate) enum SyntaxError {
-    /// The text ended first; more of it may help.
-    Short(&'static str),
-    /// What stands at this place is not what may stand there.
+    /// The input ended while this was expected; more input may complete it.
+    Incomplete(&'static str),
+    /// Invalid syntax: byte offset and message.
     Invalid(Box<(usize, String)>),
 }
 
-/// What was read, or why not.
+/// The result of parsing.
 pub(crate) type Parsed<T> = Result<T, SyntaxError>;
 
-/// A text and a place in it.
+/// A position in EDN or JSON text.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor<'t> {
     text: &'t [u8],
@@ -50,7 +50,6 @@ static ENDS_ATOM: [bool; 256] = {
     ends
 };
 
-/// Whether a byte ends an atom.
 #[inline]
 fn ends_atom(byte: u8) -> bool {
     ENDS_ATOM[usize::from(byte)]
@@ -65,38 +64,38 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// How many bytes were read.
+    /// The current byte offset.
     #[inline]
     pub(crate) fn at(&self) -> usize {
         self.at
     }
 
-    pub(crate) fn back_to(&mut self, at: usize) {
+    pub(crate) fn rewind_to(&mut self, at: usize) {
         self.at = at;
     }
 
-    /// An error at the present place, with the text that stands there.
+    /// An error at the current position, with an excerpt of the input.
     #[cold]
-    pub(crate) fn wrong(&self, expected: &str) -> SyntaxError {
-        self.wrong_at(self.at, expected)
+    pub(crate) fn syntax_error(&self, expected: &str) -> SyntaxError {
+        self.syntax_error_at(self.at, expected)
     }
 
     #[cold]
-    pub(crate) fn wrong_at(&self, at: usize, expected: &str) -> SyntaxError {
+    pub(crate) fn syntax_error_at(&self, at: usize, expected: &str) -> SyntaxError {
         let message = format!("expected {expected}, found {}", excerpt(&self.text[at..]));
         SyntaxError::Invalid(Box::new((at, message)))
     }
 
-    /// The byte at the present place.
+    /// The byte at the current position.
     #[inline]
     fn byte(&self, expected: &'static str) -> Parsed<u8> {
         match self.text.get(self.at) {
             Some(&byte) => Ok(byte),
-            None => Err(SyntaxError::Short(expected)),
+            None => Err(SyntaxError::Incomplete(expected)),
         }
     }
 
-    /// The next byte that is no space and no comment.
+    /// Skips whitespace and comments, and returns the next byte without consuming it.
     #[inline]
     pub(crate) fn peek(&mut self, expected: &'static str) -> Parsed<u8> {
         let plain = |byte: u8| byte > b' ' && byte != b',' && byte != b';' && byte != b'#';
@@ -104,7 +103,7 @@ impl<'t> Cursor<'t> {
         if plain(byte) {
             return Ok(byte);
         }
-        // Nearly always it is one space.
+        // Fast path: a single space.
         match self.text.get(self.at + 1) {
             Some(&next) if byte == b' ' && plain(next) => {
                 self.at += 1;
@@ -124,7 +123,7 @@ impl<'t> Cursor<'t> {
                     self.at += 1;
                 }
                 b'#' if self.dialect == Dialect::Edn => match self.text.get(self.at + 1) {
-                    None => return Err(SyntaxError::Short(expected)),
+                    None => return Err(SyntaxError::Incomplete(expected)),
                     Some(b'_') => {
                         self.at += 2;
                         self.skip_value()?;
@@ -142,15 +141,15 @@ impl<'t> Cursor<'t> {
         self.at = end.map_or(self.text.len() - 1, |end| self.at + end);
     }
 
-    /// Takes a byte that was peeked at.
+    /// Consumes the byte that [`Cursor::peek`] returned.
     #[inline]
     pub(crate) fn take(&mut self) {
         self.at += 1;
     }
 
-    /// Takes the colon that stands between a key and its value in JSON.
+    /// Consumes the colon between a key and its value in JSON.
     #[inline]
-    pub(crate) fn colon(&mut self) -> Parsed<()> {
+    pub(crate) fn expect_colon(&mut self) -> Parsed<()> {
         if self.dialect == Dialect::Edn {
             return Ok(());
         }
@@ -159,11 +158,11 @@ impl<'t> Cursor<'t> {
                 self.at += 1;
                 Ok(())
             }
-            _ => Err(self.wrong("`:`")),
+            _ => Err(self.syntax_error("`:`")),
         }
     }
 
-    /// The bytes up to the end of an atom.
+    /// Consumes an atom and returns its bytes.
     #[inline]
     fn atom(&mut self) -> Parsed<&'t [u8]> {
         let start = self.at;
@@ -177,11 +176,11 @@ impl<'t> Cursor<'t> {
                 self.at = start + len;
                 Ok(&rest[..len])
             }
-            None => Err(SyntaxError::Short("the end of a word")),
+            None => Err(SyntaxError::Incomplete("the end of a word")),
         }
     }
 
-    /// A keyword, symbol or string as a name.
+    /// Parses a keyword, symbol or string as a name.
     #[inline]
     pub(crate) fn name(&mut self, expected: &'static str) -> Parsed<Cow<'t, str>> {
         let start = self.at;
@@ -194,7 +193,7 @@ impl<'t> Cursor<'t> {
             byte if self.dialect == Dialect::Edn && !byte.is_ascii_digit() && !ends_atom(byte) => {
                 self.word(expected)
             }
-            _ => Err(self.wrong_at(start, expected)),
+            _ => Err(self.syntax_error_at(start, expected)),
         }
     }
 
@@ -203,30 +202,30 @@ impl<'t> Cursor<'t> {
         let atom = self.atom()?;
         match std::str::from_utf8(atom) {
             Ok(word) if !word.is_empty() => Ok(Cow::Borrowed(word)),
-            _ => Err(self.wrong_at(start, expected)),
+            _ => Err(self.syntax_error_at(start, expected)),
         }
     }
 
-    /// A string that begins here.
+    /// Parses a string; the cursor must be at its opening quote.
     pub(crate) fn string(&mut self) -> Parsed<Cow<'t, str>> {
         let open = self.at;
         let start = open + 1;
         match memchr::memchr2(b'"', b'\\', &self.text[start..]) {
-            None => Err(SyntaxError::Short("the end of a string")),
+            None => Err(SyntaxError::Incomplete("the end of a string")),
             Some(len) if self.text[start + len] == b'"' => {
                 self.at = start + len + 1;
                 match std::str::from_utf8(&self.text[start..start + len]) {
                     Ok(text) => Ok(Cow::Borrowed(text)),
-                    Err(_) => Err(self.wrong_at(open, "a string in UTF-8")),
+                    Err(_) => Err(self.syntax_error_at(open, "a string in UTF-8")),
                 }
             }
-            Some(len) => self.escaped(start, start + len).map(Cow::Owned),
+            Some(len) => self.escaped_string(start, start + len).map(Cow::Owned),
         }
     }
 
-    /// The rest of a string whose first escape is at `at`.
-    fn escaped(&mut self, start: usize, at: usize) -> Parsed<String> {
-        let short = SyntaxError::Short("the end of a string");
+    /// Parses the rest of a string whose first escape is at `at`.
+    fn escaped_string(&mut self, start: usize, at: usize) -> Parsed<String> {
+        let short = SyntaxError::Incomplete("the end of a string");
         let mut bytes = self.text[start..at].to_vec();
         self.at = at;
         loop {
@@ -238,7 +237,7 @@ impl<'t> Cursor<'t> {
             if self.text[self.at] == b'"' {
                 self.at += 1;
                 return String::from_utf8(bytes)
-                    .map_err(|_| self.wrong_at(start - 1, "a string in UTF-8"));
+                    .map_err(|_| self.syntax_error_at(start - 1, "a string in UTF-8"));
             }
             let character = self.escape()?;
             bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
@@ -248,7 +247,7 @@ impl<'t> Cursor<'t> {
     fn escape(&mut self) -> Parsed<char> {
         let start = self.at;
         let Some(&byte) = self.text.get(self.at + 1) else {
-            return Err(SyntaxError::Short("an escape"));
+            return Err(SyntaxError::Incomplete("an escape"));
         };
         self.at += 2;
         let character = match byte {
@@ -260,14 +259,14 @@ impl<'t> Cursor<'t> {
             b'"' => '"',
             b'\\' => '\\',
             b'/' if self.dialect == Dialect::Json => '/',
-            b'u' => return self.unicode(start),
-            b'0'..=b'7' if self.dialect == Dialect::Edn => return self.octal(start),
-            _ => return Err(self.wrong_at(start, "an escape")),
+            b'u' => return self.unicode_escape(start),
+            b'0'..=b'7' if self.dialect == Dialect::Edn => return self.octal_escape(start),
+            _ => return Err(self.syntax_error_at(start, "an escape")),
         };
         Ok(character)
     }
 
-    fn octal(&mut self, start: usize) -> Parsed<char> {
+    fn octal_escape(&mut self, start: usize) -> Parsed<char> {
         let mut value = 0;
         self.at = start + 1;
         for _ in 0..3 {
@@ -278,48 +277,50 @@ impl<'t> Cursor<'t> {
             self.at += 1;
         }
         let character = char::from_u32(value).filter(|_| value < 256);
-        character.ok_or_else(|| self.wrong_at(start, "an escape up to \\377"))
+        character.ok_or_else(|| self.syntax_error_at(start, "an escape up to \\377"))
     }
 
-    fn unicode(&mut self, start: usize) -> Parsed<char> {
-        let high = self.hex(start)?;
+    fn unicode_escape(&mut self, start: usize) -> Parsed<char> {
+        let high = self.hex_digits(start)?;
         if !(0xd800..0xe000).contains(&high) {
-            return char::from_u32(high).ok_or_else(|| self.wrong_at(start, "an escape"));
+            return char::from_u32(high).ok_or_else(|| self.syntax_error_at(start, "an escape"));
         }
         let next = self.text.get(self.at..self.at + 2);
-        let next = next.ok_or(SyntaxError::Short("the second half of a surrogate pair"))?;
+        let next = next.ok_or(SyntaxError::Incomplete(
+            "the second half of a surrogate pair",
+        ))?;
         if high >= 0xdc00 || next != b"\\u" {
-            return Err(self.wrong_at(start, "a surrogate pair"));
+            return Err(self.syntax_error_at(start, "a surrogate pair"));
         }
         self.at += 2;
-        let low = self.hex(start)?;
+        let low = self.hex_digits(start)?;
         let pair = low
             .checked_sub(0xdc00)
             .filter(|&low| low < 0x400)
             .and_then(|low| char::from_u32(0x10000 + ((high - 0xd800) << 10) + low));
-        pair.ok_or_else(|| self.wrong_at(start, "a surrogate pair"))
+        pair.ok_or_else(|| self.syntax_error_at(start, "a surrogate pair"))
     }
 
-    fn hex(&mut self, start: usize) -> Parsed<u32> {
+    fn hex_digits(&mut self, start: usize) -> Parsed<u32> {
         let digits = self.text.get(self.at..self.at + 4);
-        let digits = digits.ok_or(SyntaxError::Short("four hexadecimal digits"))?;
+        let digits = digits.ok_or(SyntaxError::Incomplete("four hexadecimal digits"))?;
         let mut value = 0;
         for &digit in digits {
             let digit = char::from(digit).to_digit(16);
             value = value * 16
-                + digit.ok_or_else(|| self.wrong_at(start, "four hexadecimal digits"))?;
+                + digit.ok_or_else(|| self.syntax_error_at(start, "four hexadecimal digits"))?;
         }
         self.at += 4;
         Ok(value)
     }
 
-    /// A small integer that is not negative, if just that stands here.
+    /// Parses an unsigned integer of at most 9 digits, if the next atom is one.
     #[inline]
-    pub(crate) fn small(&mut self) -> Option<u32> {
+    pub(crate) fn small_integer(&mut self) -> Option<u32> {
         self.digits(9).map(|value| value as u32)
     }
 
-    /// An integer that is not negative and has at most 18 digits, if just that stands here.
+    /// Parses an unsigned integer of at most 18 digits, if the next atom is one.
     #[inline]
     fn plain_integer(&mut self) -> Option<i64> {
         self.digits(18).map(|value| value as i64)
@@ -348,7 +349,7 @@ impl<'t> Cursor<'t> {
         Some(value)
     }
 
-    /// A whole number of up to 64 bits, or `nil`.
+    /// Parses a 64-bit integer or `nil`.
     pub(crate) fn integer_or_nil(&mut self, expected: &'static str) -> Parsed<Option<i64>> {
         self.peek(expected)?;
         if let Some(integer) = self.plain_integer() {
@@ -362,13 +363,13 @@ impl<'t> Cursor<'t> {
         }
         match text.parse() {
             Ok(integer) => Ok(Some(integer)),
-            Err(_) => Err(self.wrong_at(start, expected)),
+            Err(_) => Err(self.syntax_error_at(start, expected)),
         }
     }
 
-    /// Takes `nil`, if that stands here.
+    /// Consumes `nil` if it comes next, and returns whether it did.
     #[inline]
-    pub(crate) fn nil(&mut self) -> bool {
+    pub(crate) fn consume_nil(&mut self) -> bool {
         if self.text.get(self.at) != Some(&b'n') {
             return false;
         }
@@ -382,12 +383,12 @@ impl<'t> Cursor<'t> {
         is_nil
     }
 
-    /// The bytes read since a place.
-    pub(crate) fn since(&self, start: usize) -> &'t [u8] {
+    /// The bytes from offset `start` to the current position.
+    pub(crate) fn text_since(&self, start: usize) -> &'t [u8] {
         &self.text[start..self.at]
     }
 
-    /// What follows, as text.
+    /// The remaining input as trimmed text.
     pub(crate) fn rest(&self) -> String {
         String::from_utf8_lossy(&self.text[self.at..])
             .trim()
@@ -401,11 +402,11 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// Skips one value, whatever it is, without recursion.
+    /// Skips one value of any type, without recursion.
     pub(crate) fn skip_value(&mut self) -> Parsed<()> {
         let mut closers: Vec<u8> = Vec::new();
-        let mut wanted = 1;
-        while wanted > 0 || !closers.is_empty() {
+        let mut remaining = 1;
+        while remaining > 0 || !closers.is_empty() {
             let byte = self.byte("a value")?;
             let top = closers.is_empty();
             match byte {
@@ -414,33 +415,33 @@ impl<'t> Cursor<'t> {
                 b'{' => closers.push(b'}'),
                 b')' | b']' | b'}' => {
                     if closers.pop() != Some(byte) {
-                        return Err(self.wrong("a value"));
+                        return Err(self.syntax_error("a value"));
                     }
-                    wanted -= usize::from(closers.is_empty());
+                    remaining -= usize::from(closers.is_empty());
                 }
                 b'"' => {
                     self.string()?;
-                    wanted -= usize::from(top);
+                    remaining -= usize::from(top);
                     continue;
                 }
                 b' ' | b',' | b'\n' | b'\t' | b'\r' | 0x0b | 0x0c => {}
                 b':' if self.dialect == Dialect::Json => {}
                 b';' if self.dialect == Dialect::Edn => self.skip_comment(),
                 b'#' if self.dialect == Dialect::Edn => {
-                    wanted += self.skip_mark(top)?;
+                    remaining += self.skip_dispatch(top)?;
                     continue;
                 }
-                b'^' if self.dialect == Dialect::Edn => wanted += usize::from(top),
+                b'^' if self.dialect == Dialect::Edn => remaining += usize::from(top),
                 b'\\' if self.dialect == Dialect::Edn => {
                     self.character()?;
-                    wanted -= usize::from(top);
+                    remaining -= usize::from(top);
                     continue;
                 }
                 _ => {
                     if self.atom()?.is_empty() {
-                        return Err(self.wrong("a value"));
+                        return Err(self.syntax_error("a value"));
                     }
-                    wanted -= usize::from(top);
+                    remaining -= usize::from(top);
                     continue;
                 }
             }
@@ -449,11 +450,10 @@ impl<'t> Cursor<'t> {
         Ok(())
     }
 
-    /// Skips what begins with `#` up to the value that it belongs to; returns how many values more
-    /// have to be skipped for it.
-    fn skip_mark(&mut self, top: bool) -> Parsed<usize> {
+    /// Skips a `#` dispatch prefix. Returns the number of additional values to skip because of it.
+    fn skip_dispatch(&mut self, top: bool) -> Parsed<usize> {
         match self.text.get(self.at + 1) {
-            None => Err(SyntaxError::Short("a value")),
+            None => Err(SyntaxError::Incomplete("a value")),
             Some(b'_') => {
                 self.at += 2;
                 Ok(usize::from(top))
@@ -474,7 +474,7 @@ impl<'t> Cursor<'t> {
         }
     }
 
-    /// A character: `\a`, `\newline`, `\u0041`.
+    /// Parses a character literal: `\a`, `\newline`, `\u0041`.
     fn character(&mut self) -> Parsed<String> {
         let start = self.at;
         self.at += 1;
@@ -482,8 +482,8 @@ impl<'t> Cursor<'t> {
         let chunk = rest[..rest.len().min(4)].utf8_chunks().next();
         let first = match chunk.and_then(|chunk| chunk.valid().chars().next()) {
             Some(first) => first,
-            None if rest.len() < 4 => return Err(SyntaxError::Short("a character")),
-            None => return Err(self.wrong_at(start, "a character in UTF-8")),
+            None if rest.len() < 4 => return Err(SyntaxError::Incomplete("a character")),
+            None => return Err(self.syntax_error_at(start, "a character in UTF-8")),
         };
         self.at += first.len_utf8();
         let more = self.atom()?;
@@ -498,19 +498,19 @@ impl<'t> Cursor<'t> {
             _ if more.is_empty() => first.to_string(),
             _ if first == 'u' && more.len() == 4 => {
                 self.at = start + 2;
-                let code = self.hex(start)?;
+                let code = self.hex_digits(start)?;
                 let character = char::from_u32(code);
                 character
-                    .ok_or_else(|| self.wrong_at(start, "a character"))?
+                    .ok_or_else(|| self.syntax_error_at(start, "a character"))?
                     .to_string()
             }
-            _ => return Err(self.wrong_at(start, "a character")),
+            _ => return Err(self.syntax_error_at(start, "a character")),
         };
         Ok(text)
     }
 }
 
-/// What stands at a place, for people.
+/// A short quoted excerpt of the start of `text`, for error messages.
 pub(crate) fn excerpt(text: &[u8]) -> String {
     let line = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
     let shown = String::from_utf8_lossy(&line[..line.len().min(60)]);

@@ -9,7 +9,7 @@
 //! value of an event    TXN, offset and length in `mops`
 //! mops      [ key | at | length, shape, f ]      12 bytes each
 //! elements  [ word | word | ... ]                 4 bytes each; a list is a range of them
-//! word      a small integer itself, or a place in the table of other words
+//! word      a small integer itself, or an index into the table of other words
 //! ```
 
 use rustc_hash::FxHashMap;
@@ -24,24 +24,24 @@ pub struct Word(u32);
 const TABLED: u32 = 1 << 31;
 
 impl Word {
-    /// A small integer.
+    /// The word for an integer below 2^31.
     pub(crate) fn small(integer: u32) -> Word {
         debug_assert!(integer < TABLED);
         Word(integer)
     }
 
-    /// The word itself: below 2^31 the integer of that size, otherwise a place in a table.
+    /// The raw bits: below 2^31 the integer itself, otherwise a flagged table index.
     pub fn bits(self) -> u32 {
         self.0
     }
 
-    /// The integer, if this is a small one that is not negative.
+    /// The integer, if the word encodes a non-negative one below 2^31.
     pub fn as_small(self) -> Option<u32> {
         (self.0 < TABLED).then_some(self.0)
     }
 }
 
-/// What a micro-operation does.
+/// The function of a micro-operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MopKind {
     /// Adds an element to the end of a list: `append`.
@@ -53,7 +53,7 @@ pub enum MopKind {
 }
 
 impl MopKind {
-    /// The name in the file.
+    /// The name in the history file.
     pub fn name(self) -> &'static str {
         match self {
             MopKind::Append => "append",
@@ -73,18 +73,18 @@ impl MopKind {
     }
 }
 
-/// What a micro-operation wrote or read.
+/// The value that a micro-operation wrote or read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MopValue {
-    /// `null`: nothing was read, or it is not known what.
+    /// `null`: the key had no value, or the result is unknown.
     Nil,
     /// One value.
     One(Word),
-    /// A list: this range of the elements of the history.
+    /// A list, as a range of the history's elements.
     List {
-        /// Where it begins.
+        /// The index of the first element.
         start: u32,
-        /// How many elements it has.
+        /// The number of elements.
         len: u32,
     },
 }
@@ -101,7 +101,7 @@ pub struct Mop {
 const LEN_MAX: u32 = (1 << 28) - 1;
 
 impl Mop {
-    /// A micro-operation.
+    /// Creates a micro-operation.
     pub fn new(kind: MopKind, key: Word, value: MopValue) -> Mop {
         let (shape, at, len) = match value {
             MopValue::Nil => (0, 0, 0),
@@ -113,7 +113,7 @@ impl Mop {
         Mop { key, at, meta }
     }
 
-    /// What it does.
+    /// The function of the micro-operation.
     pub fn kind(self) -> MopKind {
         match self.meta & 3 {
             0 => MopKind::Append,
@@ -122,19 +122,20 @@ impl Mop {
         }
     }
 
-    /// The key it works on.
+    /// The key that the micro-operation accesses.
     pub fn key(self) -> Word {
         self.key
     }
 
-    /// Whether `answer` is what this one may become: the same, and something read for nothing.
-    pub(crate) fn is_answered_by(self, answer: Mop) -> bool {
+    /// Whether `completion` is a valid result of this micro-operation: identical, or a read
+    /// with its result filled in.
+    pub(crate) fn is_completed_by(self, completion: Mop) -> bool {
         let is_unread = self.kind() == MopKind::Read && self.value() == MopValue::Nil;
-        let same_call = self.key == answer.key && self.kind() == answer.kind();
-        same_call && (is_unread || self == answer)
+        let same_call = self.key == completion.key && self.kind() == completion.kind();
+        same_call && (is_unread || self == completion)
     }
 
-    /// What it wrote or read.
+    /// The value written or read.
     pub fn value(self) -> MopValue {
         match self.meta >> 2 & 3 {
             0 => MopValue::Nil,
@@ -152,14 +153,14 @@ impl Mop {
 pub(crate) struct Txns {
     pub(crate) mops: Vec<Mop>,
     pub(crate) elements: Vec<Word>,
-    /// What words beyond the small integers stand for.
+    /// The values of the words that are not small integers.
     tabled: Vec<Packed>,
     scalars: FxHashMap<u64, Word>,
     others: FxHashMap<String, Word>,
 }
 
 impl Txns {
-    /// How many words stand for something else than a small integer.
+    /// The number of words that are not small integers.
     pub(crate) fn words_len(&self) -> usize {
         self.tabled.len()
     }
@@ -179,10 +180,10 @@ impl Txns {
 }
 
 impl Values {
-    /// Packs a transaction; `None`, and nothing is kept, if the value is not a list of
-    /// `[f, key, value]` with a known `f`.
+    /// Packs a transaction. Returns `None`, and stores no micro-operations, unless the value is a
+    /// list of `[f, key, value]` with a known `f`.
     pub fn pack_txn(&mut self, value: &Value) -> Option<Packed> {
-        self.pack_mops(value.as_array()?, Values::mop_of)
+        self.pack_mops(value.as_array()?, Values::parse_mop)
     }
 
     /// Packs `items` as a transaction; rolls back and returns `None` if `parse` rejects one.
@@ -205,7 +206,7 @@ impl Values {
         Some(self.end_txn(mops))
     }
 
-    fn mop_of(&mut self, item: &Value) -> Option<Mop> {
+    fn parse_mop(&mut self, item: &Value) -> Option<Mop> {
         let [f, key, value] = item.as_array()?.as_slice() else {
             return None;
         };
@@ -222,16 +223,15 @@ impl Values {
         Some(Mop::new(kind, key, value))
     }
 
-    /// Packs a list of what is packed already as a transaction, if it is one; nothing is kept if
-    /// not.
-    pub(crate) fn txn_of(&mut self, list: Packed) -> Option<Packed> {
+    /// Like [`Values::pack_txn`], for a non-empty list that is already packed.
+    pub(crate) fn pack_txn_from_list(&mut self, list: Packed) -> Option<Packed> {
         if !list.is_list() || self.items(list).is_empty() {
             return None;
         }
-        self.pack_mops(self.items(list).to_vec(), Values::mop_of_packed)
+        self.pack_mops(self.items(list).to_vec(), Values::parse_packed_mop)
     }
 
-    fn mop_of_packed(&mut self, item: Packed) -> Option<Mop> {
+    fn parse_packed_mop(&mut self, item: Packed) -> Option<Mop> {
         let &[f, key, value] = item.is_list().then(|| self.items(item))? else {
             return None;
         };
@@ -253,12 +253,12 @@ impl Values {
         Some(Mop::new(kind, key, value))
     }
 
-    /// How many micro-operations there are: where the next transaction begins.
+    /// The number of micro-operations, which is the start of the next transaction.
     pub fn mops_len(&self) -> usize {
         self.txns.mops.len()
     }
 
-    /// Forgets the last micro-operations.
+    /// Discards the micro-operations from index `len` on.
     pub(crate) fn truncate_mops(&mut self, len: usize) {
         self.txns.mops.truncate(len);
     }
@@ -283,7 +283,7 @@ impl Values {
         self.end_list(start)
     }
 
-    /// How many elements of lists there are: where the next list begins.
+    /// The number of list elements, which is the start of the next list.
     pub(crate) fn elements_len(&self) -> usize {
         self.txns.elements.len()
     }
@@ -293,18 +293,18 @@ impl Values {
         self.txns.elements.push(word);
     }
 
-    /// The list of all elements added since there were `start` of them.
+    /// Ends the list that consists of the elements from index `start` on.
     pub(crate) fn end_list(&self, start: usize) -> MopValue {
         let end = u32::try_from(self.txns.elements.len())
             .expect("fewer than 2^32 elements in all lists that were read");
-        let start = u32::try_from(start).expect("it is at most the end");
+        let start = u32::try_from(start).expect("the start does not exceed the end");
         MopValue::List {
             start,
             len: end - start,
         }
     }
 
-    /// The transaction of all micro-operations added since there were `start` of them.
+    /// Ends the transaction that consists of the micro-operations from index `start` on.
     pub fn end_txn(&mut self, start: usize) -> Packed {
         Packed::txn(start, self.txns.mops.len() - start)
     }
@@ -324,7 +324,7 @@ impl Values {
         if let Some(&word) = self.txns.others.get(&text) {
             return word;
         }
-        let word = self.table(packed);
+        let word = self.add_to_table(packed);
         self.txns.others.insert(text, word);
         word
     }
@@ -340,19 +340,19 @@ impl Values {
         if let Some(&word) = self.txns.scalars.get(&packed.bits()) {
             return word;
         }
-        let word = self.table(packed);
+        let word = self.add_to_table(packed);
         self.txns.scalars.insert(packed.bits(), word);
         word
     }
 
-    fn table(&mut self, packed: Packed) -> Word {
-        let place = u32::try_from(self.txns.tabled.len()).expect("fewer than 2^31 words");
-        assert!(place < TABLED, "more than 2^31 distinct words");
+    fn add_to_table(&mut self, packed: Packed) -> Word {
+        let index = u32::try_from(self.txns.tabled.len()).expect("fewer than 2^31 words");
+        assert!(index < TABLED, "more than 2^31 distinct words");
         self.txns.tabled.push(packed);
-        Word(TABLED | place)
+        Word(TABLED | index)
     }
 
-    /// The value that a word stands for.
+    /// The value that a word encodes.
     pub fn view_word(&self, word: Word) -> ValueRef<'_> {
         self.view(match word.as_small() {
             Some(small) => Packed::int(i64::from(small)),
@@ -365,15 +365,15 @@ impl Values {
 #[derive(Clone, Copy)]
 pub struct Txn<'a> {
     pub(crate) values: &'a Values,
-    /// Its micro-operations in order. Those of an invocation are kept once with those of its
-    /// answer, if that answers just them: its reads then hold what was read.
+    /// The micro-operations in order. An invocation shares them with a matching completion, so its
+    /// reads may hold their results.
     pub mops: &'a [Mop],
-    /// Whether nothing is read yet.
-    pub(crate) asked: bool,
+    /// Whether this is an invocation, whose reads are shown as null.
+    pub(crate) is_invocation: bool,
 }
 
 impl<'a> Txn<'a> {
-    /// The value that a word stands for.
+    /// The value that a word encodes.
     pub fn word(self, word: Word) -> ValueRef<'a> {
         self.values.view_word(word)
     }
@@ -388,7 +388,7 @@ impl<'a> Txn<'a> {
         let word = |word| self.word(word).to_json();
         let mop = |mop: &Mop| {
             let value = match mop.value() {
-                _ if self.asked && mop.kind() == MopKind::Read => Value::Null,
+                _ if self.is_invocation && mop.kind() == MopKind::Read => Value::Null,
                 MopValue::Nil => Value::Null,
                 MopValue::One(one) => word(one),
                 MopValue::List { start, len } => {
@@ -407,7 +407,7 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    fn part() -> impl Strategy<Value = Value> {
+    fn key_or_value() -> impl Strategy<Value = Value> {
         prop_oneof![
             4 => (0u64..20).prop_map(Value::from),
             1 => any::<i64>().prop_map(Value::from),
@@ -419,18 +419,18 @@ mod tests {
     }
 
     fn mop() -> impl Strategy<Value = Value> {
-        let list = prop::collection::vec(part(), 0..5).prop_map(Value::from);
+        let list = prop::collection::vec(key_or_value(), 0..5).prop_map(Value::from);
         prop_oneof![
-            (part(), part()).prop_map(|(key, value)| json!(["append", key, value])),
-            (part(), part()).prop_map(|(key, value)| json!(["w", key, value])),
-            (part(), list).prop_map(|(key, value)| json!(["r", key, value])),
-            (part(), part()).prop_map(|(key, value)| json!(["r", key, value])),
+            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["append", key, value])),
+            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["w", key, value])),
+            (key_or_value(), list).prop_map(|(key, value)| json!(["r", key, value])),
+            (key_or_value(), key_or_value()).prop_map(|(key, value)| json!(["r", key, value])),
         ]
     }
 
     proptest! {
         #[test]
-        fn packing_loses_nothing(txns in prop::collection::vec(prop::collection::vec(mop(), 0..5), 1..6)) {
+        fn packing_round_trips(txns in prop::collection::vec(prop::collection::vec(mop(), 0..5), 1..6)) {
             let mut values = Values::default();
             let packed: Vec<Packed> = txns
                 .iter()
@@ -439,13 +439,13 @@ mod tests {
             for (txn, packed) in txns.iter().zip(packed) {
                 prop_assert_eq!(&values.view(packed).to_json(), &Value::from(txn.clone()));
                 let list = values.pack(&Value::from(txn.clone()));
-                let other = values.txn_of(list).map(|txn| values.view(txn).to_json());
+                let other = values.pack_txn_from_list(list).map(|txn| values.view(txn).to_json());
                 prop_assert_eq!(other, (!txn.is_empty()).then(|| Value::from(txn.clone())));
             }
         }
 
         #[test]
-        fn words_are_equal_as_values_are(a in part(), b in part()) {
+        fn words_are_equal_iff_values_are(a in key_or_value(), b in key_or_value()) {
             let mut values = Values::default();
             let (first, second) = (values.word_of(&a), values.word_of(&b));
             prop_assert_eq!(first == second, a == b);
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_transaction_is_not_kept() {
+    fn non_transactions_leave_nothing_behind() {
         let mut values = Values::default();
         for other in [
             json!(3),

@@ -15,7 +15,7 @@
 //! offset << 24 | length| list       (items follow each other in the arena)
 //! offset << 24 | length| map        (key symbol and value alternate in the arena)
 //! offset << 24 | length| transaction (micro-operations in columns of their own: `txn`); the
-//!                      | highest bit of the length says that nothing was read yet
+//!                      | highest bit of the length marks an invocation
 //! ```
 
 use serde_json::{Map, Number, Value};
@@ -33,12 +33,12 @@ const MAP: u64 = 6;
 const TXN: u64 = 7;
 
 const LENGTH_BITS: u32 = 24;
-/// In the length of a transaction: its reads were asked for and not answered yet.
-const ASKED: u64 = 1 << (LENGTH_BITS - 1);
+/// A flag in the length of a transaction: it is an invocation, so its reads have no results.
+const INVOCATION: u64 = 1 << (LENGTH_BITS - 1);
 const INT_MAX: i64 = (1 << 60) - 1;
 const INT_MIN: i64 = -(1 << 60);
 
-/// A value in one word; what it means is known to the [`Values`] that made it.
+/// A value packed into one word, which only the [`Values`] that created it can decode.
 ///
 /// Two packed values of one arena that are equal as words are equal as values. The reverse holds
 /// for everything but lists, maps and numbers that are not 61-bit integers.
@@ -55,14 +55,13 @@ impl Packed {
         (self.tag() == INT).then_some((self.0 as i64) >> 3)
     }
 
-    /// The number of the string in [`crate::History::strings`], if this is one: equal strings have
-    /// one number.
+    /// The id in [`crate::History::strings`], if this is a string. Equal strings have equal ids.
     #[inline]
     pub fn as_string(self) -> Option<u32> {
         (self.tag() == STRING).then_some(self.payload() as u32)
     }
 
-    /// The integer `int` of up to 61 bits.
+    /// Packs an integer of up to 61 bits.
     pub(crate) fn int(int: i64) -> Packed {
         debug_assert!(
             (INT_MIN..=INT_MAX).contains(&int),
@@ -71,38 +70,38 @@ impl Packed {
         Packed((int as u64) << 3 | INT)
     }
 
-    /// The transaction of so many micro-operations from `start` on.
+    /// The transaction of the `len` micro-operations from index `start`.
     pub(crate) fn txn(start: usize, len: usize) -> Packed {
         assert!(
-            (len as u64) < ASKED,
+            (len as u64) < INVOCATION,
             "a transaction of more than 8 million micro-operations"
         );
-        Packed::placed(start, len, TXN)
+        Packed::with_range(start, len, TXN)
     }
 
-    /// The same transaction as it was asked for: with nothing read yet.
-    pub(crate) fn asked(self) -> Packed {
+    /// The same transaction as an invocation, without read results.
+    pub(crate) fn invocation(self) -> Packed {
         debug_assert_eq!(self.tag(), TXN);
-        Packed(self.0 | ASKED << 3)
+        Packed(self.0 | INVOCATION << 3)
     }
 
-    /// A place for a transaction that is not known yet.
-    pub(crate) fn awaited(slot: usize) -> Packed {
-        Packed::placed(slot, (ASKED - 1) as usize, TXN)
+    /// A placeholder for a transaction that is buffered in `slot`.
+    pub(crate) fn placeholder(slot: usize) -> Packed {
+        Packed::with_range(slot, (INVOCATION - 1) as usize, TXN)
     }
 
-    /// The slot, if this is a place for a transaction.
-    pub(crate) fn as_awaited(self) -> Option<usize> {
-        let is_awaited = self.tag() == TXN && self.range().len() as u64 == ASKED - 1;
-        is_awaited.then(|| self.range().start)
+    /// The buffer slot, if this is a placeholder for a transaction.
+    pub(crate) fn as_placeholder(self) -> Option<usize> {
+        let is_placeholder = self.tag() == TXN && self.range().len() as u64 == INVOCATION - 1;
+        is_placeholder.then(|| self.range().start)
     }
 
-    /// The value with this word.
+    /// The inverse of [`Packed::bits`].
     pub(crate) fn from_bits(bits: u64) -> Packed {
         Packed(bits)
     }
 
-    fn placed(start: usize, len: usize, tag: u64) -> Packed {
+    fn with_range(start: usize, len: usize, tag: u64) -> Packed {
         assert!(
             len < 1 << LENGTH_BITS,
             "a value of more than 16 million parts"
@@ -125,7 +124,7 @@ impl Packed {
         matches!(self.tag(), NULL | BOOL | INT | STRING)
     }
 
-    /// The word; equal words mean equal values within one history.
+    /// The raw bits; equal bits mean equal values within one history.
     #[inline]
     pub fn bits(self) -> u64 {
         self.0
@@ -141,13 +140,17 @@ impl Packed {
 
     fn range(self) -> std::ops::Range<usize> {
         let start = (self.payload() >> LENGTH_BITS) as usize;
-        let most = if self.tag() == TXN { ASKED } else { ASKED << 1 };
+        let most = if self.tag() == TXN {
+            INVOCATION
+        } else {
+            INVOCATION << 1
+        };
         start..start + (self.payload() & (most - 1)) as usize
     }
 
-    /// Whether this is a transaction as it was asked for.
-    pub(crate) fn is_asked(self) -> bool {
-        self.tag() == TXN && self.payload() & ASKED != 0
+    /// Whether this is a transaction flagged as an invocation.
+    pub(crate) fn is_invocation(self) -> bool {
+        self.tag() == TXN && self.payload() & INVOCATION != 0
     }
 
     pub(crate) fn is_list(self) -> bool {
@@ -210,13 +213,12 @@ impl Values {
         }
     }
 
-    /// Packs a list of what is packed already.
+    /// Packs a list of packed values.
     pub(crate) fn pack_list(&mut self, items: &[Packed]) -> Packed {
         self.pack_slice(items, LIST)
     }
 
-    /// Packs a map of what is packed already: string and value alternate. Of entries with the same
-    /// key the last one counts.
+    /// Packs a map from alternating packed keys and values. The last entry with a key wins.
     pub(crate) fn pack_map(&mut self, items: &[Packed]) -> Packed {
         let mut entries: Vec<(Packed, Packed)> = items
             .chunks_exact(2)
@@ -234,7 +236,7 @@ impl Values {
         self.pack_slice(&flat, MAP)
     }
 
-    /// What is there now, to come back to.
+    /// A checkpoint for [`Values::rewind_to`].
     pub(crate) fn mark(&self) -> Mark {
         Mark {
             arena: self.arena.len(),
@@ -245,17 +247,16 @@ impl Values {
         }
     }
 
-    /// Forgets what was packed since; strings and words keep their numbers, and words what they
-    /// stand for.
-    pub(crate) fn back_to(&mut self, mark: Mark) {
-        self.forget_lists(mark);
+    /// Discards the values packed since `mark`. Interned strings and words stay valid.
+    pub(crate) fn rewind_to(&mut self, mark: Mark) {
+        self.discard_lists_since(mark);
         self.txns.mops.truncate(mark.mops);
         self.txns.elements.truncate(mark.elements);
     }
 
-    /// Forgets the lists and maps packed since, and keeps transactions; only if no word stands for
-    /// one of them.
-    pub(crate) fn forget_lists(&mut self, mark: Mark) {
+    /// Discards the lists, maps and numbers packed since `mark`, but keeps transactions. Does
+    /// nothing if a word was interned since, because it may refer to one.
+    pub(crate) fn discard_lists_since(&mut self, mark: Mark) {
         if self.txns.words_len() == mark.words {
             self.arena.truncate(mark.arena);
             self.numbers.truncate(mark.numbers);
@@ -287,7 +288,7 @@ impl Values {
     fn pack_slice(&mut self, items: &[Packed], tag: u64) -> Packed {
         let start = self.arena.len();
         self.arena.extend_from_slice(items);
-        Packed::placed(start, items.len(), tag)
+        Packed::with_range(start, items.len(), tag)
     }
 
     /// A readable view of a packed value.
@@ -298,7 +299,7 @@ impl Values {
         }
     }
 
-    /// Gives back the room that was taken for growth.
+    /// Releases unused capacity.
     pub(crate) fn shrink_to_fit(&mut self) {
         self.arena.shrink_to_fit();
         self.numbers.shrink_to_fit();
@@ -306,7 +307,7 @@ impl Values {
         self.txns.shrink_to_fit();
     }
 
-    /// Bytes held by arena and tables, as an estimate of what they cost.
+    /// An estimate of the heap memory in use, in bytes.
     pub fn heap_bytes(&self) -> usize {
         self.arena.capacity() * size_of::<Packed>()
             + self.numbers.capacity() * size_of::<Number>()
@@ -315,7 +316,7 @@ impl Values {
     }
 }
 
-/// How much was packed at some moment.
+/// A checkpoint of the lengths of the arena and its tables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mark {
     arena: usize,
@@ -325,7 +326,7 @@ pub(crate) struct Mark {
     words: usize,
 }
 
-/// A packed value together with the arena that explains it.
+/// A packed value together with the arena that stores it.
 #[derive(Clone, Copy)]
 pub struct ValueRef<'a> {
     values: &'a Values,
@@ -333,7 +334,7 @@ pub struct ValueRef<'a> {
 }
 
 impl<'a> ValueRef<'a> {
-    /// The word.
+    /// The packed value.
     #[inline]
     pub fn packed(self) -> Packed {
         self.packed
@@ -412,11 +413,11 @@ impl<'a> ValueRef<'a> {
         (self.packed.tag() == TXN).then(|| Txn {
             values: self.values,
             mops: &self.values.txns.mops[self.packed.range()],
-            asked: self.packed.is_asked(),
+            is_invocation: self.packed.is_invocation(),
         })
     }
 
-    /// Where the micro-operations of the transaction stand in [`crate::History::mops`].
+    /// The range of the transaction's micro-operations in [`crate::History::mops`].
     pub fn txn_range(self) -> Option<std::ops::Range<usize>> {
         (self.packed.tag() == TXN).then(|| self.packed.range())
     }
@@ -468,7 +469,7 @@ impl std::fmt::Debug for ValueRef<'_> {
 }
 
 impl ValueRef<'_> {
-    /// As people write it: a string of one word without quotes, all else as JSON.
+    /// Formats the value for messages: a one-word string without quotes, anything else as JSON.
     pub fn in_words(self) -> String {
         let is_word = |text: &&str| !text.is_empty() && !text.contains(char::is_whitespace);
         match self.as_str().filter(is_word) {
@@ -509,7 +510,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn packing_loses_nothing(values in prop::collection::vec(json(), 1..8)) {
+        fn packing_round_trips(values in prop::collection::vec(json(), 1..8)) {
             let mut arena = Values::default();
             let packed: Vec<Packed> = values.iter().map(|value| arena.pack(value)).collect();
             for (value, packed) in values.iter().zip(packed) {
@@ -518,7 +519,7 @@ mod tests {
         }
 
         #[test]
-        fn equality_is_that_of_json(a in json(), b in json()) {
+        fn equality_matches_json_equality(a in json(), b in json()) {
             let mut arena = Values::default();
             let (pa, pb) = (arena.pack(&a), arena.pack(&b));
             prop_assert_eq!(arena.view(pa) == arena.view(pb), a == b);
@@ -526,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn small_integers_are_their_own_word() {
+    fn small_integers_are_stored_inline() {
         let mut arena = Values::default();
         let a = arena.pack(&Value::from(-7));
         assert_eq!(a.as_int(), Some(-7));

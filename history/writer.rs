@@ -41,10 +41,10 @@ struct Line<'a> {
 }
 
 impl<W: Write> HistoryWriter<W> {
-    /// Begins a history with its header.
+    /// Creates a writer, and writes the header.
     ///
     /// # Errors
-    /// What the system said when the header was written.
+    /// If the header cannot be written.
     pub fn new(out: W, header: &Header) -> io::Result<HistoryWriter<W>> {
         let mut writer = HistoryWriter {
             out,
@@ -57,11 +57,11 @@ impl<W: Write> HistoryWriter<W> {
         Ok(writer)
     }
 
-    /// Appends one event and returns its index. It reaches the system at the next flush.
+    /// Buffers one event until the next flush, and returns its index.
     ///
     /// # Errors
-    /// What the system said, if the buffer was full and had to be written. The event is then kept
-    /// in the buffer, and a later flush tries again.
+    /// If the buffer was full and flushing it failed. The event stays in the buffer, and a later
+    /// flush retries.
     pub fn append(&mut self, event: &Event) -> io::Result<u64> {
         let index = self.next_index;
         let line = Line {
@@ -84,10 +84,10 @@ impl<W: Write> HistoryWriter<W> {
         Ok(index)
     }
 
-    /// Hands everything to the system.
+    /// Writes the buffered events to the output.
     ///
     /// # Errors
-    /// What the system said; what was not written stays in the buffer.
+    /// If writing fails; unwritten data stays in the buffer.
     pub fn flush(&mut self) -> io::Result<()> {
         let mut written = 0;
         let result = loop {
@@ -107,15 +107,15 @@ impl<W: Write> HistoryWriter<W> {
         result
     }
 
-    /// How many events were appended.
+    /// The number of events appended.
     pub fn count(&self) -> u64 {
         self.next_index
     }
 
-    /// Flushes and gives the output back.
+    /// Flushes, and returns the output.
     ///
     /// # Errors
-    /// What the system said.
+    /// If flushing fails.
     pub fn into_inner(mut self) -> io::Result<W> {
         self.flush()?;
         Ok(self.out)
@@ -123,10 +123,10 @@ impl<W: Write> HistoryWriter<W> {
 }
 
 impl HistoryWriter<File> {
-    /// Flushes, and waits until the disk has it.
+    /// Flushes, and syncs the file's data to disk.
     ///
     /// # Errors
-    /// What the system said.
+    /// If flushing or syncing fails.
     pub fn sync(&mut self) -> io::Result<()> {
         self.flush()?;
         self.out.sync_data()

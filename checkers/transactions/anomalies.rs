@@ -2,82 +2,82 @@
 //!
 //! [`super::page`] has their definitions and sources.
 //!
-//! A cycle that also needs the order within sessions is `-process`, one that needs the order in
-//! real time is `-realtime`. Without predicates every anti-dependency is one on items.
+//! A cycle that depends on session order has the suffix `-process`, and one that depends on
+//! real-time order `-realtime`. There are no predicate reads, so every anti-dependency is an item
+//! anti-dependency.
 
-/// What is wrong, whatever orders it needs.
+/// The kind of an anomaly, without its `-process` or `-realtime` suffix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Base {
     /// An element is in a list more than once, though it was appended once.
     DuplicateElements,
-    /// The orders of versions that were observed contradict each other in a cycle.
+    /// The inferred version order of a key has a cycle.
     CyclicVersions,
-    /// A read of what nobody wrote.
+    /// A read of a value that no transaction wrote.
     GarbageRead,
-    /// Two reads of one list of which neither is the beginning of the other.
+    /// Two reads of one list, neither a prefix of the other.
     IncompatibleOrder,
-    /// A read of what an aborted transaction wrote.
+    /// A read of an aborted transaction's write.
     G1a,
-    /// A committed write on top of what an aborted transaction wrote.
+    /// A committed write on top of an aborted transaction's write.
     DirtyUpdate,
-    /// A read of what was not the last write of its transaction.
+    /// A read of a transaction's intermediate write.
     G1b,
-    /// A read that contradicts what its own transaction read or wrote before.
+    /// A read that contradicts its own transaction's earlier reads or writes.
     Internal,
-    /// A read of what its own transaction writes later.
+    /// A read of a value that its own transaction writes later.
     FutureRead,
     /// A cycle of write dependencies.
     G0,
     /// A cycle of write and read dependencies.
     G1c,
-    /// A transaction reads something of another, and then something older than what that wrote.
+    /// A transaction observes another, then reads a version older than that transaction's write.
     ObservedVanishes,
-    /// A transaction reads a part of what another wrote, or of what its session wrote.
+    /// A transaction observes only some of the writes of another transaction or of its session.
     FracturedRead,
-    /// A transaction reads something older than what is before it.
+    /// A transaction reads a version that was overwritten in its causal past.
     CausalityViolation,
-    /// A transaction writes over what it did not read, and read something older.
+    /// A transaction overwrites a version newer than the one it read.
     LostUpdate,
-    /// A transaction reads something older than what its earlier reads and writes depend on.
+    /// A transaction reads a version older than one that its earlier operations depend on.
     GMonotonic,
-    /// No snapshots for reads explain them.
+    /// No monotonic sequence of per-read snapshots explains the reads.
     GMsr,
-    /// No snapshots for transactions explain what they read.
+    /// No choice of per-transaction snapshots explains the reads.
     PrefixViolation,
     /// A cycle with one anti-dependency.
     GSingle,
-    /// A cycle with anti-dependencies of which no two follow each other.
+    /// A cycle with anti-dependencies, no two of them adjacent.
     GNonadjacent,
-    /// A cycle with anti-dependencies on items, two of which follow each other.
+    /// A cycle with two adjacent item anti-dependencies.
     G2Item,
-    /// A cycle in which at most one transaction only reads.
+    /// A cycle with at most one read-only transaction.
     GUpdate,
-    /// A cycle with anti-dependencies, also on predicates.
+    /// A cycle with item or predicate anti-dependencies.
     G2,
-    /// No snapshots for transactions explain what they read, where none that write the same
-    /// overlap.
+    /// No choice of snapshots explains the reads without a write-write conflict.
     NoSnapshotOrder,
-    /// No order of transactions one after the other explains what they read.
+    /// No serial order of the transactions explains the reads.
     NoSerialOrder,
 }
 
-/// The weakest order beyond that of versions which an anomaly needs.
+/// The weakest order, in addition to data dependencies, that an anomaly depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Needs {
-    /// None.
+    /// Data dependencies only.
     Data,
-    /// The order of transactions within a session.
+    /// Session order.
     Process,
-    /// The order of transactions in real time.
+    /// Real-time order.
     Realtime,
 }
 
 impl Needs {
-    /// All, the weakest first.
+    /// All variants, weakest first.
     pub(crate) const ALL: [Needs; 3] = [Needs::Data, Needs::Process, Needs::Realtime];
 }
 
-/// An anomaly.
+/// An anomaly kind and the order that it depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Anomaly {
     pub(crate) needs: Needs,
@@ -91,12 +91,12 @@ impl From<Base> for Anomaly {
 }
 
 impl Base {
-    /// This anomaly, in need of an order.
+    /// The anomaly of this kind that depends on the order `needs`.
     pub(crate) const fn with(self, needs: Needs) -> Anomaly {
         Anomaly { needs, base: self }
     }
 
-    /// What an anomaly of this kind is one of, too.
+    /// The kinds of which this kind is a special case.
     pub(crate) fn implied(self) -> &'static [Base] {
         match self {
             Base::GarbageRead | Base::IncompatibleOrder | Base::DirtyUpdate => &[Base::G1a],
@@ -107,7 +107,7 @@ impl Base {
             Base::GMonotonic => &[Base::GSingle],
             Base::GMsr => &[Base::PrefixViolation],
             Base::GSingle | Base::PrefixViolation | Base::NoSnapshotOrder => &[Base::GNonadjacent],
-            // Whatever the order of versions is, there is one of these.
+            // Every version order then has a G2-item cycle.
             Base::NoSerialOrder => &[Base::G2Item],
             Base::G2Item | Base::GUpdate => &[Base::G2],
             _ => &[],
@@ -146,8 +146,7 @@ impl Base {
 }
 
 impl Anomaly {
-    /// Whether an anomaly of this kind is also one of that kind: a cycle of writes is one of
-    /// writes and reads, and one that needs no order of sessions does with it.
+    /// Whether this anomaly is a special case of `other`, as G0 is of G1c, and G1c of G1c-process.
     pub(crate) fn implies(self, other: Anomaly) -> bool {
         let mut bases = vec![self.base];
         while let Some(base) = bases.pop() {
@@ -176,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_worse_implies_what_is_less_bad() {
+    fn specific_anomalies_imply_general_ones() {
         let single = Anomaly::from(Base::GSingle);
         assert!(single.implies(Base::G2.with(Needs::Realtime)));
         assert!(single.implies(Base::GNonadjacent.into()));

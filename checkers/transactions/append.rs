@@ -10,14 +10,14 @@ mod level;
 mod lists;
 mod orders;
 mod reads;
-mod sight;
+mod register_view;
 mod snapshots;
 
 use history::History;
 
 use crate::dsg::Dsg;
 use crate::input::Transactions;
-use crate::report::{Demand, Report, SESSION_ORDER, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, with_counts};
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
@@ -29,7 +29,7 @@ use explain::Explainer;
 use level::Check;
 use lists::Lists;
 
-/// Transactions over lists are of an isolation level.
+/// Checks list-append transactions against an isolation level.
 pub struct Append;
 
 impl Checker for Append {
@@ -165,13 +165,13 @@ fn check(
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let mut lists = Lists::of(txns)?;
-    let shown = reads::look(txns, &lists);
-    lists.settle(txns, &shown.seen_info);
-    lists.updates.clone_from(&shown.updates);
-    budget.spend(shown.reads)?;
+    let findings = reads::scan_reads(txns, &lists);
+    lists.resolve_indeterminate(txns, &findings.committed_info);
+    lists.updates.clone_from(&findings.updates);
+    budget.spend(findings.reads)?;
     let dsg = Dsg {
-        graph: edges::graph(txns, &lists, &shown.incompatible),
-        after: txns.first_after(input::Ties::of(&txns.history.header)),
+        graph: edges::dependency_graph(txns, &lists, &findings.incompatible),
+        after: txns.realtime_successors(input::Ties::of(&txns.history.header)),
     };
     let held = txns.heap_bytes() + lists.heap_bytes() + dsg.graph.heap_bytes();
     budget.hold(held + 16 * txns.len() as u64)?;
@@ -181,21 +181,28 @@ fn check(
         lists: &lists,
     };
     let mut report = Report::default();
-    for (&base, cases) in &shown.cases {
-        report.add(base.into(), cases.count, explainer.case(base, &cases.first));
+    for (&base, cases) in &findings.cases {
+        report.add(
+            base.into(),
+            cases.count,
+            explainer.explain_case(base, &cases.first),
+        );
     }
     let mut check = Check {
         txns,
         lists: &lists,
         dsg: &dsg,
-        demand: Demand::of(&txns.history.header),
+        criterion: Criterion::of(&txns.history.header),
         budget,
         report,
     };
-    check.add(&cycles);
-    check.level()?;
-    let violations = check.report.violations(check.demand);
-    let checked = check.report.check(check.demand);
+    check.report_cycles(&cycles);
+    check.check_requirements()?;
+    let violations = check.report.violations(check.criterion);
+    let checked = check.report.into_checked(check.criterion);
     let edges = dsg.graph.edge_count() as u64;
-    Ok((with_counts(checked, txns, shown.reads, edges), violations))
+    Ok((
+        with_counts(checked, txns, findings.reads, edges),
+        violations,
+    ))
 }

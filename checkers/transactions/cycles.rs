@@ -1,43 +1,43 @@
-//! The cycles of a direct serialization graph: which anomalies there are, and the shortest cycle
-//! of each.
+//! Finds the cycle anomalies of a direct serialization graph, and the shortest cycle of each.
 //!
-//! The vertices that remain after [`Dsg::leftover`] are split into strongly connected components
-//! for each set of dependencies: ww for G0, ww and wr for G1c, and all for the other anomalies.
-//! Each set is tried alone, then with session order, then with real-time order. An anomaly is named
-//! after the weakest order that shows it. [`walk`] finds the shortest cycle within a component.
+//! The vertices that remain after [`Dsg::residual_vertices`] are split into strongly connected
+//! components for each set of dependencies: ww for G0, ww and wr for G1c, and all for the other
+//! anomalies. Each set is tried alone, then with session order, then with real-time order. An
+//! anomaly is named after the weakest order that shows it. [`walk`] finds the shortest cycle within
+//! a component.
 
 use verdict::{Budget, Exhausted};
 
 use super::anomalies::{Anomaly, Base, Needs};
-use super::dsg::{Dsg, Part};
+use super::dsg::{Dsg, Subgraph};
 use super::graph::{Dep, Deps, Graph};
 use super::walk::{Class, Component, Cycle, Limits, NONE, SearchOutcome};
 
-/// An anomaly that is a cycle.
+/// A cycle anomaly and its shortest known cycle.
 #[derive(Debug)]
 pub(crate) struct CycleAnomaly {
     pub(crate) anomaly: Anomaly,
-    /// In how many components there is one.
+    /// The number of components that contain such a cycle.
     pub(crate) components: u64,
-    /// A shortest one.
+    /// The shortest cycle found.
     pub(crate) cycle: Cycle,
-    /// Whether it is known that there is no shorter one.
+    /// Whether the search proved that no cycle is shorter.
     pub(crate) is_shortest: bool,
 }
 
-/// All cycles, one for each anomaly.
+/// The result of a cycle search, with one cycle per anomaly.
 #[derive(Debug, Default)]
 pub(crate) struct Cycles {
     pub(crate) found: Vec<CycleAnomaly>,
-    /// One of each component, where only some were sought.
+    /// One cycle per component; filled only by [`find_classes`].
     pub(crate) each: Vec<Cycle>,
-    /// Anomalies of which it is not known whether there are any, because looking was given up.
+    /// Anomalies for which the search was abandoned.
     pub(crate) undecided: Vec<Anomaly>,
-    /// The limit that ended it before its end.
+    /// The budget limit that stopped the search early.
     pub(crate) exhausted: Option<Exhausted>,
 }
 
-/// Classes that live in the same components.
+/// Dependency sets, each with the classes that are searched for in its components.
 const GROUPS: [(&[Dep], &[Class]); 3] = [
     (&[Dep::Ww], &[Class::G0]),
     (&[Dep::Ww, Dep::Wr], &[Class::G1c]),
@@ -47,13 +47,13 @@ const GROUPS: [(&[Dep], &[Class]); 3] = [
     ),
 ];
 
-/// Dependencies of data, and the orders that count beside them.
+/// The data dependencies, and the order edges that apply under `needs`.
 pub(crate) fn deps(needs: Needs) -> Deps {
-    Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]).and(orders(needs))
+    Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw]).union(order_deps(needs))
 }
 
-/// The orders that count beside data.
-pub(crate) fn orders(needs: Needs) -> Deps {
+/// The session and real-time edges that apply under `needs`.
+pub(crate) fn order_deps(needs: Needs) -> Deps {
     match needs {
         Needs::Data => Deps::of(&[]),
         Needs::Process => Deps::of(&[Dep::Session]),
@@ -61,10 +61,10 @@ pub(crate) fn orders(needs: Needs) -> Deps {
     }
 }
 
-/// Looks for cycles.
+/// Finds all cycle anomalies.
 pub(crate) fn find(dsg: &Dsg, budget: &Budget) -> Cycles {
     let mut cycles = Cycles::default();
-    if let Err(exhausted) = look(dsg, budget, &mut cycles) {
+    if let Err(exhausted) = search_all_classes(dsg, budget, &mut cycles) {
         cycles.exhausted = Some(exhausted);
     }
     cycles
@@ -73,9 +73,9 @@ pub(crate) fn find(dsg: &Dsg, budget: &Budget) -> Cycles {
     cycles
 }
 
-/// Looks for cycles of some classes, each among some dependencies, which all are cases of one
-/// anomaly, until some dependencies have one; `only_reads` tells which transactions do.
-pub(crate) fn find_some(
+/// Searches each dependency set in `sought` for its classes, and stops after the first set with a
+/// cycle. Cycles are reported as `anomaly`. `only_reads` identifies read-only transactions.
+pub(crate) fn find_classes(
     dsg: &Dsg,
     sought: &[(Deps, &[Class])],
     anomaly: Anomaly,
@@ -86,22 +86,23 @@ pub(crate) fn find_some(
     if sought.is_empty() {
         return cycles;
     }
-    let mut look = || {
-        let Some(part) = cyclic(dsg, budget)? else {
+    let mut search = || {
+        let Some(subgraph) = cyclic_subgraph(dsg, budget)? else {
             return Ok(());
         };
-        let mut places = vec![NONE; part.graph.len()];
+        let mut local_ids = vec![NONE; subgraph.graph.len()];
         let mut limits = Limits::new(budget);
         for &(deps, classes) in sought {
             if !cycles.found.is_empty() {
                 break;
             }
-            for members in part.graph.components(deps).cyclic() {
-                let mut component = component(dsg, &part, &members, deps, &mut places);
+            for members in subgraph.graph.components(deps).cyclic() {
+                let mut component =
+                    extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 let txns = component.txns.iter();
                 component.only_reads = txns.map(|&txn| txn != NONE && only_reads(txn)).collect();
                 for &class in classes {
-                    let result = component.seek(class, anomaly.needs, &mut limits)?;
+                    let result = component.shortest_cycle(class, anomaly.needs, &mut limits)?;
                     if let SearchOutcome::Found { cycle, .. } = &result {
                         cycles.each.push(cycle.clone());
                     }
@@ -111,36 +112,36 @@ pub(crate) fn find_some(
         }
         Ok(())
     };
-    cycles.exhausted = look().err();
+    cycles.exhausted = search().err();
     cycles
 }
 
-/// All dependencies, and all orders.
+/// All data, session and real-time dependencies.
 pub(crate) const ALL: Deps = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Rw, Dep::Session, Dep::Realtime]);
 
-/// The graph of what is in cycles; `None` if nothing is.
-fn cyclic(dsg: &Dsg, budget: &Budget) -> Result<Option<Part>, Exhausted> {
-    let leftover = dsg.leftover(budget)?;
-    if leftover.is_empty() {
+/// The subgraph of the vertices that lie on cycles; `None` if the graph is acyclic.
+fn cyclic_subgraph(dsg: &Dsg, budget: &Budget) -> Result<Option<Subgraph>, Exhausted> {
+    let residual = dsg.residual_vertices(budget)?;
+    if residual.is_empty() {
         return Ok(None);
     }
-    let part = dsg.part(leftover);
-    budget.hold(dsg.graph.heap_bytes() + 4 * part.graph.heap_bytes())?;
-    budget.spend(part.graph.len() as u64)?;
-    // Most of what is left over only comes after a cycle.
-    let cyclic = part.graph.components(ALL).cyclic();
-    let vertex = |member: &u32| part.members.get(*member as usize).copied();
+    let subgraph = dsg.subgraph(residual);
+    budget.hold(dsg.graph.heap_bytes() + 4 * subgraph.graph.heap_bytes())?;
+    budget.spend(subgraph.graph.len() as u64)?;
+    // Most remaining vertices are merely reachable from a cycle.
+    let cyclic = subgraph.graph.components(ALL).cyclic();
+    let vertex = |member: &u32| subgraph.members.get(*member as usize).copied();
     let mut members: Vec<u32> = cyclic.iter().flatten().filter_map(vertex).collect();
     members.sort_unstable();
-    drop((cyclic, part.graph));
-    Ok(Some(dsg.part(members)))
+    drop((cyclic, subgraph.graph));
+    Ok(Some(dsg.subgraph(members)))
 }
 
-fn look(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result<(), Exhausted> {
-    let Some(part) = cyclic(dsg, budget)? else {
+fn search_all_classes(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result<(), Exhausted> {
+    let Some(subgraph) = cyclic_subgraph(dsg, budget)? else {
         return Ok(());
     };
-    let mut places = vec![NONE; part.graph.len()];
+    let mut local_ids = vec![NONE; subgraph.graph.len()];
     for needs in Needs::ALL {
         for (deps, classes) in GROUPS {
             let is_new = |class: &&Class| !cycles.has(class.base());
@@ -148,13 +149,13 @@ fn look(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result<(), Exhausted
             if sought.is_empty() {
                 continue;
             }
-            let deps = Deps::of(deps).and(orders(needs));
-            budget.spend(part.graph.len() as u64)?;
+            let deps = Deps::of(deps).union(order_deps(needs));
+            budget.spend(subgraph.graph.len() as u64)?;
             let mut limits = Limits::new(budget);
-            for members in part.graph.components(deps).cyclic() {
-                let component = component(dsg, &part, &members, deps, &mut places);
+            for members in subgraph.graph.components(deps).cyclic() {
+                let component = extract_component(dsg, &subgraph, &members, deps, &mut local_ids);
                 for &class in &sought {
-                    let result = component.seek(class, needs, &mut limits)?;
+                    let result = component.shortest_cycle(class, needs, &mut limits)?;
                     cycles.add(class.base().with(needs), result);
                 }
             }
@@ -163,21 +164,21 @@ fn look(dsg: &Dsg, budget: &Budget, cycles: &mut Cycles) -> Result<(), Exhausted
     Ok(())
 }
 
-/// The component of these members by itself.
-fn component<'d>(
+/// Extracts the component with these members as a graph of its own.
+fn extract_component<'d>(
     dsg: &'d Dsg,
-    part: &Part,
+    subgraph: &Subgraph,
     members: &[u32],
     deps: Deps,
-    places: &mut [u32],
+    local_ids: &mut [u32],
 ) -> Component<'d> {
     for (at, &member) in (0..).zip(members) {
-        places[member as usize] = at;
+        local_ids[member as usize] = at;
     }
     let graph = Graph::build(members.len(), |edges| {
         for (at, &member) in (0..).zip(members) {
-            for edge in part.graph.from(member) {
-                let to = places[edge.target() as usize];
+            for edge in subgraph.graph.edges_from(member) {
+                let to = local_ids[edge.target() as usize];
                 if to != NONE && deps.has(edge.dep()) {
                     edges.add(at, to, edge.dep());
                 }
@@ -185,9 +186,9 @@ fn component<'d>(
         }
     });
     for &member in members {
-        places[member as usize] = NONE;
+        local_ids[member as usize] = NONE;
     }
-    let txn = |&member: &u32| match part.members.get(member as usize) {
+    let txn = |&member: &u32| match subgraph.members.get(member as usize) {
         Some(&vertex) if (vertex as usize) < dsg.txns() => vertex,
         _ => NONE,
     };
@@ -200,7 +201,7 @@ fn component<'d>(
 }
 
 impl Cycles {
-    /// Whether it is certain that there are none.
+    /// Whether the search completed and found no cycle.
     pub(crate) fn is_empty(&self) -> bool {
         self.found.is_empty() && self.undecided.is_empty() && self.exhausted.is_none()
     }

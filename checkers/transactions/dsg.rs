@@ -1,8 +1,9 @@
 //! The direct serialization graph of a history (Adya 1999), with real-time order.
 //!
 //! Explicit real-time edges would be quadratic. Transactions are numbered in invocation order, so
-//! the real-time successors of each form a suffix, stored as one index. [`Dsg::leftover`] works on
-//! these indices. If a graph is needed, each distinct suffix becomes a vertex linked to the next:
+//! the real-time successors of each form a suffix, stored as one index. [`Dsg::residual_vertices`]
+//! works on these indices. If a graph is needed, each distinct suffix becomes a vertex linked to
+//! the next:
 //!
 //! ```text
 //! a --realtime--> [from 4 on] --pass--> [from 7 on] --pass--> ...
@@ -15,63 +16,63 @@ use verdict::{Budget, Exhausted};
 use super::graph::{Dep, Edge, Edges, Graph};
 use super::id::number;
 
-/// Dependencies and real time.
+/// A dependency graph with real-time order.
 pub(crate) struct Dsg {
-    /// Vertices below [`Dsg::txns`] are transactions, others stand for sets of them.
+    /// Vertices below [`Dsg::txns`] are transactions; the rest are set vertices.
     pub(crate) graph: Graph,
-    /// For each transaction the first that began after it had ended; see
-    /// [`super::input::Transactions::first_after`].
+    /// For each transaction, its first real-time successor; see
+    /// [`super::input::Transactions::realtime_successors`].
     pub(crate) after: Vec<u32>,
 }
 
-/// No local vertex.
+/// Marks a vertex that is absent or removed.
 const NONE: u32 = u32::MAX;
 
-/// How many vertices are looked at between two looks at the budget.
+/// The number of vertices processed between budget checks.
 const SPEND_EVERY: usize = 1 << 14;
 
 impl Dsg {
-    /// How many transactions there are.
+    /// The number of transactions.
     pub(crate) fn txns(&self) -> usize {
         self.after.len()
     }
 
-    /// What is left when every vertex is taken away that has nothing left before it (Kahn 1962),
-    /// in real time as well: all cycles, and what comes after them. Empty if there is no cycle.
+    /// Repeatedly removes vertices without predecessors, including real-time ones (Kahn 1962).
+    /// Returns the rest: the vertices on or reachable from a cycle. Empty if the graph is acyclic.
     ///
     /// # Errors
-    /// When the budget is used up.
-    pub(crate) fn leftover(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
+    /// If the budget is exhausted.
+    pub(crate) fn residual_vertices(&self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
         let mut kahn = Kahn::new(self);
-        kahn.release(0, true);
+        kahn.release_suffix(0, true);
         for set in self.txns()..self.graph.len() {
-            kahn.offer(set);
+            kahn.enqueue_if_ready(set);
         }
-        let mut taken = 0;
+        let mut removed = 0;
         while let Some(vertex) = kahn.ready.pop() {
-            kahn.take(vertex);
-            taken += 1;
-            if taken % SPEND_EVERY == 0 {
+            kahn.remove(vertex);
+            removed += 1;
+            if removed % SPEND_EVERY == 0 {
                 budget.spend(SPEND_EVERY as u64)?;
             }
         }
-        if taken == self.graph.len() {
+        if removed == self.graph.len() {
             return Ok(Vec::new());
         }
-        let vertices = kahn.missing.iter().enumerate();
-        let left = vertices.filter(|&(_, &missing)| missing != NONE);
+        let vertices = kahn.in_degree.iter().enumerate();
+        let left = vertices.filter(|&(_, &in_degree)| in_degree != NONE);
         Ok(left.map(|(vertex, _)| number(vertex)).collect())
     }
 
-    /// The graph of these vertices alone, in order, with a vertex for each suffix in real time and
-    /// for each rest of a session.
-    pub(crate) fn part(&self, members: Vec<u32>) -> Part {
+    /// The subgraph induced by the sorted `members`, with a set vertex for each real-time suffix
+    /// and each session suffix.
+    pub(crate) fn subgraph(&self, members: Vec<u32>) -> Subgraph {
         let mut local = vec![NONE; self.graph.len()];
         for (at, &member) in members.iter().enumerate() {
             local[member as usize] = number(at);
         }
         let txn_count = members.partition_point(|&member| (member as usize) < self.txns());
-        // Where each suffix begins among the members, for those that are not empty.
+        // The start of each non-empty real-time suffix among the members.
         let suffix_of = |txn: usize| {
             let from = self.after[members[txn] as usize];
             members[..txn_count].partition_point(|&member| member < from)
@@ -82,9 +83,9 @@ impl Dsg {
             .collect();
         suffixes.sort_unstable();
         suffixes.dedup();
-        // The rest of a session from each transaction on that has an earlier one.
+        // One session suffix for each member that has a session predecessor.
         let is_session = |edge: &&Edge| edge.dep() == Dep::Session;
-        let next = |member: u32| self.graph.from(member).iter().find(is_session);
+        let next = |member: u32| self.graph.edges_from(member).iter().find(is_session);
         let first_rest = members.len() + suffixes.len();
         let mut rests = vec![NONE; members.len()];
         let mut rest_count = 0;
@@ -97,7 +98,7 @@ impl Dsg {
         }
         let graph = Graph::build(first_rest + rest_count, |edges| {
             for (at, &member) in (0..).zip(&members) {
-                for edge in self.graph.from(member) {
+                for edge in self.graph.edges_from(member) {
                     let to = local[edge.target() as usize];
                     if to == NONE {
                         continue;
@@ -115,25 +116,25 @@ impl Dsg {
                 }
             }
             for txn in 0..txn_count {
-                if let Ok(place) = suffixes.binary_search(&suffix_of(txn)) {
-                    edges.add(number(txn), number(members.len() + place), Dep::Realtime);
+                if let Ok(index) = suffixes.binary_search(&suffix_of(txn)) {
+                    edges.add(number(txn), number(members.len() + index), Dep::Realtime);
                 }
             }
-            pass_on(edges, &suffixes, members.len(), txn_count);
+            add_suffix_edges(edges, &suffixes, members.len(), txn_count);
         });
-        Part {
+        Subgraph {
             members,
             graph: graph.without_parallels(),
         }
     }
 }
 
-/// The edges of suffix vertices: each to the next one, and to what lies between them.
-fn pass_on(edges: &mut Edges, suffixes: &[usize], first: usize, txn_count: usize) {
-    for (place, &begin) in suffixes.iter().enumerate() {
-        let from = number(first + place);
-        let end = suffixes.get(place + 1).copied().unwrap_or(txn_count);
-        if place + 1 < suffixes.len() {
+/// Links each suffix vertex to the next one, and to the transactions between them.
+fn add_suffix_edges(edges: &mut Edges, suffixes: &[usize], first: usize, txn_count: usize) {
+    for (index, &begin) in suffixes.iter().enumerate() {
+        let from = number(first + index);
+        let end = suffixes.get(index + 1).copied().unwrap_or(txn_count);
+        if index + 1 < suffixes.len() {
             edges.add(from, from + 1, Dep::Pass);
         }
         for txn in begin..end {
@@ -142,75 +143,75 @@ fn pass_on(edges: &mut Edges, suffixes: &[usize], first: usize, txn_count: usize
     }
 }
 
-/// Some of the vertices of a [`Dsg`].
-pub(crate) struct Part {
-    /// Which vertices they are; those beyond stand for suffixes in real time and of sessions.
+/// An induced subgraph of a [`Dsg`].
+pub(crate) struct Subgraph {
+    /// The original vertex of each member. Further vertices are real-time and session suffixes.
     pub(crate) members: Vec<u32>,
     pub(crate) graph: Graph,
 }
 
 struct Kahn<'d> {
     dsg: &'d Dsg,
-    /// How many edges into a vertex come from vertices that are left; [`NONE`] once it is taken.
-    missing: Vec<u32>,
-    /// How many transactions are left whose suffix begins here.
-    waiting: Vec<u32>,
-    /// Transactions from here on have something left before them in real time.
+    /// The in-degree of each vertex, counting only remaining vertices; [`NONE`] once it is removed.
+    in_degree: Vec<u32>,
+    /// For each index, the number of remaining transactions whose real-time suffix starts there.
+    blockers: Vec<u32>,
+    /// Transactions from this index on still have a real-time predecessor.
     limit: usize,
     ready: Vec<u32>,
 }
 
 impl<'d> Kahn<'d> {
     fn new(dsg: &'d Dsg) -> Kahn<'d> {
-        let mut missing = vec![0; dsg.graph.len()];
-        for edge in dsg.graph.all() {
-            missing[edge.target() as usize] += 1;
+        let mut in_degree = vec![0; dsg.graph.len()];
+        for edge in dsg.graph.all_edges() {
+            in_degree[edge.target() as usize] += 1;
         }
-        let mut waiting = vec![0; dsg.txns() + 1];
+        let mut blockers = vec![0; dsg.txns() + 1];
         for &from in &dsg.after {
-            waiting[from as usize] += 1;
+            blockers[from as usize] += 1;
         }
         Kahn {
             dsg,
-            missing,
-            waiting,
+            in_degree,
+            blockers,
             limit: 0,
             ready: Vec::new(),
         }
     }
 
-    fn offer(&mut self, vertex: usize) {
-        if self.missing[vertex] == 0 {
+    fn enqueue_if_ready(&mut self, vertex: usize) {
+        if self.in_degree[vertex] == 0 {
             self.ready.push(number(vertex));
         }
     }
 
-    /// One transaction less waits at the beginning of a suffix: whatever begins before the first
-    /// at which one waits may go.
-    fn release(&mut self, at: usize, is_start: bool) {
+    /// Removes one blocker from the suffix at `at`, unless `is_start`, and offers the transactions
+    /// that no longer have a real-time predecessor.
+    fn release_suffix(&mut self, at: usize, is_start: bool) {
         if !is_start {
-            self.waiting[at] -= 1;
+            self.blockers[at] -= 1;
         }
         if at != self.limit {
             return;
         }
-        while self.limit < self.dsg.txns() && self.waiting[self.limit] == 0 {
-            self.offer(self.limit);
+        while self.limit < self.dsg.txns() && self.blockers[self.limit] == 0 {
+            self.enqueue_if_ready(self.limit);
             self.limit += 1;
         }
     }
 
-    fn take(&mut self, vertex: u32) {
-        self.missing[vertex as usize] = NONE;
-        for edge in self.dsg.graph.from(vertex) {
+    fn remove(&mut self, vertex: u32) {
+        self.in_degree[vertex as usize] = NONE;
+        for edge in self.dsg.graph.edges_from(vertex) {
             let target = edge.target() as usize;
-            self.missing[target] -= 1;
+            self.in_degree[target] -= 1;
             if target < self.limit || target >= self.dsg.txns() {
-                self.offer(target);
+                self.enqueue_if_ready(target);
             }
         }
         if (vertex as usize) < self.dsg.txns() {
-            self.release(self.dsg.after[vertex as usize] as usize, false);
+            self.release_suffix(self.dsg.after[vertex as usize] as usize, false);
         }
     }
 }
@@ -230,8 +231,8 @@ mod tests {
         Dsg { graph, after }
     }
 
-    /// What reaches each other by edges and by real time, looking at all pairs.
-    fn cyclic(after: &[u32], vertices: usize, edges: &[(u32, u32)]) -> Vec<bool> {
+    /// Whether each vertex lies on a cycle, by transitive closure of edges and real-time order.
+    fn vertices_on_cycles(after: &[u32], vertices: usize, edges: &[(u32, u32)]) -> Vec<bool> {
         let mut reach = vec![vec![false; vertices]; vertices];
         for &(from, to) in edges {
             reach[from as usize][to as usize] |= from != to;
@@ -251,23 +252,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cycles_are_left_over_and_are_components(
+        fn residual_vertices_contain_every_cycle(
             lengths in prop::collection::vec(1u32..5, 7),
             edges in prop::collection::vec((0u32..9, 0u32..9), 0..9),
         ) {
             let after: Vec<u32> = (0..7).zip(&lengths).map(|(at, length)| (at + length).min(7)).collect();
-            let expected = cyclic(&after, 9, &edges);
-            let made = dsg(after, 2, &edges);
-            let left = made.leftover(&Budget::unlimited()).unwrap();
+            let expected = vertices_on_cycles(&after, 9, &edges);
+            let graph = dsg(after, 2, &edges);
+            let left = graph.residual_vertices(&Budget::unlimited()).unwrap();
             for (vertex, &is_cyclic) in expected.iter().enumerate() {
                 prop_assert!(!is_cyclic || left.contains(&(vertex as u32)));
             }
             prop_assert_eq!(left.is_empty(), !expected.contains(&true));
-            let part = made.part(left);
+            let subgraph = graph.subgraph(left);
             let mut found = [false; 9];
-            for members in part.graph.components(ALL).cyclic() {
+            for members in subgraph.graph.components(ALL).cyclic() {
                 for member in members {
-                    if let Some(&vertex) = part.members.get(member as usize) {
+                    if let Some(&vertex) = subgraph.members.get(member as usize) {
                         found[vertex as usize] = true;
                     }
                 }
@@ -277,10 +278,13 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_ends_it() {
+    fn exhausted_budget_stops_the_sort() {
         let after = (1..=100_000).collect();
-        let made = dsg(after, 0, &[]);
-        assert!(made.leftover(&Budget::new(10, 1)).is_err());
-        assert_eq!(made.leftover(&Budget::unlimited()), Ok(Vec::new()));
+        let graph = dsg(after, 0, &[]);
+        assert!(graph.residual_vertices(&Budget::new(10, 1)).is_err());
+        assert_eq!(
+            graph.residual_vertices(&Budget::unlimited()),
+            Ok(Vec::new())
+        );
     }
 }

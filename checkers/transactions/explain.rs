@@ -9,17 +9,17 @@ use super::cycles::CycleAnomaly;
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
 
-/// Elements of a list that are told, the last ones.
+/// The number of trailing elements shown of a list.
 const ELEMENTS_MAX: usize = 6;
 
-/// Names transactions in the order in which they are told: T1, T2, ...
+/// Names transactions T1, T2, ... in order of first mention.
 #[derive(Default)]
 pub(crate) struct Names {
     txns: Vec<u32>,
 }
 
 impl Names {
-    /// The name of a transaction, now and later.
+    /// Returns the name of a transaction, assigning one on first use.
     pub(crate) fn of(&mut self, txn: u32) -> String {
         let known = self.txns.iter().position(|&other| other == txn);
         let at = known.unwrap_or_else(|| {
@@ -31,11 +31,11 @@ impl Names {
 }
 
 impl<'h> Transactions<'h> {
-    /// The event that says most of a transaction: its answer, if it has one.
+    /// The completion of a transaction, or its invocation if the outcome is indeterminate.
     pub(crate) fn event(&self, txn: u32) -> EventRef<'h> {
         let txn = txn as usize;
-        let answered = self.outcome[txn] != Outcome::Info && self.complete[txn] != NEVER;
-        let event = if answered {
+        let is_determinate = self.outcome[txn] != Outcome::Info && self.complete[txn] != NEVER;
+        let event = if is_determinate {
             self.complete[txn]
         } else {
             self.invoke[txn]
@@ -43,17 +43,17 @@ impl<'h> Transactions<'h> {
         self.history.event(event as usize)
     }
 
-    /// A key or an element in words.
+    /// Formats a key or an element.
     pub(crate) fn value(&self, word: Word) -> String {
         words::value(self.history.word(word))
     }
 
-    /// A key by its number, in words.
+    /// Formats the key with this id.
     pub(crate) fn key(&self, key: u32) -> String {
         self.value(self.keys.word(key))
     }
 
-    /// A list in words, of a long one the end.
+    /// Formats a list, eliding the start of a long one.
     pub(crate) fn list_text(&self, list: &[Word]) -> String {
         let first = list.len().saturating_sub(ELEMENTS_MAX);
         let dots = if first > 0 { "... " } else { "" };
@@ -62,8 +62,8 @@ impl<'h> Transactions<'h> {
     }
 }
 
-/// Tells a cycle; `why` says in words why one transaction is before another, given their names.
-pub(crate) fn cycle(
+/// Explains a cycle. `why` describes the data dependency between two transactions.
+pub(crate) fn explain_cycle(
     txns: &Transactions<'_>,
     found: &CycleAnomaly,
     why: impl Fn(&mut Names, u32, u32, Dep) -> String,
@@ -73,7 +73,7 @@ pub(crate) fn cycle(
     let order: Vec<String> = steps.iter().map(|&(txn, _)| names.of(txn)).collect();
     let mut story = Story::default();
     for (at, &(txn, dep)) in steps.iter().enumerate() {
-        // Of a cycle that is too long the end is told too.
+        // Elide the middle of a long cycle, but keep its last step.
         if at + 1 >= ROWS_MAX && at + 1 < steps.len() {
             continue;
         }
@@ -106,7 +106,7 @@ pub(crate) fn cycle(
     story.finish(format!(
         "{}: {}; {}",
         found.anomaly,
-        describe(found),
+        describe_cycle(found),
         cycle_text(order),
     ))
 }
@@ -119,8 +119,8 @@ pub(crate) fn cycle_text(mut names: Vec<String>) -> String {
     format!("{} < {}", names.join(" < "), names[0])
 }
 
-/// What the cycle is, in words.
-fn describe(found: &CycleAnomaly) -> String {
+/// Describes the length and the dependency kinds of a cycle.
+fn describe_cycle(found: &CycleAnomaly) -> String {
     let made_of = match found.anomaly.base {
         Base::G0 => "writes",
         Base::G1c => "writes and reads",
@@ -137,9 +137,8 @@ fn describe(found: &CycleAnomaly) -> String {
     format!("a cycle of {count} transactions through {made_of}{orders}")
 }
 
-/// A register and what a transaction wrote to it last, `x = 3`, or what it appended last to a
-/// list, `3 in x`.
-pub(crate) fn written(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
+/// Formats the last write of `txn` to `key`: `x = 3` for a register, `3 in x` for a list.
+pub(crate) fn last_write_text(txns: &Transactions<'_>, txn: u32, key: u32) -> String {
     let (word, mut mops) = (txns.keys.word(key), txns.mops(txn).iter());
     let last = mops.rfind(|mop| mop.kind() != MopKind::Read && mop.key() == word);
     let value = match last.map(|mop| mop.value()) {

@@ -10,20 +10,20 @@
 //! one set before another takes a linear number of edges. The edge into a set vertex carries the
 //! dependency kind; the edges out of it are [`Dep::Pass`].
 
-/// Why one transaction is before another.
+/// The kind of a dependency edge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Dep {
-    /// It wrote a version, the other the next one.
+    /// Write dependency: the target overwrote the source's version.
     Ww,
-    /// It wrote what the other read.
+    /// Read dependency: the target read the source's version.
     Wr,
-    /// It read a version, the other wrote the next one.
+    /// Anti-dependency: the target overwrote a version that the source read.
     Rw,
-    /// It was earlier in the same session.
+    /// The source precedes the target in one session.
     Session,
-    /// It ended before the other began.
+    /// The source completed before the target began.
     Realtime,
-    /// Not a dependency by itself: it goes on from a vertex that stands for a set.
+    /// An edge out of a set vertex; not a dependency itself.
     Pass,
 }
 
@@ -38,12 +38,12 @@ impl Dep {
     ];
 }
 
-/// Some kinds of dependencies.
+/// A set of dependency kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Deps(u8);
 
 impl Deps {
-    /// These, and whatever passes them on.
+    /// The set of `deps` and [`Dep::Pass`].
     pub(crate) const fn of(deps: &[Dep]) -> Deps {
         let mut bits = 1 << Dep::Pass as u8;
         let mut at = 0;
@@ -54,36 +54,32 @@ impl Deps {
         Deps(bits)
     }
 
-    /// Those of either.
-    pub(crate) const fn and(self, other: Deps) -> Deps {
+    /// The union of both sets.
+    pub(crate) const fn union(self, other: Deps) -> Deps {
         Deps(self.0 | other.0)
     }
 
-    /// Whether this kind is among them.
     pub(crate) const fn has(self, dep: Dep) -> bool {
         self.0 & 1 << dep as u8 != 0
     }
 }
 
-/// An edge, as its source keeps it.
+/// An outgoing edge: target vertex and dependency kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Edge(u32);
 
-/// A graph has fewer vertices than this.
+/// The exclusive upper bound on the number of vertices.
 pub(crate) const VERTICES_MAX: usize = 1 << 29;
 
 impl Edge {
-    /// An edge to a vertex.
     pub(crate) fn new(target: u32, dep: Dep) -> Edge {
         Edge(target << 3 | dep as u32)
     }
 
-    /// Where it goes.
     pub(crate) fn target(self) -> u32 {
         self.0 >> 3
     }
 
-    /// What it is.
     pub(crate) fn dep(self) -> Dep {
         Dep::ALL[(self.0 & 7) as usize]
     }
@@ -96,7 +92,7 @@ pub(crate) struct Graph {
     edges: Vec<Edge>,
 }
 
-/// Takes the edges of a graph that is being built: twice the same, the first time to count them.
+/// Collects the edges of a graph in two passes: the first counts them, the second stores them.
 pub(crate) struct Edges {
     starts: Vec<u32>,
     edges: Vec<Edge>,
@@ -104,22 +100,21 @@ pub(crate) struct Edges {
 }
 
 impl Edges {
-    /// An edge; one from a vertex to itself is none.
+    /// Adds an edge; self-loops are ignored.
     pub(crate) fn add(&mut self, from: u32, to: u32, dep: Dep) {
         if from == to {
             return;
         }
-        let place = &mut self.starts[from as usize + 1];
+        let slot = &mut self.starts[from as usize + 1];
         if !self.counting {
-            self.edges[*place as usize] = Edge::new(to, dep);
+            self.edges[*slot as usize] = Edge::new(to, dep);
         }
-        *place += 1;
+        *slot += 1;
     }
 }
 
 impl Graph {
-    /// The graph of all edges that `add_all` adds, which is called twice and must do the same
-    /// both times.
+    /// Builds a graph. `add_all` is called twice and must add the same edges both times.
     pub(crate) fn build(vertices: usize, mut add_all: impl FnMut(&mut Edges)) -> Graph {
         assert!(vertices < VERTICES_MAX, "{vertices} vertices");
         let mut edges = Edges {
@@ -128,7 +123,7 @@ impl Graph {
             counting: true,
         };
         add_all(&mut edges);
-        // Each vertex gets the place of its first edge, and moves it on to that of the next.
+        // Turn the counts into start offsets; the second pass advances each to its end.
         let mut sum: u32 = 0;
         for start in &mut edges.starts {
             let count = *start;
@@ -136,7 +131,7 @@ impl Graph {
             sum = sum.checked_add(count).expect("fewer than 2^32 edges");
         }
         edges.edges = vec![Edge(0); sum as usize];
-        // What is counted at `v + 1` begins where all before `v + 1` end.
+        // `starts[v + 1]` is the write cursor of vertex `v`, and ends up as the start of `v + 1`.
         edges.counting = false;
         add_all(&mut edges);
         Graph {
@@ -145,30 +140,28 @@ impl Graph {
         }
     }
 
-    /// How many vertices it has.
+    /// The number of vertices.
     pub(crate) fn len(&self) -> usize {
         self.starts.len() - 1
     }
 
-    /// How many edges it has.
     pub(crate) fn edge_count(&self) -> usize {
         self.edges.len()
     }
 
-    /// The edges from a vertex.
-    pub(crate) fn from(&self, vertex: u32) -> &[Edge] {
+    /// The outgoing edges of a vertex.
+    pub(crate) fn edges_from(&self, vertex: u32) -> &[Edge] {
         let vertex = vertex as usize;
         &self.edges[self.starts[vertex] as usize..self.starts[vertex + 1] as usize]
     }
 
-    /// All edges, by their sources.
-    pub(crate) fn all(&self) -> &[Edge] {
+    /// All edges, ordered by source vertex.
+    pub(crate) fn all_edges(&self) -> &[Edge] {
         &self.edges
     }
 
-    /// The same graph, its edges sorted, without those that say nothing new: of equal ones one
-    /// is kept, and beside a ww or wr edge all others between the same two vertices are left out,
-    /// so that a cycle is named by the strongest dependencies that make it.
+    /// Sorts the edges and removes redundant ones: duplicates, and edges parallel to a ww or wr
+    /// edge. A cycle is thus classified by its strongest dependencies.
     pub(crate) fn without_parallels(mut self) -> Graph {
         let mut kept = 0;
         for vertex in 0..self.len() {
@@ -197,12 +190,11 @@ impl Graph {
         self
     }
 
-    /// Bytes that it holds.
     pub(crate) fn heap_bytes(&self) -> u64 {
         4 * (self.starts.capacity() + self.edges.capacity()) as u64
     }
 
-    /// The strongly connected components by edges of these kinds: Tarjan 1972, without recursion.
+    /// The strongly connected components under the edge kinds `deps` (Tarjan 1972, iterative).
     pub(crate) fn components(&self, deps: Deps) -> Components {
         Tarjan::new(self, deps).run()
     }
@@ -211,35 +203,34 @@ impl Graph {
 /// Which component each vertex belongs to.
 #[derive(Debug)]
 pub(crate) struct Components {
-    /// Component of each vertex. An edge between two of them goes to the one of lower number.
+    /// The component of each vertex. Edges between components lead to the lower number.
     pub(crate) of: Vec<u32>,
-    /// How many there are.
+    /// The number of components.
     pub(crate) count: u32,
 }
 
 impl Components {
-    /// The vertices of each component of at least two, in order; components in the order of their
-    /// first vertices.
+    /// The sorted vertices of each component with at least two, ordered by first vertex.
     pub(crate) fn cyclic(&self) -> Vec<Vec<u32>> {
         let mut sizes = vec![0u32; self.count as usize];
         for &component in &self.of {
             sizes[component as usize] += 1;
         }
         const UNSEEN: u32 = u32::MAX;
-        let mut places = vec![UNSEEN; self.count as usize];
+        let mut slots = vec![UNSEEN; self.count as usize];
         let mut found: Vec<Vec<u32>> = Vec::new();
         for (vertex, &component) in self.of.iter().enumerate() {
             let size = sizes[component as usize];
             if size < 2 {
                 continue;
             }
-            let place = &mut places[component as usize];
-            if *place == UNSEEN {
-                *place = u32::try_from(found.len()).expect("at most as many as vertices");
+            let slot = &mut slots[component as usize];
+            if *slot == UNSEEN {
+                *slot = u32::try_from(found.len()).expect("at most as many as vertices");
                 found.push(Vec::with_capacity(size as usize));
             }
             let vertex = u32::try_from(vertex).expect("fewer than 2^29 vertices");
-            found[*place as usize].push(vertex);
+            found[*slot as usize].push(vertex);
         }
         found
     }
@@ -248,12 +239,12 @@ impl Components {
 struct Tarjan<'g> {
     graph: &'g Graph,
     deps: Deps,
-    /// 0: not seen. Otherwise the lowest number that is reached; [`DONE`] in a finished component.
+    /// The low-link of each vertex: 0 if unvisited, [`DONE`] once its component is finished.
     low: Vec<u32>,
     of: Vec<u32>,
-    /// Vertices of components that are not finished, in the order in which they were seen.
+    /// The vertices of unfinished components, in visit order.
     open: Vec<u32>,
-    /// The path that is being followed: a vertex, its number, and its next edge.
+    /// The depth-first search stack: vertex, visit number and next edge.
     path: Vec<(u32, u32, u32)>,
     seen: u32,
     count: u32,
@@ -279,7 +270,7 @@ impl<'g> Tarjan<'g> {
         for root in 0..self.graph.len() {
             if self.low[root] == 0 {
                 self.enter(u32::try_from(root).expect("fewer than 2^29 vertices"));
-                self.follow();
+                self.search();
             }
         }
         Components {
@@ -296,7 +287,7 @@ impl<'g> Tarjan<'g> {
         self.path.push((vertex, self.seen, first));
     }
 
-    fn follow(&mut self) {
+    fn search(&mut self) {
         while let Some((vertex, number, next)) = self.path.last_mut() {
             let at = *vertex as usize;
             if *next == self.graph.starts[at + 1] {
@@ -352,7 +343,7 @@ mod tests {
         })
     }
 
-    fn reaches(edges: &[(u32, u32, usize)], vertices: usize) -> Vec<Vec<bool>> {
+    fn transitive_closure(edges: &[(u32, u32, usize)], vertices: usize) -> Vec<Vec<bool>> {
         let mut reach = vec![vec![false; vertices]; vertices];
         for &(from, to, dep) in edges {
             if dep < 3 {
@@ -371,12 +362,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn components_are_what_reaches_each_other(
+        fn components_match_mutual_reachability(
             edges in prop::collection::vec((0u32..9, 0u32..9, 0usize..4), 0..24),
         ) {
-            let made = graph(9, &edges);
-            let found = made.components(ALL);
-            let reach = reaches(&edges, 9);
+            let built = graph(9, &edges);
+            let found = built.components(ALL);
+            let reach = transitive_closure(&edges, 9);
             for (a, row) in reach.iter().enumerate() {
                 for (b, &there) in row.iter().enumerate() {
                     let both = a == b || there && reach[b][a];
@@ -393,11 +384,11 @@ mod tests {
         fn a_graph_has_the_edges_that_were_added(
             edges in prop::collection::vec((0u32..9, 0u32..9, 0usize..6), 0..24),
         ) {
-            let made = graph(9, &edges);
+            let built = graph(9, &edges);
             for vertex in 0..9 {
                 let added = edges.iter().filter(|&&(from, to, _)| from == vertex && to != vertex);
                 let added: Vec<Edge> = added.map(|&(_, to, dep)| Edge::new(to, Dep::ALL[dep])).collect();
-                prop_assert_eq!(made.from(vertex), &added);
+                prop_assert_eq!(built.edges_from(vertex), &added);
             }
         }
     }
@@ -406,12 +397,12 @@ mod tests {
     #[test]
     fn a_long_cycle_is_one_component() {
         let count = 1_000_000;
-        let made = Graph::build(count as usize, |graph| {
+        let built = Graph::build(count as usize, |graph| {
             for vertex in 0..count {
                 graph.add(vertex, (vertex + 1) % count, Dep::Ww);
             }
         });
-        let found = made.components(ALL);
+        let found = built.components(ALL);
         assert_eq!(found.count, 1);
         assert_eq!(found.cyclic()[0].len(), count as usize);
     }

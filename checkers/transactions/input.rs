@@ -9,33 +9,32 @@ use rustc_hash::FxHashMap;
 use crate::id::number;
 pub(crate) use verdict::ties::{CLOCK_ERROR, TIES, Ties};
 
-/// The completion of a transaction that was never answered; no session, no key.
+/// Marks a missing completion, transaction, session or key.
 pub(crate) const NEVER: u32 = u32::MAX;
 
 /// The transactions of a history in the order of their invocations.
 pub(crate) struct Transactions<'h> {
     pub(crate) history: &'h History,
-    /// Event that begins each.
+    /// The index of each invocation event.
     pub(crate) invoke: Vec<u32>,
-    /// Event that ends each: [`NEVER`] if it may be at any later time.
+    /// The index of each completion event; [`NEVER`] for an indeterminate transaction.
     pub(crate) complete: Vec<u32>,
     pub(crate) outcome: Vec<Outcome>,
-    /// The session of each, from 0: a logical process. After an unanswered transaction the same
-    /// process is a new session.
+    /// The session of each transaction, numbered from 0. A session is a logical process; a new one
+    /// starts after an indeterminate transaction.
     pub(crate) session: Vec<u32>,
     pub(crate) session_count: u32,
-    /// Where its micro-operations begin in the history's, and how many they are: as completed if
-    /// it happened, as invoked otherwise.
+    /// The offset and length of each transaction's micro-operations in the history: those of the
+    /// completion if it committed, otherwise those of the invocation.
     mops: Vec<(u32, u32)>,
     pub(crate) keys: Keys,
 }
 
 impl<'h> Transactions<'h> {
-    /// All transactions of a history.
+    /// Indexes the transactions of a history.
     ///
     /// # Errors
-    /// Which operation has a value that is no transaction, or an answer that is not an answer to
-    /// what was asked.
+    /// If a value is not a transaction, or a completion does not match its invocation.
     pub(crate) fn of(history: &'h History) -> Result<Transactions<'h>, String> {
         let likely = history.len().div_ceil(2);
         let mut all = Transactions {
@@ -54,27 +53,27 @@ impl<'h> Transactions<'h> {
                 all.add(event, &mut session_of)?;
             }
         }
-        all.number_keys();
+        all.assign_key_ids();
         Ok(all)
     }
 
     fn add(&mut self, event: EventRef<'h>, session_of: &mut [u32]) -> Result<(), String> {
         let op = event.op();
         let (outcome, index) = (op.outcome(), event.index());
-        let asked = op.input().txn_range();
-        let asked = asked.ok_or_else(|| malformed(index, "does not invoke a transaction"))?;
-        let answered = match op.output() {
+        let invoked = op.input().txn_range();
+        let invoked = invoked.ok_or_else(|| malformed(index, "does not invoke a transaction"))?;
+        let range_used = match op.output() {
             Some(output) => {
                 let range = output
                     .txn_range()
                     .ok_or_else(|| malformed(index, "has a result that is not a transaction"))?;
-                if !answers(self.history.mops(), &asked, &range) {
+                if !matches_invocation(self.history.mops(), &invoked, &range) {
                     let what = "completes with different micro-operations than it invoked";
                     return Err(malformed(index, what));
                 }
                 range
             }
-            None => asked,
+            None => invoked,
         };
         let session = &mut session_of[op.process_id() as usize];
         if *session == NEVER {
@@ -92,11 +91,11 @@ impl<'h> Transactions<'h> {
         });
         self.outcome.push(outcome);
         self.mops
-            .push((number(answered.start), number(answered.len())));
+            .push((number(range_used.start), number(range_used.len())));
         Ok(())
     }
 
-    /// How many there are.
+    /// The number of transactions.
     pub(crate) fn len(&self) -> usize {
         self.invoke.len()
     }
@@ -107,19 +106,19 @@ impl<'h> Transactions<'h> {
         &self.history.mops()[start as usize..(start + len) as usize]
     }
 
-    /// How many reads returned a value, or a list in which there was something.
+    /// The number of committed reads that returned a value or a non-empty list.
     pub(crate) fn values_read(&self) -> u64 {
-        let happened =
+        let committed =
             (0..number(self.len())).filter(|&txn| self.outcome[txn as usize] == Outcome::Ok);
-        let says_something = |mop: &&Mop| match mop.value() {
+        let has_value = |mop: &&Mop| match mop.value() {
             MopValue::List { len, .. } => len > 0,
             MopValue::One(_) => true,
             MopValue::Nil => false,
         };
-        let reads = happened
+        let reads = committed
             .flat_map(|txn| self.mops(txn))
             .filter(|mop| mop.kind() == MopKind::Read);
-        reads.filter(says_something).count() as u64
+        reads.filter(has_value).count() as u64
     }
 
     /// The elements of a list that was read.
@@ -127,10 +126,10 @@ impl<'h> Transactions<'h> {
         &self.history.elements()[start as usize..(start + len) as usize]
     }
 
-    /// For each transaction that happened the first one that began after it had ended, and with it
-    /// all later ones. The number of transactions if there is none, and for a transaction that is
-    /// not known to have ended or that did not happen.
-    pub(crate) fn first_after(&self, ties: Ties) -> Vec<u32> {
+    /// For each committed transaction, the first one that began after it completed; all later ones
+    /// did too. The entry is the number of transactions if there is none, or if the transaction is
+    /// not `ok`.
+    pub(crate) fn realtime_successors(&self, ties: Ties) -> Vec<u32> {
         let event = |index: u32| self.history.event(index as usize);
         let mut found = Vec::with_capacity(self.len());
         for (txn, &end) in self.complete.iter().enumerate() {
@@ -144,13 +143,12 @@ impl<'h> Transactions<'h> {
         found
     }
 
-    /// Bytes that these columns hold.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let each = 4 + 4 + 1 + 4 + 8;
         (self.invoke.capacity() * each + self.keys.heap_bytes()) as u64
     }
 
-    fn number_keys(&mut self) {
+    fn assign_key_ids(&mut self) {
         let most = self.history.mops().len();
         for txn in 0..number(self.len()) {
             for mop in self.mops(txn) {
@@ -164,23 +162,22 @@ impl<'h> Transactions<'h> {
 #[derive(Default)]
 pub(crate) struct Keys {
     words: Vec<Word>,
-    /// The numbers of small integers, [`NEVER`] where there is none.
+    /// The id of each small integer key; [`NEVER`] if it is unused.
     small: Vec<u32>,
     others: FxHashMap<Word, u32>,
 }
 
 impl Keys {
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.words.len()
     }
 
-    /// The key with this number.
+    /// The key with this id.
     pub(crate) fn word(&self, key: u32) -> Word {
         self.words[key as usize]
     }
 
-    /// The number of a key that was used.
+    /// The id of a key, which must occur in the history.
     pub(crate) fn number(&self, word: Word) -> u32 {
         match word.as_small() {
             Some(int) if (int as usize) < self.small.len() && self.small[int as usize] != NEVER => {
@@ -190,10 +187,10 @@ impl Keys {
         }
     }
 
-    /// Integers below `most` are looked up in a table, others by hash.
+    /// Assigns an id to a new key. Integers below `most` are looked up in a table, others by hash.
     fn add(&mut self, word: Word, most: usize) {
         let next = number(self.words.len());
-        let place = match word.as_small() {
+        let slot = match word.as_small() {
             Some(int) if (int as usize) < most => {
                 let int = int as usize;
                 if self.small.len() <= int {
@@ -203,8 +200,8 @@ impl Keys {
             }
             _ => self.others.entry(word).or_insert(NEVER),
         };
-        if *place == NEVER {
-            *place = next;
+        if *slot == NEVER {
+            *slot = next;
             self.words.push(word);
         }
     }
@@ -214,19 +211,18 @@ impl Keys {
     }
 }
 
-/// Whether an answer has the functions and keys that were asked for, in their order, and writes
-/// what it was asked to write.
-fn answers(mops: &[Mop], asked: &Range<usize>, answer: &Range<usize>) -> bool {
-    let (asked, answer) = (&mops[asked.clone()], &mops[answer.clone()]);
+/// Whether a completion has the functions, keys and written values of its invocation, in order.
+fn matches_invocation(mops: &[Mop], invoked: &Range<usize>, completed: &Range<usize>) -> bool {
+    let (invoked, completed) = (&mops[invoked.clone()], &mops[completed.clone()]);
     let same = |(a, b): (&Mop, &Mop)| {
         let writes = a.kind() != MopKind::Read;
         a.kind() == b.kind() && a.key() == b.key() && (!writes || a.value() == b.value())
     };
-    asked.len() == answer.len() && asked.iter().zip(answer).all(same)
+    invoked.len() == completed.len() && invoked.iter().zip(completed).all(same)
 }
 
-/// The first place from `start` on where `found` holds, which is false up to some place and true
-/// from there on: O(log of the distance).
+/// The first index from `start` at which the monotonic predicate `found` holds, by exponential
+/// search.
 fn gallop<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) -> usize {
     let mut step = 1;
     let mut low = start;
@@ -271,16 +267,16 @@ mod tests {
         };
         assert_eq!(all.list(start, len).len(), 2);
         assert_eq!(all.complete[1], NEVER);
-        assert_eq!(all.first_after(Ties::Ordered), [3, 4, 4, 4]);
+        assert_eq!(all.realtime_successors(Ties::Ordered), [3, 4, 4, 4]);
         let close = Ties::Concurrent {
             error_ns: 1_000_000,
         };
-        assert_eq!(all.first_after(close), [4, 4, 4, 4]);
+        assert_eq!(all.realtime_successors(close), [4, 4, 4, 4]);
     }
 
     #[test]
-    fn an_answer_answers_what_was_asked() {
-        for (asked, answer, says) in [
+    fn completion_must_match_its_invocation() {
+        for (invoked, completed, expected) in [
             (
                 r#"[["r",1,null],["w",2,1]]"#,
                 r#"[["r",1,null]]"#,
@@ -290,15 +286,18 @@ mod tests {
             (r#"[["r",1,null]]"#, "7", "is not a transaction"),
             ("7", r#"[["r",1,null]]"#, "does not invoke"),
         ] {
-            let text = format!("0-1 A txn - {asked} -> {answer}");
+            let text = format!("0-1 A txn - {invoked} -> {completed}");
             let history = script::history("append", &text);
             let error = Transactions::of(&history).err().expect("an error");
-            assert!(error.contains(says) && error.contains("event 0"), "{error}");
+            assert!(
+                error.contains(expected) && error.contains("event 0"),
+                "{error}"
+            );
         }
     }
 
     #[test]
-    fn galloping_finds_the_first() {
+    fn gallop_finds_the_first_match() {
         let items: Vec<u32> = (0..100).collect();
         for start in 0..100 {
             for limit in 0..110 {

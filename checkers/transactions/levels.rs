@@ -14,21 +14,25 @@ use super::anomalies::{Anomaly, Base, Needs};
 pub(crate) struct Level {
     pub(crate) name: &'static str,
     pub(crate) aliases: &'static [&'static str],
-    /// The next weaker ones, which stand before it in [`LEVELS`].
+    /// The directly implied levels, which precede this one in [`LEVELS`].
     pub(crate) implies: &'static [&'static str],
-    /// What it forbids beyond them.
+    /// The anomalies forbidden in addition to those of the implied levels.
     pub(crate) forbids: &'static [Anomaly],
 }
 
-/// The level that is meant where none is named.
+/// The level to check if the header names none.
 pub(crate) const DEFAULT: &str = "strict-serializable";
 
-const fn data(base: Base) -> Anomaly {
+const fn data_anomaly(base: Base) -> Anomaly {
     base.with(Needs::Data)
 }
 
-/// G1 of Adya: its three parts.
-const G1: [Anomaly; 3] = [data(Base::G1a), data(Base::G1b), data(Base::G1c)];
+/// The three parts of Adya's G1.
+const G1: [Anomaly; 3] = [
+    data_anomaly(Base::G1a),
+    data_anomaly(Base::G1b),
+    data_anomaly(Base::G1c),
+];
 
 /// All levels, weaker ones before stronger ones.
 pub(crate) static LEVELS: &[Level] = &[
@@ -37,9 +41,9 @@ pub(crate) static LEVELS: &[Level] = &[
         aliases: &["PL-1"],
         implies: &[],
         forbids: &[
-            data(Base::G0),
-            data(Base::DuplicateElements),
-            data(Base::CyclicVersions),
+            data_anomaly(Base::G0),
+            data_anomaly(Base::DuplicateElements),
+            data_anomaly(Base::CyclicVersions),
         ],
     },
     Level {
@@ -76,34 +80,34 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "monotonic-view",
         aliases: &["PL-2L"],
         implies: &["read-committed"],
-        forbids: &[data(Base::GMonotonic)],
+        forbids: &[data_anomaly(Base::GMonotonic)],
     },
     Level {
         name: "monotonic-snapshot-read",
         aliases: &["PL-MSR"],
         implies: &["read-committed"],
-        forbids: &[data(Base::GMsr)],
+        forbids: &[data_anomaly(Base::GMsr)],
     },
     Level {
         name: "monotonic-atomic-view",
         aliases: &[],
         implies: &["read-committed"],
-        forbids: &[data(Base::ObservedVanishes)],
+        forbids: &[data_anomaly(Base::ObservedVanishes)],
     },
     Level {
         name: "cursor-stability",
         aliases: &["PL-CS"],
         implies: &["read-committed"],
-        forbids: &[data(Base::LostUpdate)],
+        forbids: &[data_anomaly(Base::LostUpdate)],
     },
     Level {
         name: "consistent-view",
         aliases: &["PL-2+"],
         implies: &["cursor-stability", "monotonic-view"],
-        forbids: &[data(Base::GSingle)],
+        forbids: &[data_anomaly(Base::GSingle)],
     },
-    // It forbids G-SIb, cycles with one anti-dependency and with starts that follow commits. When a
-    // transaction started nobody saw, and if all did before any commit those are G-single.
+    // PL-FCV forbids G-SIb: cycles with one anti-dependency that may include start dependencies.
+    // Start points are not observable, and if all precede every commit, G-SIb is G-single.
     Level {
         name: "forward-consistent-view",
         aliases: &["PL-FCV"],
@@ -114,48 +118,48 @@ pub(crate) static LEVELS: &[Level] = &[
         name: "update-serializable",
         aliases: &["PL-3U"],
         implies: &["forward-consistent-view"],
-        forbids: &[data(Base::GUpdate)],
+        forbids: &[data_anomaly(Base::GUpdate)],
     },
     Level {
         name: "read-atomic",
         aliases: &[],
         implies: &["monotonic-atomic-view"],
         forbids: &[
-            data(Base::Internal),
-            data(Base::FutureRead),
-            data(Base::FracturedRead),
+            data_anomaly(Base::Internal),
+            data_anomaly(Base::FutureRead),
+            data_anomaly(Base::FracturedRead),
         ],
     },
     Level {
         name: "causal-cerone",
         aliases: &["causal"],
         implies: &["read-atomic"],
-        forbids: &[data(Base::CausalityViolation)],
+        forbids: &[data_anomaly(Base::CausalityViolation)],
     },
     Level {
         name: "ROLA",
         aliases: &[],
         implies: &["read-atomic"],
-        forbids: &[data(Base::LostUpdate)],
+        forbids: &[data_anomaly(Base::LostUpdate)],
     },
-    // Without an order of sessions it forbids exactly G1 and G-single: Cerone and Gotsman 2018.
+    // Without session order, PSI forbids exactly G1 and G-single (Cerone and Gotsman 2018).
     Level {
         name: "parallel-snapshot-isolation",
         aliases: &[],
         implies: &["causal-cerone", "ROLA"],
-        forbids: &[data(Base::GSingle)],
+        forbids: &[data_anomaly(Base::GSingle)],
     },
     Level {
         name: "prefix",
         aliases: &[],
         implies: &["causal-cerone"],
-        forbids: &[data(Base::PrefixViolation)],
+        forbids: &[data_anomaly(Base::PrefixViolation)],
     },
     Level {
         name: "repeatable-read",
         aliases: &["PL-2.99"],
         implies: &["cursor-stability", "monotonic-atomic-view"],
-        forbids: &[data(Base::G2Item)],
+        forbids: &[data_anomaly(Base::G2Item)],
     },
     Level {
         name: "snapshot-isolation",
@@ -166,7 +170,7 @@ pub(crate) static LEVELS: &[Level] = &[
             "parallel-snapshot-isolation",
             "prefix",
         ],
-        forbids: &[data(Base::GNonadjacent)],
+        forbids: &[data_anomaly(Base::GNonadjacent)],
     },
     Level {
         name: "strong-session-snapshot-isolation",
@@ -194,7 +198,7 @@ pub(crate) static LEVELS: &[Level] = &[
             "snapshot-isolation",
             "update-serializable",
         ],
-        forbids: &[data(Base::G2), data(Base::NoSerialOrder)],
+        forbids: &[data_anomaly(Base::G2), data_anomaly(Base::NoSerialOrder)],
     },
     Level {
         name: "strong-session-serializable",
@@ -216,7 +220,7 @@ pub(crate) static LEVELS: &[Level] = &[
     },
 ];
 
-/// How many names and aliases there are.
+/// The number of level names and aliases.
 const NAME_COUNT: usize = {
     let (mut count, mut at) = (0, 0);
     while at < LEVELS.len() {
@@ -244,7 +248,7 @@ pub(crate) static NAMES: [&str; NAME_COUNT] = {
     names
 };
 
-/// The level that is promised.
+/// The parameter that selects the isolation level.
 pub(crate) const LEVEL: Param = Param {
     name: "level",
     takes: Takes::Word(&NAMES),
@@ -261,18 +265,18 @@ pub(crate) fn find(name: &str) -> Option<&'static Level> {
 }
 
 impl Level {
-    /// Whether an anomaly shows that a history is not of this level.
+    /// Whether this level, or one that it implies, forbids `anomaly`.
     pub(crate) fn forbids(&self, anomaly: Anomaly) -> bool {
         self.forbids.iter().any(|&other| anomaly.implies(other))
-            || self.weaker().any(|level| level.forbids(anomaly))
+            || self.implied_levels().any(|level| level.forbids(anomaly))
     }
 
-    /// Whether every history of this level is one of that level.
+    /// Whether every history that satisfies this level also satisfies `other`.
     pub(crate) fn implies(&self, other: &Level) -> bool {
-        self.name == other.name || self.weaker().any(|level| level.implies(other))
+        self.name == other.name || self.implied_levels().any(|level| level.implies(other))
     }
 
-    fn weaker(&self) -> impl Iterator<Item = &'static Level> {
+    fn implied_levels(&self) -> impl Iterator<Item = &'static Level> {
         let names = self.implies.iter();
         names.map(|name| find(name).expect("a level implies levels"))
     }
@@ -295,14 +299,14 @@ pub(crate) fn weakest_ruled_out(anomalies: &[Anomaly]) -> Vec<&'static Level> {
 mod tests {
     use super::*;
 
-    fn weakest(anomaly: Anomaly) -> Vec<&'static str> {
+    fn weakest_forbidding(anomaly: Anomaly) -> Vec<&'static str> {
         let levels = weakest_ruled_out(&[anomaly]);
         levels.iter().map(|level| level.name).collect()
     }
 
-    /// No level implies itself through others, and every name is one level.
+    /// The implications are acyclic, and names and aliases are unique.
     #[test]
-    fn weaker_levels_stand_before_stronger_ones() {
+    fn weaker_levels_precede_stronger_ones() {
         let mut names: Vec<&str> = Vec::new();
         for level in LEVELS {
             for weaker in level.implies {
@@ -329,11 +333,14 @@ mod tests {
 
     #[test]
     fn anomalies_rule_out_the_levels_of_the_literature() {
-        assert_eq!(weakest(Base::G0.into()), ["read-uncommitted"]);
-        assert_eq!(weakest(Base::G1c.into()), ["read-committed"]);
-        assert_eq!(weakest(Base::DirtyUpdate.into()), ["read-committed"]);
+        assert_eq!(weakest_forbidding(Base::G0.into()), ["read-uncommitted"]);
+        assert_eq!(weakest_forbidding(Base::G1c.into()), ["read-committed"]);
         assert_eq!(
-            weakest(Base::GSingle.into()),
+            weakest_forbidding(Base::DirtyUpdate.into()),
+            ["read-committed"]
+        );
+        assert_eq!(
+            weakest_forbidding(Base::GSingle.into()),
             [
                 "consistent-view",
                 "parallel-snapshot-isolation",
@@ -341,24 +348,24 @@ mod tests {
             ]
         );
         assert_eq!(
-            weakest(Base::GNonadjacent.into()),
+            weakest_forbidding(Base::GNonadjacent.into()),
             ["repeatable-read", "snapshot-isolation"]
         );
-        assert_eq!(weakest(Base::G2Item.into()), ["repeatable-read"]);
-        assert_eq!(weakest(Base::G2.into()), ["serializable"]);
+        assert_eq!(weakest_forbidding(Base::G2Item.into()), ["repeatable-read"]);
+        assert_eq!(weakest_forbidding(Base::G2.into()), ["serializable"]);
         assert_eq!(
-            weakest(Base::LostUpdate.into()),
+            weakest_forbidding(Base::LostUpdate.into()),
             ["cursor-stability", "ROLA"]
         );
         assert_eq!(
-            weakest(Base::G2Item.with(Needs::Process)),
+            weakest_forbidding(Base::G2Item.with(Needs::Process)),
             ["strong-session-serializable"]
         );
         assert_eq!(
-            weakest(Base::GSingle.with(Needs::Realtime)),
+            weakest_forbidding(Base::GSingle.with(Needs::Realtime)),
             ["strong-snapshot-isolation"]
         );
-        assert_eq!(weakest(Base::Internal.into()), ["read-atomic"]);
+        assert_eq!(weakest_forbidding(Base::Internal.into()), ["read-atomic"]);
     }
 
     #[test]

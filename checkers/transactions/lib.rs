@@ -24,7 +24,7 @@
 //!     history.header.params.insert("level".to_owned(), level.into());
 //!     verdict::run(&Append, &history, &Budget::unlimited()).verdict
 //! };
-//! // The second transaction missed what was over before it began.
+//! // The second transaction missed an append that completed before it began.
 //! assert_eq!(at("strict-serializable"), Verdict::Invalid);
 //! assert_eq!(at("serializable"), Verdict::Valid);
 //! # Ok::<(), history::Error>(())

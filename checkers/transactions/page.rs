@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::anomalies::{Anomaly, Base, Needs};
 use super::levels::LEVELS;
 
-/// What each anomaly is, and who says so.
+/// The description and literature source of each anomaly.
 const ANOMALIES: &[(Base, &str, &str)] = &[
     (
         Base::DuplicateElements,
@@ -124,7 +124,7 @@ const ANOMALIES: &[(Base, &str, &str)] = &[
     ),
 ];
 
-/// Adds the levels and the anomalies.
+/// Appends the tables of isolation levels and anomalies to a Markdown page.
 pub fn add(page: &mut String) {
     page.push_str(
         "\n## Isolation levels\n\nThe parameter `level` selects the level that `append` and `wr` \
@@ -145,10 +145,10 @@ pub fn add(page: &mut String) {
             "| `{}`{} | {} | {} | {} | {} |",
             level.name,
             aliases.collect::<String>(),
-            code(level.implies.iter().copied()),
+            code_list(level.implies.iter().copied()),
             counts(Needs::Process),
             counts(Needs::Realtime),
-            code(level.forbids.iter()),
+            code_list(level.forbids.iter()),
         );
     }
     page.push_str(
@@ -158,12 +158,16 @@ pub fn add(page: &mut String) {
     for &(base, what, source) in ANOMALIES {
         let implied = base.implied().iter().map(|&base| Anomaly::from(base));
         let name = Anomaly::from(base);
-        let _ = writeln!(page, "| `{name}` | {what} | {} | {source} |", code(implied));
+        let _ = writeln!(
+            page,
+            "| `{name}` | {what} | {} | {source} |",
+            code_list(implied)
+        );
     }
 }
 
-/// Names one after the other.
-fn code(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
+/// Formats names as a comma-separated list of Markdown code spans.
+fn code_list(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
     let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
     names.join(", ")
 }
@@ -172,13 +176,17 @@ fn code(names: impl Iterator<Item = impl std::fmt::Display>) -> String {
 mod tests {
     use super::*;
 
-    /// What a level forbids is explained, and so is what that is a case of.
+    /// The table covers every forbidden anomaly and every anomaly that one implies.
     #[test]
     fn every_anomaly_is_explained() {
-        let is_told = |base: Base| ANOMALIES.iter().any(|&(other, ..)| other == base);
+        let is_described = |base: Base| ANOMALIES.iter().any(|&(other, ..)| other == base);
         let forbidden = LEVELS.iter().flat_map(|level| level.forbids);
-        assert!(forbidden.into_iter().all(|anomaly| is_told(anomaly.base)));
+        assert!(
+            forbidden
+                .into_iter()
+                .all(|anomaly| is_described(anomaly.base))
+        );
         let implied = ANOMALIES.iter().flat_map(|&(base, ..)| base.implied());
-        assert!(implied.into_iter().all(|&base| is_told(base)));
+        assert!(implied.into_iter().all(|&base| is_described(base)));
     }
 }

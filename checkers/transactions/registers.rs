@@ -15,49 +15,51 @@ use super::id::number;
 use super::input::{NEVER, Transactions};
 use super::report::{Case, Cases};
 
-/// The writer of the value before the first write.
+/// The pseudo-transaction that wrote the initial values.
 pub(crate) const INIT: u32 = NEVER;
 
-/// A read of what another transaction wrote, or of the value before the first write.
+/// An external read: of another transaction's write, or of the initial value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Read {
     pub(crate) key: u32,
-    /// Who wrote it: [`INIT`] for the value before the first write.
+    /// The transaction that wrote the value; [`INIT`] for the initial value.
     pub(crate) writer: u32,
-    /// Whether the transaction had written the key itself by then, so that the read does not say
-    /// what had been there before.
-    pub(crate) is_late: bool,
+    /// Whether the transaction had already written the key, so that the read says nothing about the
+    /// previous version.
+    pub(crate) follows_own_write: bool,
 }
 
-/// A value that two transactions wrote and somebody read.
+/// A read of a value that two transactions wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ambiguous {
     pub(crate) reader: u32,
     pub(crate) key: u32,
     pub(crate) mop: Mop,
-    /// [`INIT`] if the first is the value before the first write.
+    /// The first writer is [`INIT`] if the value is also the initial value.
     pub(crate) writers: (u32, u32),
 }
 
-/// Transactions over registers.
+/// The external reads and final writes of register transactions.
 #[derive(Default)]
 pub(crate) struct Registers {
-    /// Whether a transaction happened for certain: answered so, or somebody read what it wrote.
-    pub(crate) happened: Vec<bool>,
+    /// Whether each transaction is known to have committed: it is `ok`, or one of its writes was
+    /// read.
+    pub(crate) committed: Vec<bool>,
     read_starts: Vec<u32>,
     reads: Vec<Read>,
     write_starts: Vec<u32>,
     writes: Vec<u32>,
-    /// The last one before each in its session that happened; [`NEVER`] if there is none.
+    /// The previous committed transaction in each transaction's session; [`NEVER`] if there is
+    /// none.
     pub(crate) previous: Vec<u32>,
     pub(crate) cases: BTreeMap<Base, Cases>,
     pub(crate) ambiguous: Option<Ambiguous>,
-    /// How many reads were looked at.
+    /// The number of reads checked.
     pub(crate) read_count: u64,
     key_count: usize,
 }
 
-/// Why a history is not one of registers.
+/// A list operation in a register history.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
     #[error("the operation of event {0} appends to a list; expected a register write")]
@@ -66,40 +68,40 @@ pub(crate) enum Malformed {
     List(u32),
 }
 
-/// What stands for `null` among values, which are words otherwise.
+/// The encoding of `null`; other values are encoded as their words.
 const NIL: u32 = u32::MAX;
 
 impl Registers {
-    /// Finds who wrote what was read.
+    /// Matches each read to its write.
     ///
     /// # Errors
-    /// Which operation is none on a register.
+    /// If a micro-operation appends to a list or reads one.
     pub(crate) fn of(txns: &Transactions<'_>) -> Result<Registers, Malformed> {
         let mut scan = Scan::new(txns);
         for txn in (0..).take(txns.len()) {
-            scan.writes_of(txn)?;
+            scan.record_writes(txn)?;
         }
         for txn in (0..).take(txns.len()) {
             if txns.outcome[txn as usize] == Outcome::Ok {
-                scan.reads_of(txn)?;
+                scan.check_reads(txn)?;
             }
             scan.found.read_starts.push(number(scan.found.reads.len()));
         }
         let mut found = scan.found;
-        found.previous = previous(txns, &found.happened);
+        found.previous = session_predecessors(txns, &found.committed);
         Ok(found)
     }
 
-    /// Transactions of which it is known already who happened; `add` adds what each of these read
-    /// of others and the keys that it wrote.
-    pub(crate) fn known(
+    /// Builds the index from known outcomes. `add` supplies the external reads and the written keys
+    /// of each committed transaction.
+    pub(crate) fn from_accesses(
         txns: &Transactions<'_>,
-        happened: Vec<bool>,
+        committed: Vec<bool>,
         mut add: impl FnMut(u32, &mut Vec<Read>, &mut Vec<u32>),
     ) -> Registers {
         let mut found = Registers {
-            previous: previous(txns, &happened),
-            happened,
+            previous: session_predecessors(txns, &committed),
+            committed,
             key_count: txns.keys.len(),
             ..Registers::default()
         };
@@ -107,7 +109,7 @@ impl Registers {
         found.write_starts.push(0);
         let mut writes = Vec::new();
         for txn in (0..).take(txns.len()) {
-            if found.happened[txn as usize] {
+            if found.committed[txn as usize] {
                 add(txn, &mut found.reads, &mut writes);
                 writes.sort_unstable();
                 writes.dedup();
@@ -120,10 +122,10 @@ impl Registers {
         found
     }
 
-    /// These transactions by themselves, numbered anew, as are these keys, which are all that they
-    /// read and wrote. What they read of others is left out.
-    pub(crate) fn only(&self, txns: &[u32], keys: &[u32]) -> Registers {
-        let place = |txn: u32| txns.binary_search(&txn).map_or(NEVER, number);
+    /// Restricts the index to `txns` and renumbers them, dropping reads from other transactions.
+    /// `keys` lists every key that they access, and is renumbered too.
+    pub(crate) fn restrict_to(&self, txns: &[u32], keys: &[u32]) -> Registers {
+        let new_id = |txn: u32| txns.binary_search(&txn).map_or(NEVER, number);
         let key = |key: u32| number(keys.partition_point(|&other| other < key));
         let mut found = Registers {
             key_count: keys.len(),
@@ -132,18 +134,18 @@ impl Registers {
         found.read_starts.push(0);
         found.write_starts.push(0);
         for &txn in txns {
-            found.happened.push(self.happened[txn as usize]);
+            found.committed.push(self.committed[txn as usize]);
             let mut previous = self.previous[txn as usize];
-            while previous != NEVER && place(previous) == NEVER {
+            while previous != NEVER && new_id(previous) == NEVER {
                 previous = self.previous[previous as usize];
             }
-            found.previous.push(place(previous));
+            found.previous.push(new_id(previous));
             let reads = self.reads(txn).iter();
-            let known = reads.filter(|read| read.writer == INIT || place(read.writer) != NEVER);
-            found.reads.extend(known.map(|read| Read {
+            let kept = reads.filter(|read| read.writer == INIT || new_id(read.writer) != NEVER);
+            found.reads.extend(kept.map(|read| Read {
                 key: key(read.key),
-                writer: place(read.writer),
-                is_late: read.is_late,
+                writer: new_id(read.writer),
+                follows_own_write: read.follows_own_write,
             }));
             found.read_starts.push(number(found.reads.len()));
             found
@@ -154,28 +156,27 @@ impl Registers {
         found
     }
 
-    /// How many transactions there are.
+    /// The number of transactions.
     pub(crate) fn len(&self) -> usize {
-        self.happened.len()
+        self.committed.len()
     }
 
-    /// What a transaction read of others, in its order.
+    /// The external reads of a transaction, in program order.
     pub(crate) fn reads(&self, txn: u32) -> &[Read] {
         let txn = txn as usize;
         &self.reads[self.read_starts[txn] as usize..self.read_starts[txn + 1] as usize]
     }
 
-    /// All reads of others.
+    /// The external reads of all transactions.
     pub(crate) fn all_reads(&self) -> &[Read] {
         &self.reads
     }
 
-    /// The versions that a transaction wrote: a range of those of all.
+    /// The ids of the versions that a transaction wrote.
     pub(crate) fn versions(&self, txn: u32) -> std::ops::Range<u32> {
         self.write_starts[txn as usize]..self.write_starts[txn as usize + 1]
     }
 
-    /// How many versions there are.
     pub(crate) fn version_count(&self) -> usize {
         self.writes.len()
     }
@@ -188,30 +189,28 @@ impl Registers {
 
     /// The version of a key that a transaction wrote.
     pub(crate) fn version(&self, txn: u32, key: u32) -> Option<u32> {
-        let place = self.writes(txn).binary_search(&key).ok()?;
-        Some(self.versions(txn).start + number(place))
+        let index = self.writes(txn).binary_search(&key).ok()?;
+        Some(self.versions(txn).start + number(index))
     }
 
-    /// How many keys there are.
     pub(crate) fn key_count(&self) -> usize {
         self.key_count
     }
 
-    /// Bytes that it holds.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let numbers = self.read_starts.capacity() + self.write_starts.capacity();
         let numbers = numbers + self.writes.capacity() + self.previous.capacity();
-        (4 * numbers + self.happened.capacity() + 8 * self.reads.capacity()) as u64
+        (4 * numbers + self.committed.capacity() + 8 * self.reads.capacity()) as u64
     }
 }
 
-/// The last one before each in its session that happened.
-fn previous(txns: &Transactions<'_>, happened: &[bool]) -> Vec<u32> {
+/// The previous committed transaction in each transaction's session.
+fn session_predecessors(txns: &Transactions<'_>, committed: &[bool]) -> Vec<u32> {
     let mut last = vec![NEVER; txns.session_count as usize];
-    let sessions = txns.session.iter().zip(happened);
-    let previous = (0..).zip(sessions).map(|(txn, (&session, &happened))| {
+    let sessions = txns.session.iter().zip(committed);
+    let previous = (0..).zip(sessions).map(|(txn, (&session, &committed))| {
         let last = &mut last[session as usize];
-        match happened {
+        match committed {
             true => std::mem::replace(last, txn),
             false => NEVER,
         }
@@ -223,19 +222,19 @@ struct Scan<'a, 'h> {
     txns: &'a Transactions<'h>,
     writers: Writers,
     found: Registers,
-    /// The value before the first write, and whether a read of null says nothing.
+    /// The encoded initial value; `None` if it does not occur in the history.
     initial: Option<u32>,
     nil_is_unknown: bool,
-    /// The numbers of the keys of the present transaction.
+    /// The key id of each micro-operation of the current transaction.
     keys: Vec<u32>,
-    /// For each of its micro-operations the one before it on the same key.
+    /// For each micro-operation, the previous one on the same key.
     before: Vec<u32>,
-    /// For each, whether there is a write among those before it on the same key.
-    is_late: Vec<bool>,
+    /// For each micro-operation, whether an earlier one wrote the same key.
+    follows_own_write: Vec<bool>,
     latest: FxHashMap<u32, u32>,
 }
 
-/// Transactions of more micro-operations than this are indexed by key.
+/// Transactions with more micro-operations than this are indexed by key.
 const SHORT: usize = 16;
 
 impl<'a, 'h> Scan<'a, 'h> {
@@ -246,7 +245,7 @@ impl<'a, 'h> Scan<'a, 'h> {
         let reads = (0..number(count)).map(|txn| txns.mops(txn).len());
         let reads = reads.sum::<usize>() - writes;
         let mut found = Registers {
-            happened: Vec::with_capacity(count),
+            committed: Vec::with_capacity(count),
             read_starts: Vec::with_capacity(count + 1),
             reads: Vec::with_capacity(reads),
             write_starts: Vec::with_capacity(count + 1),
@@ -263,16 +262,16 @@ impl<'a, 'h> Scan<'a, 'h> {
             txns,
             writers: Writers::for_writes(writes),
             found,
-            initial: initial(txns.history),
+            initial: initial_value(txns.history),
             nil_is_unknown: NIL_READS.word(&txns.history.header) == "unknown",
             keys: Vec::new(),
             before: Vec::new(),
-            is_late: Vec::new(),
+            follows_own_write: Vec::new(),
             latest: FxHashMap::default(),
         }
     }
 
-    fn add(&mut self, base: Base, case: Case) {
+    fn report(&mut self, base: Base, case: Case) {
         let cases = self.found.cases.entry(base).or_insert(Cases {
             count: 0,
             first: case,
@@ -280,14 +279,15 @@ impl<'a, 'h> Scan<'a, 'h> {
         cases.count += 1;
     }
 
-    /// Numbers the keys of a transaction, and links its micro-operations on the same key.
-    fn link(&mut self, txn: u32) -> &'h [Mop] {
+    /// Fills `keys`, `before` and `follows_own_write` for a transaction, and returns its
+    /// micro-operations.
+    fn link_same_key(&mut self, txn: u32) -> &'h [Mop] {
         let mops = self.txns.mops(txn);
         let keys = mops.iter().map(|mop| self.txns.keys.number(mop.key()));
         self.keys.clear();
         self.keys.extend(keys);
         self.before.clear();
-        self.is_late.clear();
+        self.follows_own_write.clear();
         self.latest.clear();
         for (at, key) in self.keys.iter().enumerate() {
             let before = if mops.len() <= SHORT {
@@ -298,25 +298,26 @@ impl<'a, 'h> Scan<'a, 'h> {
             };
             self.before.push(before);
             let earlier = mops.get(before as usize);
-            let is_late = earlier.is_some_and(|earlier| {
-                earlier.kind() == MopKind::Write || self.is_late[before as usize]
+            let follows_own_write = earlier.is_some_and(|earlier| {
+                earlier.kind() == MopKind::Write || self.follows_own_write[before as usize]
             });
-            self.is_late.push(is_late);
+            self.follows_own_write.push(follows_own_write);
         }
         mops
     }
 
-    /// Enters what a transaction wrote.
-    fn writes_of(&mut self, txn: u32) -> Result<(), Malformed> {
+    /// Records the writes of a transaction.
+    fn record_writes(&mut self, txn: u32) -> Result<(), Malformed> {
         let outcome = self.txns.outcome[txn as usize];
-        self.found.happened.push(outcome == Outcome::Ok);
-        let mops = self.link(txn);
+        self.found.committed.push(outcome == Outcome::Ok);
+        let mops = self.link_same_key(txn);
         if mops.iter().any(|mop| mop.kind() == MopKind::Append) {
             return Err(Malformed::Append(self.txns.invoke[txn as usize]));
         }
         let first = self.found.writes.len();
         for at in (0..mops.len()).rev() {
-            let Some(value) = code(mops[at]).filter(|_| mops[at].kind() == MopKind::Write) else {
+            let Some(value) = encode_value(mops[at]).filter(|_| mops[at].kind() == MopKind::Write)
+            else {
                 continue;
             };
             let key = self.keys[at];
@@ -341,19 +342,19 @@ impl<'a, 'h> Scan<'a, 'h> {
         Ok(())
     }
 
-    fn reads_of(&mut self, txn: u32) -> Result<(), Malformed> {
-        let mops = self.link(txn);
+    fn check_reads(&mut self, txn: u32) -> Result<(), Malformed> {
+        let mops = self.link_same_key(txn);
         for (at, mop) in mops.iter().enumerate() {
             if mop.kind() == MopKind::Read {
                 self.found.read_count += 1;
                 let list = Malformed::List(self.txns.invoke[txn as usize]);
-                self.read(txn, mops, at, code(*mop).ok_or(list)?);
+                self.check_read(txn, mops, at, encode_value(*mop).ok_or(list)?);
             }
         }
         Ok(())
     }
 
-    fn read(&mut self, txn: u32, mops: &[Mop], at: usize, value: u32) {
+    fn check_read(&mut self, txn: u32, mops: &[Mop], at: usize, value: u32) {
         if value == NIL && self.nil_is_unknown {
             return;
         }
@@ -362,13 +363,14 @@ impl<'a, 'h> Scan<'a, 'h> {
             txn,
             other,
             key,
-            element: word(mop),
+            element: single_value(mop),
         };
         if let Some(before) = mops.get(self.before[at] as usize) {
             let was_read = before.kind() == MopKind::Read;
-            let says_nothing = was_read && code(*before) == Some(NIL) && self.nil_is_unknown;
-            if code(*before) != Some(value) && !says_nothing {
-                self.add(Base::Internal, case(None));
+            let is_uninformative =
+                was_read && encode_value(*before) == Some(NIL) && self.nil_is_unknown;
+            if encode_value(*before) != Some(value) && !is_uninformative {
+                self.report(Base::Internal, case(None));
             } else if !was_read {
                 return;
             }
@@ -380,26 +382,26 @@ impl<'a, 'h> Scan<'a, 'h> {
             mop,
             writers,
         };
-        let is_late = self.is_late[at];
+        let follows_own_write = self.follows_own_write[at];
         let read_of = |writer| Read {
             key,
             writer,
-            is_late,
+            follows_own_write,
         };
         let is_initial = self.initial == Some(value);
         match writer {
             None if is_initial => self.found.reads.push(read_of(INIT)),
-            None => self.add(Base::GarbageRead, case(None)),
+            None => self.report(Base::GarbageRead, case(None)),
             Some(writer) if is_initial && !writer.is_failed() => {
                 let found = ambiguous((INIT, writer.txn()));
                 self.found.ambiguous.get_or_insert(found);
             }
             Some(_) if is_initial => self.found.reads.push(read_of(INIT)),
-            Some(writer) if writer.is_twice() => {
+            Some(writer) if writer.is_ambiguous() => {
                 let writers = self.writers.twice[&(key, value)];
                 self.found.ambiguous.get_or_insert(ambiguous(writers));
             }
-            Some(writer) if writer.is_failed() => self.add(Base::G1a, case(Some(writer.txn()))),
+            Some(writer) if writer.is_failed() => self.report(Base::G1a, case(Some(writer.txn()))),
             Some(writer) if writer.txn() == txn => {
                 let writes_it = |other: &Mop| {
                     other.kind() == MopKind::Write
@@ -407,23 +409,23 @@ impl<'a, 'h> Scan<'a, 'h> {
                         && other.value() == mop.value()
                 };
                 if !mops[..at].iter().any(writes_it) {
-                    self.add(Base::FutureRead, case(None));
+                    self.report(Base::FutureRead, case(None));
                 }
             }
             Some(writer) => {
                 let other = writer.txn();
                 if writer.is_intermediate() {
-                    self.add(Base::G1b, case(Some(other)));
+                    self.report(Base::G1b, case(Some(other)));
                 }
-                self.found.happened[other as usize] = true;
+                self.found.committed[other as usize] = true;
                 self.found.reads.push(read_of(other));
             }
         }
     }
 }
 
-/// A value as a number: equal ones are equal values of one history. `None` for a list.
-fn code(mop: Mop) -> Option<u32> {
+/// Encodes a value as an integer that is unique within the history; `None` for a list.
+fn encode_value(mop: Mop) -> Option<u32> {
     match mop.value() {
         MopValue::Nil => Some(NIL),
         MopValue::One(word) => Some(word.bits()),
@@ -431,39 +433,39 @@ fn code(mop: Mop) -> Option<u32> {
     }
 }
 
-fn word(mop: Mop) -> Option<history::Word> {
+fn single_value(mop: Mop) -> Option<history::Word> {
     match mop.value() {
         MopValue::One(word) => Some(word),
         _ => None,
     }
 }
 
-/// The value before the first write; `None` if it occurs nowhere.
-fn initial(history: &History) -> Option<u32> {
+/// The encoded initial value; `None` if it does not occur in the history.
+fn initial_value(history: &History) -> Option<u32> {
     let value = match history.header.params.get(INITIAL.name) {
         None => return Some(NIL),
         Some(value) if value.is_null() => return Some(NIL),
         Some(value) => value,
     };
-    let mut words = history.mops().iter().filter_map(|mop| word(*mop));
-    let is_it = |word: &history::Word| match word.as_small() {
+    let mut words = history.mops().iter().filter_map(|mop| single_value(*mop));
+    let is_initial = |word: &history::Word| match word.as_small() {
         Some(small) => value.as_u64() == Some(u64::from(small)),
         None => history.word(*word).to_json() == *value,
     };
-    words.find(is_it).map(history::Word::bits)
+    words.find(is_initial).map(history::Word::bits)
 }
 
-/// Who wrote a value.
+/// The transaction that wrote a value, with flags in the high bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Writer(u32);
 
-/// Two transactions wrote the value, and both may have happened.
+/// Two transactions wrote the value, and neither aborted.
 const TWICE: u32 = 1 << 31;
-/// It was not the last write of its transaction on the key.
+/// The transaction wrote the same key again later.
 const INTERMEDIATE: u32 = 1 << 30;
 const FAILED: u32 = 1 << 29;
 const FLAGS: u32 = TWICE | INTERMEDIATE | FAILED;
-/// No write: a slot that is free.
+/// Marks an empty slot.
 const FREE: Writer = Writer(u32::MAX);
 
 impl Writer {
@@ -477,7 +479,7 @@ impl Writer {
         self.0 & !FLAGS
     }
 
-    fn is_twice(self) -> bool {
+    fn is_ambiguous(self) -> bool {
         self.0 & TWICE != 0
     }
 
@@ -490,7 +492,7 @@ impl Writer {
     }
 }
 
-/// Who wrote each value of each key: a table with open addressing.
+/// An open-addressing hash table from key and value to the writer.
 struct Writers {
     slots: Vec<(u32, u32, Writer)>,
     shift: u32,
@@ -507,7 +509,7 @@ impl Writers {
         }
     }
 
-    /// The slot of a value, or the free one where it belongs.
+    /// The slot that holds a value, or the empty slot where it belongs.
     fn slot(&self, key: u32, value: u32) -> usize {
         let hash = (u64::from(key) << 32 | u64::from(value)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut at = (hash >> self.shift) as usize;

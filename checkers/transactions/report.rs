@@ -12,26 +12,26 @@ use super::cycles::Cycles;
 use super::input::Transactions;
 use super::levels::{self, LEVEL, Level};
 
-/// A case of an anomaly that reads show by themselves.
+/// An instance of a non-cycle anomaly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Case {
-    /// The transaction that shows it.
+    /// The transaction that exhibits the anomaly.
     pub(crate) txn: u32,
     /// The other transaction, if there is one.
     pub(crate) other: Option<u32>,
     pub(crate) key: u32,
-    /// The element or value that is wrong, if it is one.
+    /// The offending element or value, if there is one.
     pub(crate) element: Option<Word>,
 }
 
-/// All cases of an anomaly: how many, and the first.
+/// The number of instances of an anomaly, and the first instance.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cases {
     pub(crate) count: u64,
     pub(crate) first: Case,
 }
 
-/// Whether the order within sessions counts at every level.
+/// The parameter that applies session order at every level.
 pub(crate) const SESSION_ORDER: Param = Param {
     name: "session_order",
     takes: Takes::Word(&["level", "always"]),
@@ -40,52 +40,50 @@ pub(crate) const SESSION_ORDER: Param = Param {
             applies at every level",
 };
 
-/// What transactions are checked by.
+/// The isolation level to check, and whether session order always applies.
 #[derive(Clone, Copy)]
-pub(crate) struct Demand {
+pub(crate) struct Criterion {
     level: &'static Level,
     sessions: bool,
 }
 
-impl Demand {
-    /// What the header demands.
-    pub(crate) fn of(header: &Header) -> Demand {
+impl Criterion {
+    /// Reads the requirement from the header parameters.
+    pub(crate) fn of(header: &Header) -> Criterion {
         let name = LEVEL.word(header);
-        Demand {
+        Criterion {
             level: levels::find(name).expect("the parameter takes levels"),
             sessions: SESSION_ORDER.word(header) == "always",
         }
     }
 
-    /// An anomaly as it counts here: where sessions count, their order is as good as data.
-    fn counted(self, anomaly: Anomaly) -> Anomaly {
+    /// Drops the `-process` suffix of an anomaly if session order always applies.
+    fn normalize(self, anomaly: Anomaly) -> Anomaly {
         match anomaly.needs {
             Needs::Process if self.sessions => anomaly.base.with(Needs::Data),
             _ => anomaly,
         }
     }
 
-    /// The strongest order that counts.
+    /// The strongest order that applies.
     pub(crate) fn needs(self) -> Needs {
         let orders = Needs::ALL.into_iter().rev();
         let mut counts = orders.filter(|&needs| self.forbids(Base::G0.with(needs)));
         counts.next().unwrap_or(Needs::Data)
     }
 
-    /// Its level.
     pub(crate) fn level(self) -> &'static Level {
         self.level
     }
 
-    /// Whether an anomaly breaks what is demanded.
     pub(crate) fn forbids(self, anomaly: Anomaly) -> bool {
-        self.level.forbids(self.counted(anomaly))
+        self.level.forbids(self.normalize(anomaly))
     }
 }
 
 struct Entry {
     count: u64,
-    told: Counterexample,
+    counterexample: Counterexample,
 }
 
 /// All anomalies of a history.
@@ -98,12 +96,18 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Adds an anomaly, how often there is one, and how one of them is told.
-    pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, told: Counterexample) {
-        self.entries.insert(anomaly, Entry { count, told });
+    /// Adds an anomaly with its number of instances and one counterexample.
+    pub(crate) fn add(&mut self, anomaly: Anomaly, count: u64, counterexample: Counterexample) {
+        self.entries.insert(
+            anomaly,
+            Entry {
+                count,
+                counterexample,
+            },
+        );
     }
 
-    /// Adds cycles, each told by `tell`.
+    /// Adds the result of a cycle search; `explain` renders each counterexample.
     pub(crate) fn add_cycles(
         &mut self,
         cycles: &Cycles,
@@ -122,49 +126,55 @@ impl Report {
         self.exhausted = self.exhausted.or(cycles.exhausted);
     }
 
-    /// Whether an anomaly of this kind was found, or looking for it was given up.
+    /// Whether an anomaly that matches `kind` was found or is undecided.
     pub(crate) fn may_have(&self, kind: impl Fn(Anomaly) -> bool) -> bool {
         let found = self.entries.keys().chain(&self.undecided);
         found.copied().any(kind)
     }
 
-    /// Whether something was found that breaks what is demanded, or looking was given up.
-    pub(crate) fn is_settled(&self, demand: Demand) -> bool {
-        self.exhausted.is_some() || self.entries.keys().any(|&anomaly| demand.forbids(anomaly))
+    /// Whether a forbidden anomaly was found or the budget is exhausted.
+    pub(crate) fn is_conclusive(&self, criterion: Criterion) -> bool {
+        self.exhausted.is_some()
+            || self
+                .entries
+                .keys()
+                .any(|&anomaly| criterion.forbids(anomaly))
     }
 
-    /// Forgets what was not decided: it was shown otherwise that the history is of the level.
-    pub(crate) fn decide(&mut self) {
+    /// Clears the undecided anomalies, after another check has proved that the level holds.
+    pub(crate) fn clear_undecided(&mut self) {
         self.undecided.clear();
     }
 
     /// One counterexample for each anomaly that the level forbids.
-    pub(crate) fn violations(&self, demand: Demand) -> Vec<Counterexample> {
+    pub(crate) fn violations(&self, criterion: Criterion) -> Vec<Counterexample> {
         let entries = self.entries.iter();
-        let forbidden = entries.filter(|(anomaly, _)| demand.forbids(**anomaly));
-        forbidden.map(|(_, entry)| entry.told.clone()).collect()
+        let forbidden = entries.filter(|(anomaly, _)| criterion.forbids(**anomaly));
+        forbidden
+            .map(|(_, entry)| entry.counterexample.clone())
+            .collect()
     }
 
-    /// The verdict.
-    pub(crate) fn check(self, demand: Demand) -> Checked {
-        let broken = |anomaly: &Anomaly| demand.forbids(*anomaly);
+    /// Derives the verdict, counts and notes.
+    pub(crate) fn into_checked(self, criterion: Criterion) -> Checked {
+        let broken = |anomaly: &Anomaly| criterion.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);
         let mut result = match worst {
-            Some(worst) => Checked::invalid(self.entries[&worst].told.clone()),
-            None => self.without_violation(demand),
+            Some(worst) => Checked::invalid(self.entries[&worst].counterexample.clone()),
+            None => self.verdict_without_violation(criterion),
         };
         for (anomaly, entry) in &self.entries {
             result = result.with(Count::number("anomalies", entry.count).of(&anomaly.to_string()));
             if Some(*anomaly) != worst {
-                result = result.note(entry.told.summary.clone());
+                result = result.note(entry.counterexample.summary.clone());
             }
         }
-        let counted: Vec<Anomaly> = self
+        let normalized: Vec<Anomaly> = self
             .entries
             .keys()
-            .map(|&anomaly| demand.counted(anomaly))
+            .map(|&anomaly| criterion.normalize(anomaly))
             .collect();
-        let out = levels::weakest_ruled_out(&counted);
+        let out = levels::weakest_ruled_out(&normalized);
         if !out.is_empty() {
             let names: Vec<&str> = out.iter().map(|level| level.name).collect();
             result = result.note(format!(
@@ -178,7 +188,7 @@ impl Report {
         self.notes.into_iter().fold(result, Checked::note)
     }
 
-    fn without_violation(&self, demand: Demand) -> Checked {
+    fn verdict_without_violation(&self, criterion: Criterion) -> Checked {
         match self.exhausted {
             Some(limit @ Exhausted::Memory(_)) => {
                 return Checked::unknown(Reason::Memory(limit.to_string()));
@@ -189,7 +199,7 @@ impl Report {
             }
             None => {}
         }
-        let open = self.undecided.iter().find(|open| demand.forbids(**open));
+        let open = self.undecided.iter().find(|open| criterion.forbids(**open));
         match open {
             Some(open) => Checked::unknown(Reason::Budget(format!(
                 "the search for {open} was abandoned"

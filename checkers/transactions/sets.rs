@@ -13,21 +13,26 @@
 use crate::graph::{Dep, Edges};
 use crate::id::number;
 
-/// Products of more pairs than this, and than four times their parts, are written with sets.
+/// Set vertices are used if direct edges would exceed both this and four times the number of
+/// readers and writers.
 const PAIRS_MAX: usize = 64;
 
-/// Whether so many readers and writers make so many edges that sets are better.
-pub(crate) fn are_better(readers: usize, writers: usize) -> bool {
+/// Whether set vertices should replace the direct edges between readers and writers.
+pub(crate) fn are_worthwhile(readers: usize, writers: usize) -> bool {
     readers * writers > PAIRS_MAX.max(4 * (readers + writers))
 }
 
-/// How many sets so many writers have.
-pub(crate) fn of(writers: usize) -> usize {
+/// The number of set vertices needed for this many writers.
+pub(crate) fn vertex_count(writers: usize) -> usize {
     2 * writers
 }
 
-/// The edges of the sets of some writers, which are the vertices from `first` on.
-pub(crate) fn add(writers: impl ExactSizeIterator<Item = u32>, first: u32, edges: &mut Edges) {
+/// Adds the outgoing edges of the writers' set vertices, which are numbered from `first`.
+pub(crate) fn add_set_edges(
+    writers: impl ExactSizeIterator<Item = u32>,
+    first: u32,
+    edges: &mut Edges,
+) {
     let count = number(writers.len());
     for (at, writer) in (0..).zip(writers) {
         let (onward, back) = (first + at, first + count + at);
@@ -40,8 +45,15 @@ pub(crate) fn add(writers: impl ExactSizeIterator<Item = u32>, first: u32, edges
     }
 }
 
-/// The edges from a reader to the sets of so many writers, of which it may be one itself, at `own`.
-pub(crate) fn read(reader: u32, own: Option<usize>, writers: usize, first: u32, edges: &mut Edges) {
+/// Adds the rw edges from a reader to the set vertices. `own` is its index among the writers, if it
+/// is one.
+pub(crate) fn add_reader_edges(
+    reader: u32,
+    own: Option<usize>,
+    writers: usize,
+    first: u32,
+    edges: &mut Edges,
+) {
     let Some(own) = own else {
         edges.add(reader, first, Dep::Rw);
         return;

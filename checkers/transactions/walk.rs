@@ -6,23 +6,23 @@ use verdict::{Budget, Exhausted};
 use super::anomalies::{Base, Needs};
 use super::graph::{Dep, Deps, Edge, Graph};
 
-/// No transaction, no place.
+/// Marks a missing transaction or index.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// Edges that are looked at for one class before a search for a shorter cycle, or for any, ends.
-const LOOKS_MAX: u64 = 1 << 26;
-/// Edges that are looked at for short cycles, before any cycle will do.
-const LOOKS_SHORT_MAX: u64 = 1 << 22;
-/// Edges between two looks at the budget.
+/// The number of edges to visit per class before the search is abandoned.
+const VISITS_MAX: u64 = 1 << 26;
+/// The number of edges to visit in search of short cycles before the depth bound is lifted.
+const VISITS_SHORT_MAX: u64 = 1 << 22;
+/// The number of edges visited between budget checks.
 const SPEND_EVERY: u64 = 1 << 14;
 
-/// A cycle: transactions, each with why it is before the next one, the last before the first.
+/// A cycle of transactions, each with the kind of its edge to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cycle {
     pub(crate) steps: Vec<(u32, Dep)>,
 }
 
-/// What a cycle is made of.
+/// A class of cycles, defined by the edges that they contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     /// Write dependencies.
@@ -31,24 +31,24 @@ pub(crate) enum Class {
     G1c,
     /// One anti-dependency.
     GSingle,
-    /// At least two anti-dependencies, none following another.
+    /// At least two anti-dependencies, none of them adjacent.
     GNonadjacent,
-    /// Two anti-dependencies following each other.
+    /// Two adjacent anti-dependencies.
     G2Item,
-    /// Any, among dependencies and updates.
+    /// Any cycle through the anti-dependency of an unobserved update.
     LostUpdate,
-    /// One anti-dependency, among reads, writes and commits.
+    /// One anti-dependency, in the graph of read, write and commit points.
     GMonotonic,
-    /// Any, among reads and commits.
+    /// Any cycle in the graph of per-read and commit points.
     GMsr,
-    /// Any, among snapshots and commits.
+    /// Any cycle in the graph of snapshot and commit points.
     PrefixViolation,
-    /// Any, avoiding transactions that only read but for the first.
+    /// Any cycle in which only the first transaction may be read-only.
     GUpdate,
 }
 
 impl Class {
-    /// The anomaly.
+    /// The anomaly kind that a cycle of this class shows.
     pub(crate) fn base(self) -> Base {
         match self {
             Class::G0 => Base::G0,
@@ -65,7 +65,7 @@ impl Class {
     }
 
     /// A dependency that every such cycle has; the search begins with it.
-    fn start(self) -> Dep {
+    fn start_dep(self) -> Dep {
         match self {
             Class::G0 => Dep::Ww,
             Class::G1c => Dep::Wr,
@@ -73,13 +73,13 @@ impl Class {
         }
     }
 
-    /// How many steps its shortest cycle may have at least.
-    fn shortest(self) -> usize {
+    /// The minimum length of a cycle of this class.
+    fn min_len(self) -> usize {
         if self == Class::GNonadjacent { 4 } else { 2 }
     }
 
-    /// How many modes a walk can be in; it begins in the first.
-    fn modes(self) -> u32 {
+    /// The number of modes of the automaton that recognizes this class. A walk starts in mode 0.
+    fn mode_count(self) -> u32 {
         match self {
             Class::G2Item => 2,
             Class::GNonadjacent => 4,
@@ -87,25 +87,26 @@ impl Class {
         }
     }
 
-    /// The mode after one more dependency, if it may follow.
-    fn step(self, mode: u32, dep: Dep) -> Option<u32> {
+    /// The mode after following `dep`; `None` if the class does not allow that edge here.
+    fn next_mode(self, mode: u32, dep: Dep) -> Option<u32> {
         let anti = dep == Dep::Rw;
         match self {
             Class::GSingle | Class::GMonotonic => (!anti).then_some(0),
             Class::G2Item => (mode == 1 || anti).then_some(1),
-            // 0 and 2: after the first, a later anti-dependency. 1 and 3: after something else.
+            // Modes 0 and 2 follow the first and a later anti-dependency; 1 and 3 follow other
+            // edges.
             Class::GNonadjacent if anti => (mode % 2 == 1).then_some(2),
             Class::GNonadjacent => Some(mode | 1),
             _ => Some(0),
         }
     }
 
-    /// Whether a walk that is back where it began is a cycle of this class.
+    /// Whether a closed walk that ends in `mode` is a cycle of this class.
     fn accepts(self, mode: u32) -> bool {
-        mode + 1 == self.modes()
+        mode + 1 == self.mode_count()
     }
 
-    /// Whether these two dependencies and one in real time make such a cycle.
+    /// Whether these two dependencies and a real-time edge form a cycle of this class.
     fn has_triangle(self, first: Dep, second: Dep) -> bool {
         let rws = [first, second]
             .iter()
@@ -129,93 +130,100 @@ pub(crate) enum SearchOutcome {
     GaveUp,
 }
 
-/// How much may be looked at.
+/// Counts visited edges against the search limit and the budget.
 pub(crate) struct Limits<'b> {
     budget: &'b Budget,
-    looks: u64,
-    unpaid: u64,
+    visits: u64,
+    uncharged: u64,
 }
 
 impl<'b> Limits<'b> {
-    /// A new share for one class.
     pub(crate) fn new(budget: &'b Budget) -> Limits<'b> {
         Limits {
             budget,
-            looks: 0,
-            unpaid: 0,
+            visits: 0,
+            uncharged: 0,
         }
     }
 
-    fn look(&mut self, edges: usize) -> Result<(), Exhausted> {
-        self.looks += edges as u64;
-        self.unpaid += edges as u64;
-        if self.unpaid >= SPEND_EVERY {
-            self.budget.spend(self.unpaid)?;
-            self.unpaid = 0;
+    fn charge(&mut self, edges: usize) -> Result<(), Exhausted> {
+        self.visits += edges as u64;
+        self.uncharged += edges as u64;
+        if self.uncharged >= SPEND_EVERY {
+            self.budget.spend(self.uncharged)?;
+            self.uncharged = 0;
         }
         Ok(())
     }
 
-    fn is_over(&self) -> bool {
-        self.looks > LOOKS_MAX
+    fn is_exceeded(&self) -> bool {
+        self.visits > VISITS_MAX
     }
 }
 
-/// A strongly connected component by itself.
+/// A strongly connected component, extracted as a graph of its own.
 pub(crate) struct Component<'d> {
     pub(crate) graph: Graph,
-    /// The transaction of each vertex, [`NONE`] for one that stands for a set.
+    /// The transaction of each vertex; [`NONE`] for a set vertex.
     pub(crate) txns: Vec<u32>,
-    /// For each transaction of the history the first that began after it had ended.
+    /// For each transaction of the history, its first real-time successor.
     pub(crate) after: &'d [u32],
-    /// Whether each only reads, which matters to [`Class::GUpdate`] alone.
+    /// Whether each vertex is read-only; used only for [`Class::GUpdate`].
     pub(crate) only_reads: Vec<bool>,
 }
 
 impl Component<'_> {
-    /// A shortest cycle of this class.
+    /// Finds a shortest cycle of `class`.
     ///
     /// # Errors
-    /// When the budget is used up.
-    pub(crate) fn seek(
+    /// If the budget is exhausted.
+    pub(crate) fn shortest_cycle(
         &self,
         class: Class,
         needs: Needs,
         limits: &mut Limits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
         if needs == Needs::Realtime
-            && let Some(cycle) = self.short(class, limits)?
+            && let Some(cycle) = self.short_realtime_cycle(class, limits)?
         {
             return Ok(SearchOutcome::Found {
                 cycle,
                 is_shortest: true,
             });
         }
-        let starts = self.starts(class);
+        let starts = self.start_edges(class);
         if starts.is_empty() {
             return Ok(SearchOutcome::None);
         }
-        Seeker::new(self, class).run(&starts, limits)
+        CycleSearch::new(self, class).run(&starts, limits)
     }
 
     fn edges(&self) -> impl Iterator<Item = (u32, Edge)> {
         let vertices = (0..).zip(&self.txns).filter(|(_, txn)| **txn != NONE);
-        vertices.flat_map(|(from, _)| self.graph.from(from).iter().map(move |&edge| (from, edge)))
+        vertices.flat_map(|(from, _)| {
+            self.graph
+                .edges_from(from)
+                .iter()
+                .map(move |&edge| (from, edge))
+        })
     }
 
     /// The edges with which a cycle of this class can begin.
-    fn starts(&self, class: Class) -> Vec<(u32, Edge)> {
-        let starts = self.edges().filter(|(_, edge)| edge.dep() == class.start());
+    fn start_edges(&self, class: Class) -> Vec<(u32, Edge)> {
+        let starts = self
+            .edges()
+            .filter(|(_, edge)| edge.dep() == class.start_dep());
         match class {
-            // One that only reads may also be left by the order of its session.
+            // A cycle may also leave a read-only transaction by a session edge.
             Class::GUpdate => {
                 let only_reads = |from: u32| self.only_reads[from as usize];
-                let begins =
-                    |(from, edge): &(u32, Edge)| edge.dep() == class.start() || only_reads(*from);
+                let begins = |(from, edge): &(u32, Edge)| {
+                    edge.dep() == class.start_dep() || only_reads(*from)
+                };
                 self.edges().filter(begins).collect()
             }
             Class::GSingle | Class::GNonadjacent => {
-                let closed = self.nonadjacent();
+                let closed = self.nonadjacent_components();
                 let within = |&(from, edge): &(u32, Edge)| {
                     closed[2 * from as usize] == closed[2 * edge.target() as usize + 1]
                 };
@@ -225,13 +233,13 @@ impl Component<'_> {
         }
     }
 
-    /// Components of the walks on which no anti-dependency follows another: of each vertex as
-    /// reached by anything else, and as reached by an anti-dependency. Decides in linear time
-    /// whether there are such walks: snapshot isolation (Cerone and Gotsman 2018, theorem 4.1).
-    fn nonadjacent(&self) -> Vec<u32> {
+    /// The components of the product graph that forbids adjacent anti-dependencies. Vertex `v` is
+    /// split into `2v + 1`, entered by an anti-dependency, and `2v`, entered otherwise. This
+    /// decides snapshot isolation in linear time (Cerone and Gotsman 2018, theorem 4.1).
+    fn nonadjacent_components(&self) -> Vec<u32> {
         let product = Graph::build(2 * self.graph.len(), |edges| {
             for from in (0..).take(self.graph.len()) {
-                for edge in self.graph.from(from) {
+                for edge in self.graph.edges_from(from) {
                     let (to, dep) = (2 * edge.target(), edge.dep());
                     match dep {
                         Dep::Rw => edges.add(2 * from, to + 1, dep),
@@ -251,40 +259,47 @@ impl Component<'_> {
         product.components(Deps::of(&all)).of
     }
 
-    /// A cycle of two or three transactions with one step in real time. Nearly all anomalies of
-    /// real time are so short, and are found without following real time, which leads everywhere.
-    fn short(&self, class: Class, limits: &mut Limits<'_>) -> Result<Option<Cycle>, Exhausted> {
+    /// Finds a cycle of two or three transactions with one real-time edge. Nearly all real-time
+    /// anomalies are this short, and this search avoids traversing the dense real-time order.
+    fn short_realtime_cycle(
+        &self,
+        class: Class,
+        limits: &mut Limits<'_>,
+    ) -> Result<Option<Cycle>, Exhausted> {
         let before = |a: u32, b: u32| {
             let (a, b) = (self.txns[a as usize], self.txns[b as usize]);
             a != NONE && b != NONE && self.after[a as usize] <= b
         };
         let is_data = |edge: &Edge| edge.dep() <= Dep::Rw;
-        for (a, edge) in self.edges().filter(|(_, edge)| edge.dep() == class.start()) {
-            limits.look(1)?;
+        for (a, edge) in self
+            .edges()
+            .filter(|(_, edge)| edge.dep() == class.start_dep())
+        {
+            limits.charge(1)?;
             if class.accepts(0) && before(edge.target(), a) {
                 let steps = vec![(a, edge.dep()), (edge.target(), Dep::Realtime)];
-                return Ok(Some(self.cycle(steps)));
+                return Ok(Some(self.txn_cycle(steps)));
             }
         }
         for (a, first) in self.edges().filter(|(_, edge)| is_data(edge)) {
-            let next = self.graph.from(first.target());
-            limits.look(next.len())?;
-            if limits.is_over() {
+            let next = self.graph.edges_from(first.target());
+            limits.charge(next.len())?;
+            if limits.is_exceeded() {
                 return Ok(None);
             }
             for second in next.iter().filter(|edge| is_data(edge)) {
                 let (b, c) = (first.target(), second.target());
                 if class.has_triangle(first.dep(), second.dep()) && before(c, a) {
                     let steps = vec![(a, first.dep()), (b, second.dep()), (c, Dep::Realtime)];
-                    return Ok(Some(self.cycle(steps)));
+                    return Ok(Some(self.txn_cycle(steps)));
                 }
             }
         }
         Ok(None)
     }
 
-    /// A cycle of vertices as one of transactions, beginning with the earliest.
-    fn cycle(&self, steps: Vec<(u32, Dep)>) -> Cycle {
+    /// Converts a cycle of vertices into one of transactions, starting at the earliest.
+    fn txn_cycle(&self, steps: Vec<(u32, Dep)>) -> Cycle {
         let txn = |(vertex, dep): (u32, Dep)| (self.txns[vertex as usize], dep);
         let mut steps: Vec<(u32, Dep)> = steps.into_iter().map(txn).collect();
         let earliest = (0..steps.len()).min_by_key(|&at| steps[at].0);
@@ -294,24 +309,24 @@ impl Component<'_> {
 }
 
 /// A search for the shortest cycle of a class.
-struct Seeker<'c> {
+struct CycleSearch<'c> {
     component: &'c Component<'c>,
     class: Class,
-    /// The round in which a state (vertex and mode) was last reached, and from where.
+    /// The round in which each state (vertex and mode) was last reached; `from` has the edge used.
     rounds: Vec<u32>,
     from: Vec<Edge>,
     round: u32,
-    /// States at the present distance, and at the next.
-    here: Vec<u32>,
+    /// The states at the current distance; `next` has those one step further.
+    frontier: Vec<u32>,
     next: Vec<u32>,
-    /// For one anti-dependency: what a vertex can reach by anything but anti-dependencies has a
-    /// number that is not greater.
+    /// For classes with one anti-dependency: a topological rank that never increases along other
+    /// edges.
     ranks: Vec<u32>,
 }
 
-impl<'c> Seeker<'c> {
-    fn new(component: &'c Component<'c>, class: Class) -> Seeker<'c> {
-        let states = component.graph.len() * class.modes() as usize;
+impl<'c> CycleSearch<'c> {
+    fn new(component: &'c Component<'c>, class: Class) -> CycleSearch<'c> {
+        let states = component.graph.len() * class.mode_count() as usize;
         let ranks = match class {
             Class::GSingle | Class::GMonotonic => {
                 let others = Deps::of(&[Dep::Ww, Dep::Wr, Dep::Session, Dep::Realtime]);
@@ -319,100 +334,101 @@ impl<'c> Seeker<'c> {
             }
             _ => Vec::new(),
         };
-        Seeker {
+        CycleSearch {
             component,
             class,
             rounds: vec![0; states],
             from: vec![Edge::new(0, Dep::Pass); states],
             round: 0,
-            here: Vec::new(),
+            frontier: Vec::new(),
             next: Vec::new(),
             ranks,
         }
     }
 
-    /// Goes one step, then twice as far and so on from each of the edges, until a cycle is found
-    /// that cannot be shorter.
+    /// Searches from each start edge with a doubling depth bound, until the best cycle is minimal.
     fn run(
         mut self,
         starts: &[(u32, Edge)],
         limits: &mut Limits<'_>,
     ) -> Result<SearchOutcome, Exhausted> {
         let mut best: Option<Vec<(u32, Dep)>> = None;
-        let shortest = self.class.shortest();
+        let shortest = self.class.min_len();
         let is_minimal = |best: &Option<Vec<(u32, Dep)>>| {
             best.as_ref().is_some_and(|steps| steps.len() == shortest)
         };
-        let mut far = self.class.shortest() - 1;
+        let mut depth = self.class.min_len() - 1;
         let longest = self.rounds.len();
-        let short_until = limits.looks + LOOKS_SHORT_MAX;
+        let short_until = limits.visits + VISITS_SHORT_MAX;
         loop {
-            let whole_round = far;
+            let round_depth = depth;
             for &(begin, first) in starts {
-                let limit = best.as_ref().map_or(far, |steps| far.min(steps.len() - 2));
-                if let Some(steps) = self.walk(begin, first, limit, limits)? {
+                let limit = best
+                    .as_ref()
+                    .map_or(depth, |steps| depth.min(steps.len() - 2));
+                if let Some(steps) = self.search_from(begin, first, limit, limits)? {
                     best = Some(steps);
                 }
-                if is_minimal(&best) || limits.is_over() {
+                if is_minimal(&best) || limits.is_exceeded() {
                     break;
                 }
-                if best.is_none() && limits.looks > short_until {
-                    far = longest;
+                if best.is_none() && limits.visits > short_until {
+                    depth = longest;
                 }
             }
-            if is_minimal(&best) || limits.is_over() {
+            if is_minimal(&best) || limits.is_exceeded() {
                 break;
             }
-            if far > whole_round {
-                // It began to go further within the round: those before it are to come as well.
+            if depth > round_depth {
+                // The bound was lifted mid-round, so retry the earlier start edges with it.
                 continue;
             }
-            if best.is_some() || far >= longest {
+            if best.is_some() || depth >= longest {
                 break;
             }
-            far *= 2;
+            depth *= 2;
         }
-        let is_shortest = !limits.is_over() || is_minimal(&best);
+        let is_shortest = !limits.is_exceeded() || is_minimal(&best);
         Ok(match best {
             Some(steps) => SearchOutcome::Found {
                 is_shortest,
-                cycle: self.component.cycle(steps),
+                cycle: self.component.txn_cycle(steps),
             },
-            None if limits.is_over() => SearchOutcome::GaveUp,
+            None if limits.is_exceeded() => SearchOutcome::GaveUp,
             None => SearchOutcome::None,
         })
     }
 
-    /// The shortest way back to `begin`, after the edge `first`, of at most so many steps.
-    fn walk(
+    /// Finds the shortest path of at most `depth` steps from the target of `first` back to `begin`.
+    fn search_from(
         &mut self,
         begin: u32,
         first: Edge,
-        far: usize,
+        depth: usize,
         limits: &mut Limits<'_>,
     ) -> Result<Option<Vec<(u32, Dep)>>, Exhausted> {
-        if far == 0 {
+        if depth == 0 {
             return Ok(None);
         }
         self.round += 1;
-        self.here.clear();
+        self.frontier.clear();
         self.next.clear();
         let second = first.target();
-        let root = second * self.class.modes();
-        self.reach(root, Edge::new(root, Dep::Pass));
-        // A cycle does not come back to its second transaction; to a set it may.
+        let root = second * self.class.mode_count();
+        self.enqueue(root, Edge::new(root, Dep::Pass));
+        // A cycle may revisit a set vertex, but not its second transaction.
         let is_set = self.component.txns[second as usize] == NONE;
         let ends = (begin, if is_set { NONE } else { second });
-        for distance in 0..=far {
-            std::mem::swap(&mut self.here, &mut self.next);
-            if let Some(back) = self.pass_on(ends, limits)? {
-                return Ok(self.told(begin, first, back));
+        for distance in 0..=depth {
+            std::mem::swap(&mut self.frontier, &mut self.next);
+            if let Some(back) = self.expand_set_vertices(ends, limits)? {
+                return Ok(self.reconstruct_cycle(begin, first, back));
             }
-            if distance == far {
+            if distance == depth {
                 break;
             }
-            if let Some(back) = self.go_on(ends, limits)? {
-                return Ok(self.told(begin, first, back));
+            if let Some(back) = self.advance_frontier(ends, limits)? {
+                return Ok(self.reconstruct_cycle(begin, first, back));
             }
             if self.next.is_empty() {
                 break;
@@ -421,7 +437,7 @@ impl<'c> Seeker<'c> {
         Ok(None)
     }
 
-    fn reach(&mut self, state: u32, from: Edge) {
+    fn enqueue(&mut self, state: u32, from: Edge) {
         let at = state as usize;
         if self.rounds[at] != self.round {
             self.rounds[at] = self.round;
@@ -430,42 +446,42 @@ impl<'c> Seeker<'c> {
         }
     }
 
-    fn is_useful(&self, vertex: u32, begin: u32) -> bool {
+    fn may_close_cycle(&self, vertex: u32, begin: u32) -> bool {
         if self.class == Class::GUpdate && self.component.only_reads[vertex as usize] {
             return false;
         }
         self.ranks.is_empty() || self.ranks[vertex as usize] >= self.ranks[begin as usize]
     }
 
-    /// Adds what is reached by passing on, which is no step. The edge by which `begin` is
-    /// reached, if it is.
-    fn pass_on(
+    /// Adds the states reached through set vertices, at no cost in distance. Returns the edge that
+    /// reaches `begin`, if any.
+    fn expand_set_vertices(
         &mut self,
         (begin, second): (u32, u32),
         limits: &mut Limits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
-        let modes = self.class.modes();
+        let modes = self.class.mode_count();
         let mut at = 0;
-        while let Some(&state) = self.here.get(at) {
+        while let Some(&state) = self.frontier.get(at) {
             at += 1;
             let (vertex, mode) = (state / modes, state % modes);
             if self.component.txns[vertex as usize] != NONE {
                 continue;
             }
-            let edges = self.component.graph.from(vertex);
-            limits.look(edges.len())?;
+            let edges = self.component.graph.edges_from(vertex);
+            limits.charge(edges.len())?;
             for edge in edges {
                 let target = edge.target();
                 if target == begin {
                     if self.class.accepts(mode) {
                         return Ok(Some(Edge::new(state, Dep::Pass)));
                     }
-                } else if target != second && self.is_useful(target, begin) {
+                } else if target != second && self.may_close_cycle(target, begin) {
                     let to = target * modes + mode;
                     if self.rounds[to as usize] != self.round {
                         self.rounds[to as usize] = self.round;
                         self.from[to as usize] = Edge::new(state, Dep::Pass);
-                        self.here.push(to);
+                        self.frontier.push(to);
                     }
                 }
             }
@@ -473,24 +489,24 @@ impl<'c> Seeker<'c> {
         Ok(None)
     }
 
-    /// Goes one step on from all states. The edge by which `begin` is reached, if it is.
-    fn go_on(
+    /// Advances every state by one edge. Returns the edge that reaches `begin`, if any.
+    fn advance_frontier(
         &mut self,
         (begin, second): (u32, u32),
         limits: &mut Limits<'_>,
     ) -> Result<Option<Edge>, Exhausted> {
-        let modes = self.class.modes();
+        let modes = self.class.mode_count();
         let component = self.component;
-        for at in 0..self.here.len() {
-            let state = self.here[at];
+        for at in 0..self.frontier.len() {
+            let state = self.frontier[at];
             let (vertex, mode) = (state / modes, state % modes);
             if component.txns[vertex as usize] == NONE {
                 continue;
             }
-            let edges = component.graph.from(vertex);
-            limits.look(edges.len())?;
+            let edges = component.graph.edges_from(vertex);
+            limits.charge(edges.len())?;
             for edge in edges {
-                let Some(mode) = self.class.step(mode, edge.dep()) else {
+                let Some(mode) = self.class.next_mode(mode, edge.dep()) else {
                     continue;
                 };
                 let target = edge.target();
@@ -498,19 +514,19 @@ impl<'c> Seeker<'c> {
                     if self.class.accepts(mode) {
                         return Ok(Some(Edge::new(state, edge.dep())));
                     }
-                } else if target != second && self.is_useful(target, begin) {
-                    self.reach(target * modes + mode, Edge::new(state, edge.dep()));
+                } else if target != second && self.may_close_cycle(target, begin) {
+                    self.enqueue(target * modes + mode, Edge::new(state, edge.dep()));
                 }
             }
         }
-        self.here.clear();
+        self.frontier.clear();
         Ok(None)
     }
 
-    /// The steps of the cycle that was found, unless it meets a vertex twice: then a part of it is
-    /// a shorter cycle of a worse class, which is found as such.
-    fn told(&self, begin: u32, first: Edge, back: Edge) -> Option<Vec<(u32, Dep)>> {
-        let modes = self.class.modes();
+    /// Reconstructs the cycle that was found. Returns `None` if it repeats a vertex: it then
+    /// contains a shorter cycle of a worse class, which is found separately.
+    fn reconstruct_cycle(&self, begin: u32, first: Edge, back: Edge) -> Option<Vec<(u32, Dep)>> {
+        let modes = self.class.mode_count();
         let root = first.target() * modes;
         let mut steps = Vec::new();
         let mut edge = back;

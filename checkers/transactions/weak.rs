@@ -32,7 +32,7 @@ pub(crate) use ready::Ready;
 
 use verdict::{Budget, Exhausted};
 
-use self::query::{Before, Step, StepReason};
+use self::query::{Constraint, Step, StepReason};
 use super::anomalies::Needs;
 use super::cycles;
 use super::dsg::Dsg;
@@ -41,147 +41,155 @@ use super::id::number;
 use super::input::NEVER;
 use super::registers::{INIT, Registers};
 
-/// What was found.
+/// The outcome of a visibility check.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The history is of the level.
-    Kept,
-    /// It is not, as these steps show: each transaction has to commit before the next, the last
-    /// before the first.
-    Broken(Vec<Step>),
-    /// Reads and orders alone make a cycle, which is known by the name of G1c.
-    Circular,
+    /// The history satisfies the level.
+    Satisfied,
+    /// The history violates the level: each step must commit before the next, and the last before
+    /// the first.
+    Violated(Vec<Step>),
+    /// Read dependencies and the applicable orders already form a cycle, which is reported as G1c.
+    Cyclic,
 }
 
-/// Why a history is not of the level, with the weakest order that shows it; `None` if it is of it,
-/// or if that is known by the name of G1c.
+/// Finds a violation of the level, and the weakest order that it depends on. Returns `None` if
+/// there is none, or if it is reported as G1c.
 ///
 /// # Errors
-/// When the budget is used up.
-pub(crate) fn violation(
-    asked: VisibilityQuery<'_>,
+/// If the budget is exhausted.
+pub(crate) fn find_violation(
+    query: VisibilityQuery<'_>,
     budget: &Budget,
 ) -> Result<Option<(Needs, Vec<Step>)>, Exhausted> {
-    let Outcome::Broken(steps) = check(asked, budget)? else {
+    let Outcome::Violated(steps) = check(query, budget)? else {
         return Ok(None);
     };
-    let weaker = Needs::ALL.into_iter().filter(|&needs| needs < asked.needs);
+    let weaker = Needs::ALL.into_iter().filter(|&needs| needs < query.needs);
     for needs in weaker {
-        // Where it is not found out, it is still known with the order that was asked for.
-        if let Ok(Outcome::Broken(steps)) = check(VisibilityQuery { needs, ..asked }, budget) {
+        // If this check runs out of budget, the violation under the requested order still stands.
+        if let Ok(Outcome::Violated(steps)) = check(VisibilityQuery { needs, ..query }, budget) {
             return Ok(Some((needs, steps)));
         }
     }
-    Ok(Some((asked.needs, steps)))
+    Ok(Some((query.needs, steps)))
 }
 
-/// Checks a history.
+/// Checks the history under exactly the order `query.needs`.
 ///
 /// # Errors
-/// When the budget is used up.
-fn check(asked: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
-    if (asked.sees, asked.needs) == (Visibility::Past, Needs::Data) {
-        return without_sessions(asked, budget);
+/// If the budget is exhausted.
+fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
+    if (query.sees, query.needs) == (Visibility::Past, Needs::Data) {
+        return check_causal_without_sessions(query, budget);
     }
-    let in_sessions = asked.needs > Needs::Data;
-    let places = match ready::places(asked.registers, in_sessions, budget)? {
-        Some(places) => places,
-        None => return Ok(Outcome::Circular),
+    let in_sessions = query.needs > Needs::Data;
+    let positions = match ready::topological_positions(query.registers, in_sessions, budget)? {
+        Some(positions) => positions,
+        None => return Ok(Outcome::Cyclic),
     };
-    let found = match asked.sees {
-        Visibility::Past => causal::consequences(asked, budget)?,
-        _ => Some(atomic::consequences(asked, budget)?),
+    let found = match query.sees {
+        Visibility::Past => causal::derive_constraints(query, budget)?,
+        _ => Some(atomic::derive_constraints(query, budget)?),
     };
     let Some(found) = found else {
-        return Ok(Outcome::Circular);
+        return Ok(Outcome::Cyclic);
     };
-    conclude(asked, &places, found, budget)
+    check_constraints(query, &positions, found, budget)
 }
 
-/// Whether a history is causal without the order of sessions: if it is with it, it is without.
-fn without_sessions(asked: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
+/// Checks causality without session order. Tries the faster check with session order first, because
+/// success there implies success here.
+fn check_causal_without_sessions(
+    query: VisibilityQuery<'_>,
+    budget: &Budget,
+) -> Result<Outcome, Exhausted> {
     let needs = Needs::Process;
-    let keeps_sessions = asked.order.is_none_or(|order| order.keeps_sessions);
-    if keeps_sessions && check(VisibilityQuery { needs, ..asked }, budget)? == Outcome::Kept {
-        return Ok(Outcome::Kept);
+    let keeps_sessions = query.order.is_none_or(|order| order.keeps_sessions);
+    if keeps_sessions && check(VisibilityQuery { needs, ..query }, budget)? == Outcome::Satisfied {
+        return Ok(Outcome::Satisfied);
     }
-    match ready::places(asked.registers, false, budget)? {
-        None => Ok(Outcome::Circular),
-        Some(places) => {
-            let found = causal::walk(asked.registers, budget)?;
-            conclude(asked, &places, found, budget)
+    match ready::topological_positions(query.registers, false, budget)? {
+        None => Ok(Outcome::Cyclic),
+        Some(positions) => {
+            let found = causal::derive_without_sessions(query.registers, budget)?;
+            check_constraints(query, &positions, found, budget)
         }
     }
 }
 
-fn conclude(
-    asked: VisibilityQuery<'_>,
-    places: &[u32],
-    found: Vec<Before>,
+fn check_constraints(
+    query: VisibilityQuery<'_>,
+    positions: &[u32],
+    found: Vec<Constraint>,
     budget: &Budget,
 ) -> Result<Outcome, Exhausted> {
-    if let Some(order) = asked.order {
-        return Ok(against(asked.registers, order, &found));
+    if let Some(order) = query.order {
+        return Ok(check_against_version_order(query.registers, order, &found));
     }
     if let Some(initial) = found.iter().find(|before| before.second == INIT) {
-        return Ok(Outcome::Broken(vec![Step {
+        return Ok(Outcome::Violated(vec![Step {
             txn: initial.first,
-            why: StepReason::Seen(initial.reader),
+            why: StepReason::VisibleTo(initial.reader),
         }]));
     }
-    // In the order in which reads and sessions stand nothing goes back, most often nothing at all.
-    let place = |txn: u32| places[txn as usize];
+    // Usually the topological order of reads and sessions already satisfies every constraint.
+    let position = |txn: u32| positions[txn as usize];
     if found
         .iter()
-        .all(|before| place(before.first) < place(before.second))
+        .all(|before| position(before.first) < position(before.second))
     {
-        return Ok(Outcome::Kept);
+        return Ok(Outcome::Satisfied);
     }
-    cycle(asked, found, budget)
+    find_constraint_cycle(query, found, budget)
 }
 
-/// A consequence against the order of versions, which agrees with reads and sessions; one that is
-/// seen directly, if there is one.
-fn against(registers: &Registers, order: Order<'_>, found: &[Before]) -> Outcome {
-    let missed = |before: &Before| {
+/// Finds a constraint that contradicts the known version order, preferring one that comes from a
+/// direct read.
+fn check_against_version_order(
+    registers: &Registers,
+    order: Order<'_>,
+    found: &[Constraint],
+) -> Outcome {
+    let missed = |before: &Constraint| {
         let reads = registers.reads(before.reader).iter();
         let mut reads = reads.filter(|read| read.writer == before.second);
-        let missed = reads.find(|&&read| order.is_after(registers, before.first, read));
+        let missed = reads.find(|&&read| order.wrote_later_version(registers, before.first, read));
         missed.map(|read| (*before, read.key))
     };
-    let is_direct = |(before, _): &(Before, u32)| {
+    let is_direct = |(before, _): &(Constraint, u32)| {
         let mut reads = registers.reads(before.reader).iter();
         reads.any(|read| read.writer == before.first)
     };
-    let mut wrong = found.iter().filter_map(missed);
-    let Some(first) = wrong.next() else {
-        return Outcome::Kept;
+    let mut violated = found.iter().filter_map(missed);
+    let Some(first) = violated.next() else {
+        return Outcome::Satisfied;
     };
     let direct = is_direct(&first).then_some(first);
-    let (before, key) = direct.or_else(|| wrong.find(is_direct)).unwrap_or(first);
+    let (before, key) = direct.or_else(|| violated.find(is_direct)).unwrap_or(first);
     let seen = Step {
         txn: before.first,
-        why: StepReason::Seen(before.reader),
+        why: StepReason::VisibleTo(before.reader),
     };
     let earlier = Step {
         txn: before.second,
         why: StepReason::Earlier(key),
     };
     let is_initial = before.second == INIT;
-    Outcome::Broken(if is_initial {
+    Outcome::Violated(if is_initial {
         vec![seen]
     } else {
         vec![seen, earlier]
     })
 }
 
-/// A shortest cycle of reads, orders and consequences.
-fn cycle(
-    asked: VisibilityQuery<'_>,
-    mut found: Vec<Before>,
+/// Finds a shortest cycle of read dependencies, applicable orders and derived constraints.
+fn find_constraint_cycle(
+    query: VisibilityQuery<'_>,
+    mut found: Vec<Constraint>,
     budget: &Budget,
 ) -> Result<Outcome, Exhausted> {
-    let registers = asked.registers;
+    let registers = query.registers;
     found.sort_unstable_by_key(|before| (before.first, before.second, before.reader));
     found.dedup_by_key(|before| (before.first, before.second));
     let graph = Graph::build(registers.len(), |edges| {
@@ -195,14 +203,14 @@ fn cycle(
                 }
             }
             let previous = registers.previous[txn as usize];
-            if asked.needs > Needs::Data && previous != NEVER {
+            if query.needs > Needs::Data && previous != NEVER {
                 edges.add(previous, txn, Dep::Session);
             }
         }
     });
     let nothing_after = number(registers.len());
-    let after = match asked.needs {
-        Needs::Realtime => asked.after.to_vec(),
+    let after = match query.needs {
+        Needs::Realtime => query.after.to_vec(),
         _ => vec![nothing_after; registers.len()],
     };
     let dsg = Dsg { graph, after };
@@ -213,7 +221,7 @@ fn cycle(
     let Some(shortest) = shortest else {
         return match cycles.exhausted {
             Some(exhausted) => Err(exhausted),
-            None if cycles.undecided.is_empty() => Ok(Outcome::Kept),
+            None if cycles.undecided.is_empty() => Ok(Outcome::Satisfied),
             None => Err(Exhausted::Steps),
         };
     };
@@ -221,12 +229,12 @@ fn cycle(
     let step = |at: usize| {
         let (txn, dep) = steps[at];
         let (next, _) = steps[(at + 1) % steps.len()];
-        let place = found.binary_search_by_key(&(txn, next), |one| (one.first, one.second));
-        let why = match (dep, place) {
-            (Dep::Ww, Ok(place)) => StepReason::Seen(found[place].reader),
+        let position = found.binary_search_by_key(&(txn, next), |one| (one.first, one.second));
+        let why = match (dep, position) {
+            (Dep::Ww, Ok(position)) => StepReason::VisibleTo(found[position].reader),
             _ => StepReason::Dep(dep),
         };
         Step { txn, why }
     };
-    Ok(Outcome::Broken((0..steps.len()).map(step).collect()))
+    Ok(Outcome::Violated((0..steps.len()).map(step).collect()))
 }

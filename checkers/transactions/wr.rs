@@ -7,10 +7,10 @@
 //! the contradiction, and [`explain`] renders it.
 
 mod explain;
-mod line;
-mod moments;
 mod order;
+mod points;
 mod proof;
+mod schedule;
 mod versions;
 mod witness;
 
@@ -22,7 +22,7 @@ use crate::graph::{Dep, Edges, Graph};
 use crate::id::number;
 use crate::input::{NEVER, Ties, Transactions};
 use crate::registers::{INIT, Malformed, Registers};
-use crate::report::{Demand, Report, SESSION_ORDER, with_counts};
+use crate::report::{Criterion, Report, SESSION_ORDER, with_counts};
 use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
@@ -32,11 +32,11 @@ use verdict::{
 };
 
 use explain::Explainer;
-use moments::{Moments, OrderQuery};
 use order::OrderOutcome;
+use points::{OrderQuery, Points};
 use versions::{LINEARIZABLE_KEYS, SEQUENTIAL_KEYS, Sources, Versions, WFR_KEYS};
 
-/// Transactions over registers are of an isolation level.
+/// Checks read-write register transactions against an isolation level.
 pub struct Wr;
 
 impl Checker for Wr {
@@ -173,33 +173,33 @@ enum CheckError {
 /// How a level is decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Method {
-    /// By cycles alone.
+    /// By dependency cycles alone.
     Cycles,
-    /// By what transactions see of others.
-    Sight(Visibility),
-    /// By an order of the transactions.
-    Order(Moments),
+    /// By the visibility axioms of a weak level.
+    Visibility(Visibility),
+    /// By searching for a transaction order.
+    Order(Points),
 }
 
 impl Method {
-    fn of(demand: Demand) -> Method {
-        match demand.level().name {
+    fn of(criterion: Criterion) -> Method {
+        match criterion.level().name {
             "read-uncommitted"
             | "strong-session-read-uncommitted"
             | "strong-read-uncommitted"
             | "read-committed"
             | "strong-session-read-committed"
             | "strong-read-committed" => Method::Cycles,
-            "monotonic-atomic-view" => Method::Sight(Visibility::Observed),
-            "read-atomic" => Method::Sight(Visibility::Read),
-            "causal-cerone" => Method::Sight(Visibility::Past),
-            "prefix" => Method::Order(Moments::Two),
+            "monotonic-atomic-view" => Method::Visibility(Visibility::Observed),
+            "read-atomic" => Method::Visibility(Visibility::Read),
+            "causal-cerone" => Method::Visibility(Visibility::Past),
+            "prefix" => Method::Order(Points::Two),
             "update-serializable"
             | "repeatable-read"
             | "serializable"
             | "strong-session-serializable"
-            | "strict-serializable" => Method::Order(Moments::One),
-            _ => Method::Order(Moments::Apart),
+            | "strict-serializable" => Method::Order(Points::One),
+            _ => Method::Order(Points::Disjoint),
         }
     }
 }
@@ -208,7 +208,7 @@ struct Check<'a, 'h> {
     txns: &'a Transactions<'h>,
     registers: &'a Registers,
     after: &'a [u32],
-    demand: Demand,
+    criterion: Criterion,
     needs: Needs,
     budget: &'a Budget,
     report: Report,
@@ -222,38 +222,38 @@ fn check(
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;
-    let (demand, sources) = (Demand::of(header), Sources::of(header));
-    let (method, needs) = (Method::of(demand), demand.needs());
+    let (criterion, sources) = (Criterion::of(header), Sources::of(header));
+    let (method, needs) = (Method::of(criterion), criterion.needs());
     let registers = Registers::of(txns)?;
     let is_order = matches!(method, Method::Order(_));
     let in_real_time = is_order || needs == Needs::Realtime || sources.linearizable;
     let after = match in_real_time {
-        true => txns.first_after(Ties::of(header)),
+        true => txns.realtime_successors(Ties::of(header)),
         false => vec![number(txns.len()); txns.len()],
     };
-    let after = only_happened(after, &registers);
+    let after = keep_committed_successors(after, &registers);
     let mut check = Check {
         txns,
         registers: &registers,
         after: &after,
-        demand,
+        criterion,
         needs,
         budget,
         report: Report::default(),
     };
-    let dependencies = check.cycles(method, sources)?;
-    let mut open = None;
-    if !check.report.is_settled(demand) {
+    let dependencies = check.check_cycles(method, sources)?;
+    let mut undecided = None;
+    if !check.report.is_conclusive(criterion) {
         match method {
             Method::Cycles => {}
-            Method::Sight(sees) => check.sight(sees)?,
-            Method::Order(moments) => open = check.order(moments),
+            Method::Visibility(sees) => check.check_visibility(sees)?,
+            Method::Order(points) => undecided = check.check_order(points),
         }
     }
-    let open = open.or(check.ambiguous());
-    let violations = check.report.violations(demand);
-    let mut checked = check.report.check(demand);
-    if let (Verdict::Valid, Some(reason)) = (&checked.verdict, open) {
+    let undecided = undecided.or(check.ambiguity_reason());
+    let violations = check.report.violations(criterion);
+    let mut checked = check.report.into_checked(criterion);
+    if let (Verdict::Valid, Some(reason)) = (&checked.verdict, undecided) {
         checked.verdict = Verdict::Unknown(reason);
     }
     Ok((
@@ -262,11 +262,11 @@ fn check(
     ))
 }
 
-/// What did not happen for certain is before nothing.
-fn only_happened(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
+/// Removes the real-time successors of transactions that are not known to have committed.
+fn keep_committed_successors(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
     let none = number(after.len());
-    for (after, happened) in after.iter_mut().zip(&registers.happened) {
-        if !happened {
+    for (after, committed) in after.iter_mut().zip(&registers.committed) {
+        if !committed {
             *after = none;
         }
     }
@@ -274,15 +274,15 @@ fn only_happened(mut after: Vec<u32>, registers: &Registers) -> Vec<u32> {
 }
 
 impl Check<'_, '_> {
-    /// Adds what reads show by themselves, and cycles. How many dependencies there are.
-    fn cycles(&mut self, method: Method, sources: Sources) -> Result<u64, Exhausted> {
-        let is_needed = matches!(method, Method::Order(_)) || sources.any();
+    /// Reports non-cycle anomalies and dependency cycles. Returns the number of dependencies.
+    fn check_cycles(&mut self, method: Method, sources: Sources) -> Result<u64, Exhausted> {
+        let is_needed = matches!(method, Method::Order(_)) || sources.any_declared();
         let versions = is_needed.then(|| {
             let session = &self.txns.session;
             Versions::of(self.registers, sources, self.after, session)
         });
         let dsg = Dsg {
-            graph: graph(self.registers, versions.as_ref()),
+            graph: dependency_graph(self.registers, versions.as_ref()),
             after: self.after.to_vec(),
         };
         let versions_bytes = versions.as_ref().map_or(0, Versions::heap_bytes);
@@ -297,30 +297,30 @@ impl Check<'_, '_> {
             versions: versions.as_ref(),
         };
         for (&base, cases) in &self.registers.cases {
-            let told = explainer.case(base, &cases.first);
-            self.report.add(base.into(), cases.count, told);
+            let counterexample = explainer.explain_case(base, &cases.first);
+            self.report.add(base.into(), cases.count, counterexample);
         }
         if let Some(versions) = &versions {
-            for (base, count, told) in explainer.of_versions(versions, sources) {
-                self.report.add(base.into(), count, told);
+            for (base, count, counterexample) in explainer.version_anomalies(versions, sources) {
+                self.report.add(base.into(), count, counterexample);
             }
         }
         let txns = self.txns;
         self.report.add_cycles(&cycles, |found| {
-            crate::explain::cycle(txns, found, |names, from, to, dep| {
-                explainer.why(names, from, to, dep)
+            crate::explain::explain_cycle(txns, found, |names, from, to, dep| {
+                explainer.explain_dependency(names, from, to, dep)
             })
         });
         Ok(dsg.graph.edge_count() as u64)
     }
 
-    /// Checks by what transactions see: a weak level exactly.
-    fn sight(&mut self, sees: Visibility) -> Result<(), Exhausted> {
-        // Where sessions count at every level they are as good as data.
-        if !self.demand.forbids(sees.base().with(self.needs)) {
+    /// Decides a weak level exactly, by its visibility axiom.
+    fn check_visibility(&mut self, sees: Visibility) -> Result<(), Exhausted> {
+        // Skip the check if the level allows this anomaly under the orders that apply.
+        if !self.criterion.forbids(sees.base().with(self.needs)) {
             return Ok(());
         }
-        let asked = weak::VisibilityQuery {
+        let query = weak::VisibilityQuery {
             registers: self.registers,
             sees,
             needs: self.needs,
@@ -328,67 +328,72 @@ impl Check<'_, '_> {
             after: self.after,
             order: None,
         };
-        if let Some((needs, steps)) = weak::violation(asked, self.budget)? {
+        if let Some((needs, steps)) = weak::find_violation(query, self.budget)? {
             let explainer = weak::Explainer {
                 txns: self.txns,
                 registers: self.registers,
                 after: self.after,
                 order: None,
             };
-            let told = explainer.broken(sees, needs, &steps);
-            self.report.add(sees.base().with(needs), 1, told);
+            let counterexample = explainer.explain_violation(sees, needs, &steps);
+            self.report.add(sees.base().with(needs), 1, counterexample);
         }
         Ok(())
     }
 
-    /// Looks for an order of the transactions. Why it is not known whether they are of the level.
-    fn order(&mut self, moments: Moments) -> Option<Reason> {
-        let asked = OrderQuery {
+    /// Searches for a transaction order. Returns the reason if the level remains undecided.
+    fn check_order(&mut self, points: Points) -> Option<Reason> {
+        let query = OrderQuery {
             registers: self.registers,
-            moments,
+            points,
             needs: self.needs,
             after: self.after,
         };
-        let found = order::find(asked, self.budget);
+        let found = order::find(query, self.budget);
         if let OrderOutcome::Order(order) = &found {
-            let is_explained = witness::explains(asked, order);
+            let is_explained = witness::is_valid_order(query, order);
             assert!(is_explained, "an order explains what was read");
-            // What contradicts itself has none, whatever that is of the rest.
+            // The order proves nothing if the history has non-cycle anomalies.
             if self.registers.cases.is_empty() {
-                self.report.decide();
+                self.report.clear_undecided();
                 return None;
             }
         }
-        // What breaks causality is told by that.
-        let limit = self.sight(Visibility::Past).err();
-        if self.report.is_settled(self.demand) {
+        // Report a causality violation in preference to a missing order.
+        let limit = self.check_visibility(Visibility::Past).err();
+        if self.report.is_conclusive(self.criterion) {
             return None;
         }
-        let base = moments.base();
+        let base = points.base();
         if let OrderOutcome::None(txns) = &found
-            && self.demand.forbids(base.with(self.needs))
+            && self.criterion.forbids(base.with(self.needs))
         {
-            let (part, needs) = witness::core(asked, txns, self.budget);
-            let asked = part.asked(OrderQuery { needs, ..asked });
-            let told = explain::no_order(self.txns, &part, asked);
-            self.report.add(base.with(needs), 1, told);
+            let (subset, needs) = witness::minimal_subset(query, txns, self.budget);
+            let query = subset.query(OrderQuery { needs, ..query });
+            let counterexample = explain::explain_no_order(self.txns, &subset, query);
+            self.report.add(base.with(needs), 1, counterexample);
             return None;
         }
-        Some(self.open(&found, moments, limit))
+        Some(self.undecided_reason(&found, points, limit))
     }
 
-    /// Why an order, or that there is none, does not say whether the history is of the level.
-    fn open(&self, found: &OrderOutcome, moments: Moments, limit: Option<Exhausted>) -> Reason {
+    /// Explains why the outcome of the order search does not decide the level.
+    fn undecided_reason(
+        &self,
+        found: &OrderOutcome,
+        points: Points,
+        limit: Option<Exhausted>,
+    ) -> Reason {
         let (text, limit) = match found {
             OrderOutcome::Order(_) => (
                 "some reads show anomalies that this level allows".to_owned(),
                 limit,
             ),
             OrderOutcome::None(_) => {
-                let level = match moments {
-                    Moments::One => "serializable",
-                    Moments::Apart => "snapshot isolated",
-                    Moments::Two => "prefix consistent",
+                let level = match points {
+                    Points::One => "serializable",
+                    Points::Disjoint => "snapshot isolated",
+                    Points::Two => "prefix consistent",
                 };
                 let text =
                     format!("the history is not {level}, which would have implied this level");
@@ -398,7 +403,11 @@ impl Check<'_, '_> {
                 ordered,
                 limit: reached,
             } => {
-                let all = self.registers.happened.iter().filter(|&&happened| happened);
+                let all = self
+                    .registers
+                    .committed
+                    .iter()
+                    .filter(|&&committed| committed);
                 let text = format!(
                     "the search for a transaction order was abandoned after ordering {ordered} of \
                      {}",
@@ -414,15 +423,17 @@ impl Check<'_, '_> {
         }
     }
 
-    /// That a value does not name its write.
-    fn ambiguous(&self) -> Option<Reason> {
+    /// The reason for `unknown` if a read matches several writes.
+    fn ambiguity_reason(&self) -> Option<Reason> {
         let ambiguous = self.registers.ambiguous.as_ref()?;
-        Some(Reason::Coverage(explain::ambiguous(self.txns, ambiguous)))
+        Some(Reason::Coverage(explain::explain_ambiguous_read(
+            self.txns, ambiguous,
+        )))
     }
 }
 
-/// The graph of the dependencies that are known.
-fn graph(registers: &Registers, versions: Option<&Versions<'_>>) -> Graph {
+/// Builds the graph of the known dependencies.
+fn dependency_graph(registers: &Registers, versions: Option<&Versions<'_>>) -> Graph {
     let (sets, add_versions) = versions.map(Versions::dependencies).unzip();
     Graph::build(registers.len() + sets.unwrap_or(0), |edges: &mut Edges| {
         for txn in (0..).take(registers.len()) {

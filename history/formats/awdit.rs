@@ -63,7 +63,7 @@ impl Reader for Awdit {
         let mut builder = HistoryBuilder::new(Header::new(TXN, &[]));
         let (mut session, mut start) = (0, 0);
         while let Some(line) = source.line()? {
-            source.hold(builder.heap_bytes())?;
+            source.check_memory(builder.heap_bytes())?;
             let text = source.text()[..line.len].trim_ascii_end();
             match parse(text) {
                 Ok(None) => {}
@@ -71,7 +71,7 @@ impl Reader for Awdit {
                     push(builder.values(), kind, key, value)
                 }
                 Ok(Some(end)) => {
-                    commit(&mut builder, session, &mut start)?;
+                    commit_txn(&mut builder, session, &mut start)?;
                     session += u64::from(matches!(end, ParsedLine::EndOfSession));
                 }
                 Err((at, expected)) => {
@@ -79,11 +79,11 @@ impl Reader for Awdit {
                     return Err(source.malformed(at, format!("expected {expected}, found {found}")));
                 }
             }
-            source.take(line.whole());
+            source.take(line.len_with_newline());
         }
-        commit(&mut builder, session, &mut start)?;
+        commit_txn(&mut builder, session, &mut start)?;
         let mut history = builder.finish();
-        history.declare_no_times();
+        history.declare_no_real_time();
         Ok(history)
     }
 }
@@ -98,8 +98,8 @@ pub(super) fn push(values: &mut Values, kind: MopKind, key: i64, value: i64) {
     values.push_mop(mop);
 }
 
-/// Ends the transaction that began at `start`, if there is anything in it.
-fn commit(builder: &mut HistoryBuilder, session: u64, start: &mut usize) -> Result<(), Error> {
+/// Ends the transaction whose micro-operations begin at `start`, unless it is empty.
+fn commit_txn(builder: &mut HistoryBuilder, session: u64, start: &mut usize) -> Result<(), Error> {
     if builder.values().mops_len() > *start {
         let txn = builder.values().end_txn(*start);
         let process = builder.process_id(&Process::Number(session));
@@ -115,7 +115,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn sessions_and_transactions_are_told_apart() {
+    fn separators_end_transactions_and_sessions() {
         let read = read_bytes(b"w 0 0\nr 1 -3\n-----\nw 0 1\n=====\nr 0 1\n").unwrap();
         assert_eq!(read.format, "awdit");
         let ops: Vec<_> = read.history.ops().collect();

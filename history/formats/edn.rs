@@ -21,7 +21,7 @@ impl Format for Edn {
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {
-        ops::begins(begin, Dialect::Edn)
+        ops::starts_with_operations(begin, Dialect::Edn)
     }
 }
 

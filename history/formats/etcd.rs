@@ -41,11 +41,11 @@ impl Reader for Etcd {
     fn read(&self, source: &mut Source<'_>, _: &Options) -> Result<History, Error> {
         let mut operations = Operations::default();
         operations.read(source)?;
-        history(operations.all)
+        build_history(operations.all)
     }
 }
 
-/// Reads what all clients did.
+/// Reads the clients' files into one history.
 pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read, Error> {
     let mut operations = Operations::default();
     let mut damage = None;
@@ -55,15 +55,15 @@ pub(super) fn read_clients(files: &[PathBuf], options: &Options) -> Result<Read,
         operations.read(&mut source).map_err(|error| {
             let mut parts = file.iter().rev().map(|part| part.display().to_string());
             let name = parts.next().unwrap_or_default();
-            let folder = parts.next().unwrap_or_default();
+            let directory = parts.next().unwrap_or_default();
             Error::InFile {
-                file: format!("{folder}/{name}"),
+                file: format!("{directory}/{name}"),
                 error: Box::new(error),
             }
         })?;
         damage = damage.or(source.damage());
     }
-    let mut history = history(operations.all)?;
+    let mut history = build_history(operations.all)?;
     let warnings = damage.iter().map(ToString::to_string).collect();
     history.damage = damage;
     Ok(Read {
@@ -160,7 +160,7 @@ struct Lease {
     id: i64,
 }
 
-/// A value, or of a long one a number made of it. Puts of transactions have long ones as they are.
+/// A value, or the hash of a long one. Puts in transactions record long values in full.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct Datum {
@@ -171,17 +171,17 @@ struct Datum {
 impl Datum {
     fn json(&self) -> Value {
         match self.hash {
-            0 if self.value.len() < LONG => json!(self.value),
+            0 if self.value.len() < HASHED_FROM_LEN => json!(self.value),
             0 => json!(fnv(self.value.as_bytes())),
             hash => json!(hash),
         }
     }
 }
 
-/// Values of so many bytes are long.
-const LONG: usize = 20;
+/// The length in bytes from which values are hashed.
+const HASHED_FROM_LEN: usize = 20;
 
-/// The hash of Fowler, Noll and Vo (1a) in 32 bits.
+/// The 32-bit FNV-1a hash.
 fn fnv(bytes: &[u8]) -> u64 {
     let hash = bytes.iter().fold(0x811c_9dc5u32, |hash, &byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
@@ -236,20 +236,20 @@ struct ImportedOp {
     client: u64,
     f: &'static str,
     input: Value,
-    answer: Result<Value, String>,
+    result: Result<Value, String>,
 }
 
-/// What was read so far.
+/// The operations read so far.
 #[derive(Default)]
 struct Operations {
     all: Vec<ImportedOp>,
-    /// How long the texts were: what was read takes about as much, and itself besides.
+    /// The total size of the input, as an estimate of the memory that the operations' values use.
     bytes: usize,
 }
 
 impl Operations {
     fn read(&mut self, source: &mut Source<'_>) -> Result<(), Error> {
-        let text = source.whole()?;
+        let text = source.read_to_end()?;
         self.bytes += text.len();
         let malformed = |line, column, message| Error::Malformed {
             line,
@@ -263,13 +263,13 @@ impl Operations {
                 let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
                 malformed(error.line().max(1), error.column(), message)
             })?;
-            let said = operation.said().map_err(|message| {
+            let imported = operation.convert().map_err(|message| {
                 let end = &text[..operations.byte_offset()];
                 let line = memchr::memchr_iter(b'\n', end).count() + 1;
                 malformed(line, 0, message)
             })?;
-            source.hold((self.bytes + self.all.len() * size_of::<ImportedOp>()) as u64)?;
-            self.all.push(said);
+            source.check_memory((self.bytes + self.all.len() * size_of::<ImportedOp>()) as u64)?;
+            self.all.push(imported);
         }
         Ok(())
     }
@@ -285,8 +285,8 @@ impl Range {
             ("keys_only", json!(true), self.keys_only),
             ("revision", json!(self.revision), self.revision > 0),
         ];
-        for (name, value, is_said) in optional {
-            if is_said {
+        for (name, value, is_set) in optional {
+            if is_set {
                 map.insert(name.to_owned(), value);
             }
         }
@@ -295,8 +295,8 @@ impl Range {
 }
 
 impl Part {
-    /// The function and its argument.
-    fn said(&self) -> Result<(&'static str, Value), String> {
+    /// Converts the operation to a function name and an argument.
+    fn convert(&self) -> Result<(&'static str, Value), String> {
         Ok(match self.r#type.as_str() {
             "range-operation" => ("get", self.range.json()),
             "put-operation" => {
@@ -313,16 +313,16 @@ impl Part {
 }
 
 impl Txn {
-    fn said(&self) -> Result<(&'static str, Value), String> {
+    fn convert(&self) -> Result<(&'static str, Value), String> {
         let conditions = self.conditions.as_deref().unwrap_or_default();
         let success = self.operations_on_success.as_deref().unwrap_or_default();
         let failure = self.operations_on_failure.as_deref().unwrap_or_default();
         if let ([], [only], []) = (conditions, success, failure) {
-            return only.said();
+            return only.convert();
         }
         let parts = |parts: &[Part]| {
             let parts = parts.iter().map(|part| {
-                let (f, input) = part.said()?;
+                let (f, input) = part.convert()?;
                 Ok(json!({ f: input }))
             });
             parts.collect::<Result<Vec<Value>, String>>()
@@ -343,7 +343,7 @@ impl Txn {
 }
 
 impl Request {
-    fn said(&self) -> Result<(&'static str, Value), String> {
+    fn convert(&self) -> Result<(&'static str, Value), String> {
         let missing = || {
             format!(
                 "a request of type `{}` has no body of that type",
@@ -352,7 +352,7 @@ impl Request {
         };
         match self.r#type.as_str() {
             "range" => Ok(("get", self.range.as_ref().ok_or_else(missing)?.json())),
-            "txn" => self.txn.as_ref().ok_or_else(missing)?.said(),
+            "txn" => self.txn.as_ref().ok_or_else(missing)?.convert(),
             "leaseGrant" => {
                 let lease = self.lease_grant.as_ref().ok_or_else(missing)?;
                 Ok(("grant", json!({"lease": lease.id})))
@@ -390,21 +390,21 @@ impl OpResult {
 }
 
 impl Operation {
-    fn said(self) -> Result<ImportedOp, String> {
-        let (f, input) = self.input.said()?;
-        let answer = self.output;
-        let is_known = !answer.persisted && !answer.partial_response && answer.error.is_empty();
-        let answer = match (is_known, answer.client_error.as_str()) {
-            (true, "") => Ok(answer.json(f, &input)),
+    fn convert(self) -> Result<ImportedOp, String> {
+        let (f, input) = self.input.convert()?;
+        let result = self.output;
+        let is_known = !result.persisted && !result.partial_response && result.error.is_empty();
+        let result = match (is_known, result.client_error.as_str()) {
+            (true, "") => Ok(result.json(f, &input)),
             (true, error) => Err(error.to_owned()),
-            (false, _) => Err(answer.error),
+            (false, _) => Err(result.error),
         };
         Ok(ImportedOp {
             time: (self.call, self.r#return.max(self.call)),
             client: self.client_id,
             f,
             input,
-            answer,
+            result,
         })
     }
 }
@@ -413,16 +413,16 @@ impl Response {
     fn json(&self, f: &str, input: &Value) -> Value {
         let results = self.txn.as_ref().and_then(|txn| txn.results.as_deref());
         let results = results.unwrap_or_default();
-        let mut answer = match (f, &self.range, &self.txn) {
+        let mut result = match (f, &self.range, &self.txn) {
             ("get", Some(range), _) => range.json(f),
             ("txn", _, Some(txn)) => {
-                let asked = &input[if txn.failure { "failure" } else { "success" }];
-                let asked = asked.as_array().into_iter().flatten();
+                let invoked = &input[if txn.failure { "failure" } else { "success" }];
+                let invoked = invoked.as_array().into_iter().flatten();
                 let f_of = |part: &Value| {
                     let part = part.as_object().and_then(|part| part.keys().next());
                     part.cloned().unwrap_or_default()
                 };
-                let results = asked
+                let results = invoked
                     .zip(results)
                     .map(|(part, found)| found.json(&f_of(part)));
                 json!({"succeeded": !txn.failure, "results": results.collect::<Vec<Value>>()})
@@ -432,41 +432,47 @@ impl Response {
                 .map_or_else(|| json!({}), |found| found.json(f)),
         };
         if self.revision > 0 {
-            answer["revision"] = json!(self.revision);
+            result["revision"] = json!(self.revision);
         }
-        answer
+        result
     }
 }
 
-/// The events of all operations in the order of their times.
-fn history(mut operations: Vec<ImportedOp>) -> Result<History, Error> {
-    operations.sort_by_key(|said| said.time);
+/// Builds a history from the operations, with events in time order.
+fn build_history(mut operations: Vec<ImportedOp>) -> Result<History, Error> {
+    operations.sort_by_key(|operation| operation.time);
     let mut lanes: FxHashMap<u64, Vec<u64>> = FxHashMap::default();
     let mut events: Vec<(u64, bool, Event)> = Vec::with_capacity(2 * operations.len());
-    for said in operations {
-        let (call, end) = said.time;
-        // A client that does several things at once is as many.
-        let lanes = lanes.entry(said.client).or_default();
+    for operation in operations {
+        let (call, end) = operation.time;
+        // Concurrent operations of one client become separate processes.
+        let lanes = lanes.entry(operation.client).or_default();
         let free = lanes.iter().position(|&until| until < call);
         let lane = free.unwrap_or(lanes.len());
         lanes.resize(lanes.len().max(lane + 1), end);
         lanes[lane] = end;
         let process = match lane {
-            0 => Process::Number(said.client),
-            _ => Process::Name(format!("{}/{}", said.client, lane + 1)),
+            0 => Process::Number(operation.client),
+            _ => Process::Name(format!("{}/{}", operation.client, lane + 1)),
         };
-        let (kind, value, error) = match said.answer {
-            Ok(answer) => (Kind::Ok, answer, None),
+        let (kind, value, error) = match operation.result {
+            Ok(result) => (Kind::Ok, result, None),
             Err(error) => (Kind::Info, Value::Null, Some(error)),
         };
-        let asked = Event::new(call, process.clone(), Kind::Invoke, said.f, said.input);
-        let mut answered = Event::new(end, process, kind, said.f, value);
-        answered.error = error;
-        // What was called at the moment of an answer was open beside it.
-        events.push((call, false, asked));
-        events.push((end, true, answered));
+        let invoked = Event::new(
+            call,
+            process.clone(),
+            Kind::Invoke,
+            operation.f,
+            operation.input,
+        );
+        let mut completed = Event::new(end, process, kind, operation.f, value);
+        completed.error = error;
+        // At equal timestamps invocations come first, so the operations are concurrent.
+        events.push((call, false, invoked));
+        events.push((end, true, completed));
     }
-    events.sort_by_key(|&(time, is_answer, _)| (time, is_answer));
+    events.sort_by_key(|&(time, is_completion, _)| (time, is_completion));
     let mut builder = HistoryBuilder::new(Header::new("etcd", &["linearizable"]));
     for (_, _, event) in &events {
         builder.push(event)?;
@@ -538,12 +544,12 @@ mod tests {
     }
 
     #[test]
-    fn a_long_value_is_the_same_in_puts_and_reads() {
+    fn long_values_hash_equally_in_puts_and_reads() {
         let long = Datum {
             value: "foobar".repeat(4),
             hash: 0,
         };
-        // As Go's hash/fnv has it.
+        // The value that Go's hash/fnv computes.
         assert_eq!(fnv(b"foobar"), 0xbf9c_f968);
         let hashed = Datum {
             value: String::new(),
@@ -553,8 +559,8 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_a_folder_are_one_history_and_errors_name_their_file() {
-        let folder = std::env::temp_dir().join(format!("schism-etcd-{}", std::process::id()));
+    fn client_files_are_merged_and_errors_name_their_file() {
+        let directory = std::env::temp_dir().join(format!("schism-etcd-{}", std::process::id()));
         for (client, text) in [
             ("client-1", operation(1, 10, PUT, r#""Revision": 2"#)),
             (
@@ -562,11 +568,11 @@ mod tests {
                 operation(2, 8, GET, r#""Range": {"Count": 0}, "Revision": 1"#),
             ),
         ] {
-            std::fs::create_dir_all(folder.join(client)).unwrap();
-            std::fs::write(folder.join(client).join("operations.json"), text).unwrap();
+            std::fs::create_dir_all(directory.join(client)).unwrap();
+            std::fs::write(directory.join(client).join("operations.json"), text).unwrap();
         }
         let functions: Vec<String> = {
-            let read = read_path(&folder).unwrap();
+            let read = read_path(&directory).unwrap();
             read.history
                 .events()
                 .map(|event| event.f().to_owned())
@@ -574,12 +580,12 @@ mod tests {
         };
         assert_eq!(functions, ["get", "put", "get", "put"]);
         std::fs::write(
-            folder.join("client-2/operations.json"),
+            directory.join("client-2/operations.json"),
             "{\n\"ClientId\": \"x\"}",
         )
         .unwrap();
-        let error = read_path(&folder).unwrap_err().to_string();
-        std::fs::remove_dir_all(&folder).unwrap();
+        let error = read_path(&directory).unwrap_err().to_string();
+        std::fs::remove_dir_all(&directory).unwrap();
         assert!(
             error.starts_with("client-2/operations.json: line 2, column 15: invalid type"),
             "{error}"

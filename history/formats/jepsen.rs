@@ -6,7 +6,7 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::blocks::{BlockKind, Blocks, MAGIC, binary, integer, wrong};
+use crate::blocks::{BlockKind, Blocks, MAGIC, binary_error, decode_error, integer};
 use crate::damage::Damage;
 use crate::error::Error;
 use crate::event::Kind;
@@ -17,7 +17,7 @@ use crate::import::{Draft, Importer, ProcessLabel};
 use crate::source::Source;
 use crate::values::{Mark, Packed, ValueRef};
 
-/// The tag of an operation.
+/// The Fressian tag of an operation record.
 const OP: &str = "jepsen.history.Op";
 
 pub(super) struct Jepsen;
@@ -38,25 +38,25 @@ impl Format for Jepsen {
 
 impl Reader for Jepsen {
     fn read(&self, source: &mut Source<'_>, options: &Options) -> Result<History, Error> {
-        let text = source.whole()?;
+        let text = source.read_to_end()?;
         let mut reader = OpReader {
             text: &text,
             importer: Importer::new(&source.field_names),
             source,
         };
-        let damage = reader.all()?;
+        let damage = reader.read_all()?;
         let importer = reader.importer;
         if let Some(damage) = damage {
-            source.damaged(damage);
+            source.record_damage(damage);
         }
         let end = text.len();
         importer
             .finish(options.independent)
-            .map_err(|message| binary(end, message))
+            .map_err(|message| binary_error(end, message))
     }
 }
 
-/// Reads the operations.
+/// Reads the operations from the blocks of a file.
 struct OpReader<'t, 's, 'r> {
     text: &'t [u8],
     importer: Importer,
@@ -64,15 +64,15 @@ struct OpReader<'t, 's, 'r> {
 }
 
 impl<'t> OpReader<'t, '_, '_> {
-    /// Reads all operations of the file; returns what is missing.
-    fn all(&mut self) -> Result<Option<Damage>, Error> {
+    /// Reads all operations of the file. Returns the damage if some are missing.
+    fn read_all(&mut self) -> Result<Option<Damage>, Error> {
         let blocks = Blocks::of(self.text)?;
         let mut missing = 0;
-        if let Some(history) = blocks.history()? {
-            missing = self.block(&blocks, history)?;
+        if let Some(history) = blocks.history_block()? {
+            missing = self.read_block(&blocks, history)?;
         }
         let sealed = self.importer.len();
-        let is_killed = self.tail(&blocks)?;
+        let is_killed = self.read_unindexed_blocks(&blocks)?;
         let why = match (is_killed, missing) {
             (false, 0) => return Ok(None),
             (false, _) => format!("{missing} operations are missing"),
@@ -86,38 +86,38 @@ impl<'t> OpReader<'t, '_, '_> {
         Ok(Some(Damage::Cut(why)))
     }
 
-    /// Reads what a run wrote after its last index; returns whether there is any. The last block
-    /// may end anywhere, and has neither a length nor a checksum.
-    fn tail(&mut self, blocks: &Blocks<'t>) -> Result<bool, Error> {
+    /// Reads the blocks written after the last index, and returns whether there are any. The last
+    /// one may be truncated, and has neither a length nor a checksum.
+    fn read_unindexed_blocks(&mut self, blocks: &Blocks<'t>) -> Result<bool, Error> {
         let mut at = blocks.end()?;
         let is_any = at < self.text.len();
-        while at + blocks.head < self.text.len() {
+        while at + blocks.header_len < self.text.len() {
             if integer(self.text, at, 8)? == 0 {
-                self.stream(self.text, at + blocks.head)?;
+                self.read_stream(self.text, at + blocks.header_len)?;
                 break;
             }
-            let block = blocks.at(at)?;
-            if block.is == BlockKind::Values {
-                self.stream(&self.text[..block.end], block.start)?;
+            let block = blocks.block_at(at)?;
+            if block.kind == BlockKind::Values {
+                self.read_stream(&self.text[..block.end], block.start)?;
             }
             at = block.end;
         }
         Ok(is_any)
     }
 
-    /// Reads the operations of a block; returns how many should be there and are not.
-    fn block(&mut self, blocks: &Blocks<'t>, number: u32) -> Result<u64, Error> {
+    /// Reads the operations of a block. Returns the number of missing ones.
+    fn read_block(&mut self, blocks: &Blocks<'t>, number: u32) -> Result<u64, Error> {
         let block = blocks.get(number)?;
         let text = &self.text[..block.end];
         let before = self.importer.len();
-        match block.is {
+        match block.kind {
             BlockKind::Value => {
-                self.list(text, block.start)?;
+                self.read_list(text, block.start)?;
                 Ok(0)
             }
             BlockKind::Values => {
-                let stopped = self.stream(text, block.start)?;
-                stopped.map_or(Ok(0), |at| Err(wrong(at)))
+                let stopped = self.read_stream(text, block.start)?;
+                stopped.map_or(Ok(0), |at| Err(decode_error(at)))
             }
             BlockKind::List => {
                 let count = integer(text, block.start, 8)?;
@@ -126,101 +126,105 @@ impl<'t> OpReader<'t, '_, '_> {
                 while at < block.end {
                     let part = integer(text, at + 8, 4)? as u32;
                     let of_part = blocks.get(part)?;
-                    if !matches!(of_part.is, BlockKind::Value | BlockKind::Values) {
-                        return Err(binary(
+                    if !matches!(of_part.kind, BlockKind::Value | BlockKind::Values) {
+                        return Err(binary_error(
                             at + 8,
                             format!("block {part} contains no operations"),
                         ));
                     }
                     if !known.insert(of_part.start) {
-                        return Err(binary(at + 8, format!("block {part} is referenced twice")));
+                        return Err(binary_error(
+                            at + 8,
+                            format!("block {part} is referenced twice"),
+                        ));
                     }
-                    self.block(blocks, part)?;
+                    self.read_block(blocks, part)?;
                     at += 12;
                 }
                 Ok(count.saturating_sub((self.importer.len() - before) as u64))
             }
-            BlockKind::Index | BlockKind::PartOfMap => Err(binary(
+            BlockKind::Index | BlockKind::PartOfMap => Err(binary_error(
                 block.start,
                 format!("block {number} contains no operations"),
             )),
         }
     }
 
-    /// A list of operations, or nothing.
-    fn list(&mut self, text: &[u8], start: usize) -> Result<(), Error> {
+    /// Reads a list of operations; `nil` is an empty list.
+    fn read_list(&mut self, text: &[u8], start: usize) -> Result<(), Error> {
         let mut data = Fressian::new(text, start);
-        let Some(length) = data.list().map_err(wrong)? else {
-            let value = data.value(self.importer.values()).map_err(wrong)?;
+        let Some(length) = data.list().map_err(decode_error)? else {
+            let value = data.value(self.importer.values()).map_err(decode_error)?;
             return match value.is_null() {
                 true => Ok(()),
-                false => Err(binary(start, "expected a list of operations")),
+                false => Err(binary_error(start, "expected a list of operations")),
             };
         };
         let mut done = 0;
-        while data.goes_on(&length, done) {
-            self.hold(&data)?;
-            self.op(&mut data).map_err(wrong)?;
+        while data.has_next_item(&length, done) {
+            self.check_memory(&data)?;
+            self.read_op(&mut data).map_err(decode_error)?;
             done += 1;
         }
         Ok(())
     }
 
-    /// Operations, one after the other; returns what they stopped at before the end.
-    fn stream(&mut self, text: &[u8], start: usize) -> Result<Option<DecodeError>, Error> {
+    /// Reads a stream of operations. Returns the decoding error that stopped it early, if any.
+    fn read_stream(&mut self, text: &[u8], start: usize) -> Result<Option<DecodeError>, Error> {
         let mut data = Fressian::new(text, start);
-        while !data.is_over() {
-            self.hold(&data)?;
-            if let Err(stopped) = self.op(&mut data) {
+        while !data.is_at_end() {
+            self.check_memory(&data)?;
+            if let Err(stopped) = self.read_op(&mut data) {
                 return Ok(Some(stopped));
             }
         }
         Ok(None)
     }
 
-    fn hold(&self, data: &Fressian<'_>) -> Result<(), Error> {
+    fn check_memory(&self, data: &Fressian<'_>) -> Result<(), Error> {
         let bytes = self.text.len() + data.heap_bytes();
-        self.source.hold(self.importer.heap_bytes() + bytes as u64)
+        self.source
+            .check_memory(self.importer.heap_bytes() + bytes as u64)
     }
 
-    fn op(&mut self, data: &mut Fressian<'_>) -> Decoded<()> {
+    fn read_op(&mut self, data: &mut Fressian<'_>) -> Decoded<()> {
         data.begin_event();
         let start = data.at();
         let index = self.importer.len();
         let before = self.importer.values().mark();
         let Some(tag) = data.tag(self.importer.values())? else {
-            return data.wrong(start, "expected an operation");
+            return data.fail(start, "expected an operation");
         };
-        let given = match (tag.name.as_str(), tag.fields) {
-            (OP, 7) => self.record(data)?,
-            ("map", 1) => self.map(data)?,
+        let parsed = match (tag.name.as_str(), tag.fields) {
+            (OP, 7) => self.read_record(data)?,
+            ("map", 1) => self.read_map(data)?,
             (other, _) => {
-                return data.wrong(start, format!("expected an operation, found `{other}`"));
+                return data.fail(start, format!("expected an operation, found `{other}`"));
             }
         };
-        let value = given.value.map(|value| {
-            let txn = self.importer.values().txn_of(value);
+        let value = parsed.value.map(|value| {
+            let txn = self.importer.values().pack_txn_from_list(value);
             txn.unwrap_or(value)
         });
         let pushed = self
-            .draft(&given, value)
+            .build_draft(&parsed, value)
             .and_then(|draft| self.importer.push(&draft));
         if let Err(message) = pushed {
-            return data.wrong(start, format!("operation {index}: {message}"));
+            return data.fail(start, format!("operation {index}: {message}"));
         }
-        // Of a value that stands among the lists, what came after it is forgotten.
+        // Free the temporary lists; if the value is itself in the arena, only those after it.
         let is_free = value.is_none_or(|value| value.is_txn() || value.is_scalar());
-        if let Some(mark) = if is_free { Some(before) } else { given.after } {
-            self.importer.values().forget_lists(mark);
+        if let Some(mark) = if is_free { Some(before) } else { parsed.after } {
+            self.importer.values().discard_lists_since(mark);
         }
         Ok(())
     }
 
-    /// An operation as newer versions write it: its parts in a fixed order.
-    fn record(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
+    /// Reads an operation record, which newer versions write with its fields in a fixed order.
+    fn read_record(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let values = self.importer.values();
         data.integer()?;
-        let mut given = OpFields {
+        let mut parsed = OpFields {
             time: Some(data.integer()?),
             kind: Some(data.value(values)?),
             process: Some(data.value(values)?),
@@ -231,51 +235,51 @@ impl<'t> OpReader<'t, '_, '_> {
         };
         let rest = data.value(values)?;
         let rest = values.view(rest);
-        given.error = rest.get("error").map(|error| error.packed());
-        given.is_final = rest.get("final?").and_then(ValueRef::as_bool) == Some(true);
+        parsed.error = rest.get("error").map(|error| error.packed());
+        parsed.is_final = rest.get("final?").and_then(ValueRef::as_bool) == Some(true);
         let entries = rest.as_map().into_iter().flatten();
-        given
+        parsed
             .fields
-            .extend(entries.filter_map(|(name, value)| wanted(self.source, name, value)));
-        Ok(given)
+            .extend(entries.filter_map(|(name, value)| kept_field(self.source, name, value)));
+        Ok(parsed)
     }
 
-    /// An operation as a map.
-    fn map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
+    /// Reads an operation map.
+    fn read_map(&mut self, data: &mut Fressian<'_>) -> Decoded<OpFields> {
         let start = data.at();
         let Some(length) = data.list()? else {
-            return data.wrong(start, "expected the entries of a map");
+            return data.fail(start, "expected the entries of a map");
         };
         let values = self.importer.values();
-        let mut given = OpFields::default();
+        let mut parsed = OpFields::default();
         let mut done = 0;
-        while data.goes_on(&length, done) {
+        while data.has_next_item(&length, done) {
             let key = data.value(values)?;
             let value = Some(data.value(values)?);
             match values.view(key).as_str() {
-                Some("time") => given.time = value.and_then(Packed::as_int),
-                Some("type") => given.kind = value,
-                Some("process") => given.process = value,
-                Some("f") => given.function = value,
-                Some("value") => given.value = value,
-                Some("error") => given.error = value,
+                Some("time") => parsed.time = value.and_then(Packed::as_int),
+                Some("type") => parsed.kind = value,
+                Some("process") => parsed.process = value,
+                Some("f") => parsed.function = value,
+                Some("value") => parsed.value = value,
+                Some("error") => parsed.error = value,
                 Some("final?") => {
                     let value = value.and_then(|value| values.view(value).as_bool());
-                    given.is_final = value == Some(true);
+                    parsed.is_final = value == Some(true);
                 }
                 Some(name) => {
                     let field =
-                        value.and_then(|value| wanted(self.source, name, values.view(value)));
-                    given.fields.extend(field);
+                        value.and_then(|value| kept_field(self.source, name, values.view(value)));
+                    parsed.fields.extend(field);
                 }
                 None => {}
             }
             done += 2;
         }
-        Ok(given)
+        Ok(parsed)
     }
 
-    fn draft(&mut self, given: &OpFields, value: Option<Packed>) -> Result<Draft, String> {
+    fn build_draft(&mut self, parsed: &OpFields, value: Option<Packed>) -> Result<Draft, String> {
         let values = self.importer.values();
         let text = |part: Option<Packed>| {
             let part = values.view(part?);
@@ -284,9 +288,9 @@ impl<'t> OpReader<'t, '_, '_> {
                     .map_or_else(|| part.to_string(), str::to_owned)
             })
         };
-        let number = given.process.and_then(Packed::as_int);
+        let number = parsed.process.and_then(Packed::as_int);
         let [kind, process, function, error] =
-            [given.kind, given.process, given.function, given.error].map(text);
+            [parsed.kind, parsed.process, parsed.function, parsed.error].map(text);
         let kind = match kind.as_deref() {
             Some("invoke") => Kind::Invoke,
             Some("ok") => Kind::Ok,
@@ -301,19 +305,19 @@ impl<'t> OpReader<'t, '_, '_> {
         };
         let process = match (number.map(u64::try_from), process) {
             (Some(Ok(number)), _) => Some(ProcessLabel::Number(number)),
-            (_, Some(name)) => Some(self.importer.who(&name)),
+            (_, Some(name)) => Some(self.importer.process_label(&name)),
             (_, None) => None,
         };
         let builder = self.importer.builder();
         Ok(Draft {
-            time: given.time,
+            time: parsed.time,
             process,
             kind: Some(kind),
             function: function.map(|function| builder.function(&function)),
             error: error.map(|error| builder.error(&error)),
             value,
-            is_final: given.is_final,
-            fields: given.fields.clone(),
+            is_final: parsed.is_final,
+            fields: parsed.fields.clone(),
             ..Draft::default()
         })
     }
@@ -327,15 +331,15 @@ struct OpFields {
     process: Option<Packed>,
     function: Option<Packed>,
     value: Option<Packed>,
-    /// What was packed when the value had been read, if that is the last but one.
+    /// The arena mark just after the value; set only for records.
     after: Option<Mark>,
     error: Option<Packed>,
     is_final: bool,
     fields: Vec<(usize, serde_json::Value)>,
 }
 
-/// A field with the index of its name, if it is to be kept.
-fn wanted(
+/// The name index and value of a field, if it is to be kept.
+fn kept_field(
     source: &Source<'_>,
     name: &str,
     value: ValueRef<'_>,
@@ -350,11 +354,11 @@ mod tests {
     use crate::formats::{Read, read_bytes};
     use serde_json::json;
 
-    /// A block: its length, the checksum of its data and head, its type, and its data.
-    fn block(head: usize, is: u8, data: &[u8]) -> Vec<u8> {
-        let length = ((head + data.len()) as u64).to_be_bytes();
-        let mut rest = vec![0, is];
-        rest.resize(head - 12, 0);
+    /// Encodes a block: length, checksum of data and header, type, and data.
+    fn encode_block(header_len: usize, kind: u8, data: &[u8]) -> Vec<u8> {
+        let length = ((header_len + data.len()) as u64).to_be_bytes();
+        let mut rest = vec![0, kind];
+        rest.resize(header_len - 12, 0);
         let mut sum = crc32fast::Hasher::new();
         for part in [data, &length, &[0; 4], &rest] {
             sum.update(part);
@@ -362,64 +366,64 @@ mod tests {
         [&length[..], &sum.finalize().to_be_bytes(), &rest, data].concat()
     }
 
-    fn text(text: &str) -> Vec<u8> {
+    fn encode_text(text: &str) -> Vec<u8> {
         [&[0xe3, text.len() as u8], text.as_bytes()].concat()
     }
 
-    fn keyword(name: &str) -> Vec<u8> {
-        [&[0xca, 0xf7][..], &text(name)].concat()
+    fn encode_keyword(name: &str) -> Vec<u8> {
+        [&[0xca, 0xf7][..], &encode_text(name)].concat()
     }
 
-    /// An operation, the first of its block.
-    fn op(index: u8, kind: &str, process: u8, f: &str, value: &[u8]) -> Vec<u8> {
-        let begin = [&[0xef][..], &text(OP), &[7, index, index]].concat();
+    /// Encodes an operation, defining its tag as the first one in a block does.
+    fn encode_op(index: u8, kind: &str, process: u8, f: &str, value: &[u8]) -> Vec<u8> {
+        let begin = [&[0xef][..], &encode_text(OP), &[7, index, index]].concat();
         let ends: &[u8] = &[0xf7];
         [
             begin,
-            keyword(kind),
+            encode_keyword(kind),
             vec![process],
-            keyword(f),
+            encode_keyword(f),
             value.to_vec(),
             ends.to_vec(),
         ]
         .concat()
     }
 
-    /// A file with these blocks, of which the last one is that of the test.
-    fn file(head: usize, blocks: &[(u8, Vec<u8>)]) -> Vec<u8> {
+    /// Encodes a file with these blocks, of which the last holds the test map.
+    fn encode_file(header_len: usize, blocks: &[(u8, Vec<u8>)]) -> Vec<u8> {
         let mut file = [MAGIC, &[0, 0, 0, 1], &[0; 8]].concat();
         let mut index = (blocks.len() as u32).to_be_bytes().to_vec();
-        for (number, (is, data)) in (1u32..).zip(blocks) {
+        for (number, (kind, data)) in (1u32..).zip(blocks) {
             index.extend(number.to_be_bytes());
             index.extend((file.len() as u64).to_be_bytes());
-            file.extend(block(head, *is, data));
+            file.extend(encode_block(header_len, *kind, data));
         }
-        let place = (file.len() as u64).to_be_bytes();
-        file[10..18].copy_from_slice(&place);
+        let offset = (file.len() as u64).to_be_bytes();
+        file[10..18].copy_from_slice(&offset);
         // The index is a block of its own.
         index.extend((blocks.len() as u32 + 1).to_be_bytes());
-        index.extend(place);
-        file.extend(block(head, 1, &index));
+        index.extend(offset);
+        file.extend(encode_block(header_len, 1, &index));
         file
     }
 
-    fn test_of(history: u8) -> Vec<u8> {
-        let reference = [&[0xef][..], &text("block-ref"), &[1, history]].concat();
-        [&[0xc0, 0xe6][..], &keyword("history"), &reference].concat()
+    fn test_block(history: u8) -> Vec<u8> {
+        let reference = [&[0xef][..], &encode_text("block-ref"), &[1, history]].concat();
+        [&[0xc0, 0xe6][..], &encode_keyword("history"), &reference].concat()
     }
 
-    fn written() -> Vec<u8> {
+    fn write_ops() -> Vec<u8> {
         [
-            op(0, "invoke", 3, "write", &[0xe6, 1, 2]),
-            op(1, "ok", 3, "write", &[0xe6, 1, 2]),
+            encode_op(0, "invoke", 3, "write", &[0xe6, 1, 2]),
+            encode_op(1, "ok", 3, "write", &[0xe6, 1, 2]),
         ]
         .concat()
     }
 
-    fn whole(head: usize) -> Vec<u8> {
+    fn complete_file(header_len: usize) -> Vec<u8> {
         let read = [
-            op(2, "invoke", 3, "read", &[0xf7]),
-            op(3, "info", 3, "read", &[0xf7]),
+            encode_op(2, "invoke", 3, "read", &[0xf7]),
+            encode_op(3, "info", 3, "read", &[0xf7]),
         ]
         .concat();
         let list = [
@@ -429,13 +433,13 @@ mod tests {
             &2u64.to_be_bytes(),
             &2u32.to_be_bytes(),
         ];
-        file(
-            head,
+        encode_file(
+            header_len,
             &[
-                (4, written()),
+                (4, write_ops()),
                 (4, read),
                 (5, list.concat()),
-                (2, test_of(3)),
+                (2, test_block(3)),
             ],
         )
     }
@@ -446,8 +450,8 @@ mod tests {
 
     #[test]
     fn operations_are_read_from_their_blocks() {
-        for head in [28, 14] {
-            let read = read(&whole(head));
+        for header_len in [28, 14] {
+            let read = read(&complete_file(header_len));
             assert_eq!((read.format, read.history.len()), ("jepsen", 4));
             let first = read.history.event(1).to_event();
             assert_eq!((first.time, first.f.as_str()), (1, "write"));
@@ -464,14 +468,14 @@ mod tests {
     fn operations_may_be_maps_in_one_list() {
         let map = |kind: &str, value: &[u8]| {
             let parts = [
-                ("type", keyword(kind)),
-                ("f", keyword("txn")),
+                ("type", encode_keyword(kind)),
+                ("f", encode_keyword("txn")),
                 ("process", vec![7]),
             ];
             let parts = parts
                 .iter()
-                .flat_map(|(key, value)| [keyword(key), value.clone()].concat());
-            let value = [keyword("value"), value.to_vec()].concat();
+                .flat_map(|(key, value)| [encode_keyword(key), value.clone()].concat());
+            let value = [encode_keyword("value"), value.to_vec()].concat();
             [
                 &[0xc0, 0xed][..],
                 &parts.collect::<Vec<u8>>(),
@@ -480,21 +484,21 @@ mod tests {
             ]
             .concat()
         };
-        let append = [&[0xe5, 0xe7][..], &keyword("append"), &[5, 6]].concat();
+        let append = [&[0xe5, 0xe7][..], &encode_keyword("append"), &[5, 6]].concat();
         let list = [&[0xe6][..], &map("invoke", &append), &map("ok", &append)].concat();
-        let read = read(&file(28, &[(2, list), (2, test_of(1))]));
+        let read = read(&encode_file(28, &[(2, list), (2, test_block(1))]));
         let op = read.history.ops().next().unwrap();
         assert_eq!(op.output().unwrap().to_json(), json!([["append", 5, 6]]));
         assert!(op.output().unwrap().as_txn().is_some());
     }
 
     #[test]
-    fn a_killed_run_is_read_as_far_as_it_got() {
+    fn killed_run_is_read_up_to_its_last_complete_operation() {
         let nothing = vec![0xf7];
-        let mut killed = file(28, &[(2, nothing), (2, test_of(1))]);
+        let mut killed = encode_file(28, &[(2, nothing), (2, test_block(1))]);
         killed.extend([0; 28]);
-        killed.extend(written());
-        let torn = op(2, "invoke", 3, "read", &[0xf7]);
+        killed.extend(write_ops());
+        let torn = encode_op(2, "invoke", 3, "read", &[0xf7]);
         killed.extend(&torn[..torn.len() - 3]);
         let read = read(&killed);
         assert_eq!(read.history.len(), 2);
@@ -505,18 +509,18 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_refused_with_its_place() {
-        let whole = whole(28);
-        for cut in [3, 12, 40, whole.len() - 1] {
-            assert!(read_bytes(&whole[..cut]).is_err(), "{cut}");
+    fn damage_is_rejected_with_its_offset() {
+        let file_bytes = complete_file(28);
+        for cut in [3, 12, 40, file_bytes.len() - 1] {
+            assert!(read_bytes(&file_bytes[..cut]).is_err(), "{cut}");
         }
-        for at in [10, 17, 18, 27, 47, 60, whole.len() - 5] {
-            let mut flipped = whole.clone();
+        for at in [10, 17, 18, 27, 47, 60, file_bytes.len() - 5] {
+            let mut flipped = file_bytes.clone();
             flipped[at] ^= 0x40;
             let error = read_bytes(&flipped).expect_err("damage");
             assert!(matches!(error, Error::Binary { .. }), "{at}: {error}");
         }
-        let other = file(28, &[(2, text("no history")), (2, test_of(1))]);
+        let other = encode_file(28, &[(2, encode_text("no history")), (2, test_block(1))]);
         let error = read_bytes(&other).unwrap_err().to_string();
         assert_eq!(error, "byte 46: expected a list of operations");
     }

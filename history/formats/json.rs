@@ -19,7 +19,7 @@ impl Format for Json {
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {
-        ops::begins(begin, Dialect::Json)
+        ops::starts_with_operations(begin, Dialect::Json)
     }
 }
 

@@ -24,15 +24,15 @@ impl Format for Log {
 
     fn recognises(&self, begin: &[u8]) -> bool {
         let mut lines = begin.split(|&byte| byte == b'\n');
-        lines.any(|line| operation(line).is_some())
+        lines.any(|line| operation_start(line).is_some())
     }
 }
 
-/// What stands before an operation in a log of Jepsen: who logged it.
+/// The logger name that precedes an operation in a Jepsen log.
 const LOGGER: &[u8] = b"jepsen.util";
 
-/// Where in a line an operation begins; `None` if it holds none.
-fn operation(line: &[u8]) -> Option<usize> {
+/// The offset of the operation in a line; `None` if the line has none.
+fn operation_start(line: &[u8]) -> Option<usize> {
     let start = memchr::memmem::find(line, LOGGER).map_or(0, |at| {
         let after = &line[at + LOGGER.len()..];
         let after = after.strip_prefix(b":").unwrap_or(after);
@@ -54,32 +54,32 @@ impl Reader for Log {
         let mut importer = Importer::new(&source.field_names);
         let mut values = ValueReader::default();
         while let Some(line) = source.line()? {
-            source.hold(importer.heap_bytes())?;
+            source.check_memory(importer.heap_bytes())?;
             let text = &source.text()[..line.len];
-            if let Some(start) = operation(text) {
-                // A line end closes the last word.
+            if let Some(start) = operation_start(text) {
+                // The newline terminates the last token.
                 let whole = [&text[start..], b"\n"].concat();
                 let mut cursor = Cursor::new(&whole, Dialect::Edn);
-                let read = draft(&mut cursor, &mut importer, &mut values);
+                let read = parse_draft(&mut cursor, &mut importer, &mut values);
                 let pushed = read.and_then(|draft| {
                     let index = importer.len();
-                    let told = |message| {
+                    let to_error = |message| {
                         SyntaxError::Invalid(Box::new((0, format!("operation {index}: {message}"))))
                     };
-                    importer.push(&draft).map_err(told)
+                    importer.push(&draft).map_err(to_error)
                 });
                 match pushed {
                     Ok(()) => {}
-                    Err(SyntaxError::Invalid(wrong)) => {
-                        return Err(source.malformed(start + wrong.0, wrong.1));
+                    Err(SyntaxError::Invalid(invalid)) => {
+                        return Err(source.malformed(start + invalid.0, invalid.1));
                     }
-                    Err(SyntaxError::Short(expected)) => {
+                    Err(SyntaxError::Incomplete(expected)) => {
                         let message = format!("unexpected end of line; expected {expected}");
                         return Err(source.malformed(line.len, message));
                     }
                 }
             }
-            source.take(line.whole());
+            source.take(line.len_with_newline());
         }
         importer
             .finish(options.independent)
@@ -87,16 +87,16 @@ impl Reader for Log {
     }
 }
 
-fn draft(
+fn parse_draft(
     cursor: &mut Cursor<'_>,
     importer: &mut Importer,
     values: &mut ValueReader,
 ) -> Parsed<Draft> {
     let process = match cursor.peek("a process")? {
-        b':' => importer.who(&cursor.name("a process")?),
+        b':' => importer.process_label(&cursor.name("a process")?),
         _ => match cursor.integer_or_nil("a process")?.map(u64::try_from) {
             Some(Ok(number)) => ProcessLabel::Number(number),
-            _ => return Err(cursor.wrong_at(0, "a process")),
+            _ => return Err(cursor.syntax_error_at(0, "a process")),
         },
     };
     let kind = match &*cursor.name("a type")? {
@@ -115,11 +115,11 @@ fn draft(
     };
     let mut error = None;
     if let Ok(byte) = cursor.peek("a value") {
-        // A word in the place of the value of what did not happen says why.
+        // On a `fail` or `info`, a keyword in place of the value is the error.
         if byte == b':' && matches!(kind, Kind::Fail | Kind::Info) {
             error = Some(cursor.name("an error")?.into_owned());
         } else {
-            draft.value = Some(ops::value(cursor, importer.values(), values)?);
+            draft.value = Some(ops::parse_value(cursor, importer.values(), values)?);
         }
     }
     if error.is_none() && cursor.peek("an error").is_ok() {
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_operations_are_found_between_others() {
+    fn operations_are_found_among_other_log_lines() {
         let found = read(
             "2026-12-01 INFO  jepsen.core - Running test\n\
              INFO  jepsen.util - 0\t:invoke\t:cas\t[1 2]\n\
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_operation_is_refused_with_its_place() {
+    fn invalid_operation_is_rejected_with_its_position() {
         let text = "0 :invoke :write 1\n0 :ok :write [1\n";
         let error = read_bytes(text.as_bytes()).unwrap_err().to_string();
         assert!(error.starts_with("line 2"), "{error}");

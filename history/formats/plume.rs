@@ -44,8 +44,8 @@ fn parse(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
     };
     let mut at = 2;
     let mut numbers = [0; 4];
-    for (place, number) in numbers.iter_mut().enumerate() {
-        let end = if place == 3 { b')' } else { b',' };
+    for (index, number) in numbers.iter_mut().enumerate() {
+        let end = if index == 3 { b')' } else { b',' };
         let length = line[at..].iter().position(|&byte| byte == end);
         let field = length.and_then(|length| std::str::from_utf8(&line[at..at + length]).ok());
         *number = field
@@ -59,7 +59,7 @@ fn parse(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
     }
 }
 
-/// Micro-operations of one transaction that follow each other.
+/// A run of consecutive micro-operations of one transaction.
 struct Run {
     session: i64,
     txn: i64,
@@ -72,7 +72,7 @@ impl Reader for Plume {
         let mut runs: Vec<Run> = Vec::new();
         let mut writes_zero = false;
         while let Some(line) = source.line()? {
-            source.hold(builder.heap_bytes())?;
+            source.check_memory(builder.heap_bytes())?;
             let text = source.text()[..line.len].trim_ascii_end();
             if !text.is_empty() {
                 let (kind, [key, value, session, txn]) =
@@ -80,8 +80,8 @@ impl Reader for Plume {
                         let found = crate::syntax::excerpt(&text[at.min(text.len())..]);
                         source.malformed(at, format!("expected {expected}, found {found}"))
                     })?;
-                let goes_on = |run: &Run| run.session == session && run.txn == txn;
-                if !runs.last().is_some_and(goes_on) {
+                let continues = |run: &Run| run.session == session && run.txn == txn;
+                if !runs.last().is_some_and(continues) {
                     let start = builder.values().mops_len();
                     runs.push(Run {
                         session,
@@ -92,7 +92,7 @@ impl Reader for Plume {
                 writes_zero |= kind == MopKind::Write && value == 0;
                 push(builder.values(), kind, key, value);
             }
-            source.take(line.whole());
+            source.take(line.len_with_newline());
         }
         for (session, txn) in transactions(&mut builder, &runs) {
             let process = match u64::try_from(session) {
@@ -103,7 +103,7 @@ impl Reader for Plume {
             builder.append_completed(process, Kind::Ok, txn)?;
         }
         let mut history = builder.finish();
-        history.declare_no_times();
+        history.declare_no_real_time();
         if !writes_zero {
             history.header.params.insert("initial".to_owned(), 0.into());
         }
@@ -111,8 +111,8 @@ impl Reader for Plume {
     }
 }
 
-/// The transactions in the order in which they begin, each with its session. One whose
-/// micro-operations stand apart is put together.
+/// The transactions with their sessions, in order of first appearance. Joins the runs of an
+/// interleaved transaction.
 fn transactions(builder: &mut HistoryBuilder, runs: &[Run]) -> Vec<(i64, Packed)> {
     let values = builder.values();
     let all = values.mops_len();
@@ -149,7 +149,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_transaction_in_parts_is_put_together() {
+    fn interleaved_transaction_is_reassembled() {
         let read = read_bytes(b"w(1,5,0,0)\nr(1,5,1,1)\nw(2,6,0,0)\nr(2,0,1,2)\n").unwrap();
         assert_eq!(read.format, "plume");
         assert_eq!(read.history.header.params["ties"], "concurrent");

@@ -68,38 +68,38 @@ impl Reader for Schism {
             ));
         };
         let header = parse_header(&source.text()[..line.len])?;
-        source.take(line.whole());
+        source.take(line.len_with_newline());
         let mut builder = HistoryBuilder::new(header);
         let mut lines = LineReader::default();
         let mut index = 0;
         loop {
-            read_usual(source, &mut lines, &mut index, &mut builder)?;
-            source.hold(builder.heap_bytes())?;
+            read_fast_lines(source, &mut lines, &mut index, &mut builder)?;
+            source.check_memory(builder.heap_bytes())?;
             let Some(line) = source.line()? else {
                 let history = builder.finish();
-                if !has_its_end(&history) {
+                if !has_required_end_marker(&history) {
                     let why = "the history has no end marker: the recorder was killed, or events are missing";
-                    source.damaged(Damage::Cut(why.to_owned()));
+                    source.record_damage(Damage::Cut(why.to_owned()));
                 }
                 return Ok(history);
             };
-            if read_unusual(source, line, index, &mut builder)? {
+            if read_general_line(source, line, index, &mut builder)? {
                 index += 1;
             }
-            source.take(line.whole());
+            source.take(line.len_with_newline());
         }
     }
 }
 
-/// Whether the last event is the end, if the header says that there is one.
-fn has_its_end(history: &History) -> bool {
+/// Whether the history ends with the end marker, or its header declares none.
+fn has_required_end_marker(history: &History) -> bool {
     let is_marked = history.header.extra.get(END) == Some(&Value::from(MARKED));
     let last = history.len().checked_sub(1).map(|last| history.event(last));
     !is_marked || last.is_some_and(|last| last.is_observer() && last.f() == END)
 }
 
-/// Reads lines as long as they are as our writer writes them and at hand as a whole.
-fn read_usual(
+/// Reads lines with the fast parser until one is incomplete or not in the writer's exact layout.
+fn read_fast_lines(
     source: &mut Source<'_>,
     lines: &mut LineReader,
     index: &mut u64,
@@ -117,11 +117,11 @@ fn read_usual(
         *index += 1;
     }
     source.take(taken);
-    result.map_err(|message| contradiction(source, message))
+    result.map_err(|message| inconsistent_event(source, message))
 }
 
-/// Reads any line; whether there is an event in it.
-fn read_unusual(
+/// Reads one line with `serde_json`. Returns whether it held an event.
+fn read_general_line(
     source: &mut Source<'_>,
     line: TextLine,
     index: u64,
@@ -133,10 +133,12 @@ fn read_unusual(
     }
     let parsed: Line = match serde_json::from_slice(text) {
         Ok(parsed) => parsed,
-        Err(error) if (error.is_eof() || !line.ended) && is_last(source, line.whole())? => {
+        Err(error)
+            if (error.is_eof() || !line.ended) && ends_after(source, line.len_with_newline())? =>
+        {
             let number = source.line_at(0);
             let torn = format!("line {number} is torn and was dropped ({} bytes)", line.len);
-            source.damaged(Damage::Cut(torn));
+            source.record_damage(Damage::Cut(torn));
             return Ok(false);
         }
         Err(error) => return Err(malformed(source.line_at(0), &error)),
@@ -147,7 +149,7 @@ fn read_unusual(
                 .push(&into_event(parsed))
                 .map_err(Error::into_message)
         })
-        .map_err(|message| contradiction(source, message))?;
+        .map_err(|message| inconsistent_event(source, message))?;
     Ok(true)
 }
 
@@ -158,8 +160,8 @@ fn check_index(given: Option<u64>, index: u64) -> Result<(), String> {
     }
 }
 
-/// An event that is one, and cannot follow those before it.
-fn contradiction(source: &Source<'_>, message: String) -> Error {
+/// The error for a well-formed event that contradicts earlier ones.
+fn inconsistent_event(source: &Source<'_>, message: String) -> Error {
     Error::Malformed {
         line: source.line_at(0),
         column: 0,
@@ -167,10 +169,10 @@ fn contradiction(source: &Source<'_>, message: String) -> Error {
     }
 }
 
-/// Whether nothing follows the next bytes.
-fn is_last(source: &mut Source<'_>, count: usize) -> Result<bool, Error> {
-    if source.text().len() == count && !source.is_over() {
-        source.more()?;
+/// Whether the input ends after the next `count` bytes.
+fn ends_after(source: &mut Source<'_>, count: usize) -> Result<bool, Error> {
+    if source.text().len() == count && !source.is_at_end() {
+        source.read_more()?;
     }
     Ok(source.text().len() == count)
 }
@@ -268,7 +270,7 @@ mod tests {
         (header, events)
     }
 
-    fn written() -> Vec<u8> {
+    fn sample_bytes() -> Vec<u8> {
         let (header, events) = sample();
         let mut writer = HistoryWriter::new(Vec::new(), &header).unwrap();
         for event in &events {
@@ -278,9 +280,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn written_history_round_trips() {
         let (header, events) = sample();
-        let read = read_bytes(&written()).unwrap();
+        let read = read_bytes(&sample_bytes()).unwrap();
         assert_eq!(read.history.header, header);
         assert!(read.warnings.is_empty());
         let back: Vec<Event> = read
@@ -294,7 +296,7 @@ mod tests {
     #[test]
     fn compressed_files_are_read() {
         let packed = ruzstd::encoding::compress_to_vec(
-            &written()[..],
+            &sample_bytes()[..],
             ruzstd::encoding::CompressionLevel::Fastest,
         );
         assert_eq!(read_bytes(&packed).unwrap().history.len(), 4);
@@ -305,15 +307,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_told_apart() {
+    fn truncation_is_distinguished_from_corruption() {
         let damage = |bytes: &[u8]| read_bytes(bytes).unwrap().history.damage().cloned();
-        let whole = written();
+        let whole = sample_bytes();
         assert_eq!(damage(&whole), None);
         assert!(matches!(
             damage(&whole[..whole.len() - 9]),
             Some(Damage::Cut(_))
         ));
-        // Text of which the end is in another frame than the beginning.
+        // Split the text across two zstd frames.
         let pack = |text: &[u8]| {
             ruzstd::encoding::compress_to_vec(text, ruzstd::encoding::CompressionLevel::Fastest)
         };
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_and_how_long_a_line_is_have_limits() {
+    fn memory_and_line_length_are_limited() {
         let event = |i: u64| {
             format!(
                 "{{\"i\":{i},\"t\":{i},\"p\":{i},\"type\":\"invoke\",\"f\":\"read\",\"value\":{i}}}\n"
@@ -360,13 +362,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_tear_costs_at_most_the_last_line(cut in 0usize..2000) {
-            let bytes = written();
+        fn truncation_loses_at_most_the_last_line(cut in 0usize..2000) {
+            let bytes = sample_bytes();
             let header_end = bytes.iter().position(|&byte| byte == b'\n').unwrap() + 1;
             let cut = header_end + cut % (bytes.len() - header_end);
             let read = read_bytes(&bytes[..cut]).unwrap();
             let whole = bytes[header_end..cut].iter().filter(|&&byte| byte == b'\n').count();
-            // A line whose only missing byte is its end is whole.
+            // A line that lacks only its newline is complete.
             prop_assert!(read.history.len() == whole || read.history.len() == whole + 1);
             let at_line_end = bytes[cut - 1] == b'\n';
             let complete = at_line_end || read.history.len() == whole + 1;
@@ -396,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_last_line_that_is_no_event_is_refused() {
+    fn complete_but_invalid_last_line_is_rejected() {
         let text = format!("{HEADER}\n{{\"i\":0,\"t\":0,\"pp\":1}}\n");
         assert!(matches!(
             read_bytes(text.as_bytes()),
@@ -405,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_event_is_noticed() {
+    fn gap_in_event_indices_is_rejected() {
         let text = format!(
             "{HEADER}\n{}\n",
             r#"{"i":1,"t":0,"p":1,"type":"invoke","f":"read","value":null}"#
@@ -424,29 +426,29 @@ mod tests {
                 Err(Error::Unrecognised(_))
             ));
         }
-        for (text, says) in [
+        for (text, expected) in [
             (r#"{"schism":1,"kind":"result"}"#, "`result`"),
             (r#"{"schism":9,"kind":"history"}"#, "version 9"),
         ] {
             match read_bytes(text.as_bytes()) {
-                Err(Error::Header(message)) => assert!(message.contains(says), "{message}"),
+                Err(Error::Header(message)) => assert!(message.contains(expected), "{message}"),
                 other => panic!("{text}: expected a header error, got {other:?}"),
             }
         }
     }
 
-    /// A disk with room for so many bytes, and what it holds.
+    /// A simulated disk: its free space in bytes, and its content.
     #[derive(Clone, Default)]
     struct Disk(std::rc::Rc<std::cell::RefCell<(usize, Vec<u8>)>>);
 
     impl std::io::Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            let (room, file) = &mut *self.0.borrow_mut();
-            let count = bytes.len().min(*room);
+            let (free_bytes, file) = &mut *self.0.borrow_mut();
+            let count = bytes.len().min(*free_bytes);
             if count == 0 {
                 return Err(std::io::ErrorKind::StorageFull.into());
             }
-            *room -= count;
+            *free_bytes -= count;
             file.extend_from_slice(&bytes[..count]);
             Ok(count)
         }
@@ -456,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_loses_nothing_and_room_heals_it() {
+    fn writer_recovers_from_a_full_disk_without_loss() {
         let disk = Disk::default();
         disk.0.borrow_mut().0 = 300;
         let (header, events) = sample();
@@ -469,6 +471,6 @@ mod tests {
         assert!(torn.history.len() < events.len() && torn.warnings.len() == 1);
         disk.0.borrow_mut().0 = 10_000;
         writer.flush().unwrap();
-        assert_eq!(disk.0.borrow().1, written());
+        assert_eq!(disk.0.borrow().1, sample_bytes());
     }
 }

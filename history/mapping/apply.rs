@@ -38,8 +38,8 @@ impl Mapping {
         for invoke in invocations {
             match self.target(history.event(invoke).f()) {
                 None => {}
-                Some(IGNORE) => skip(history, invoke),
-                Some(LEADER) => observe(history, invoke)?,
+                Some(IGNORE) => ignore_operation(history, invoke),
+                Some(LEADER) => to_leader_observation(history, invoke)?,
                 Some(PUT_IF_ABSENT) => claims.push(invoke),
                 Some(name) => history.rename(invoke, name),
             }
@@ -57,11 +57,11 @@ impl Mapping {
         if history.is_imported && history.header.workload != "etcd" {
             history.header.workload = classify::workload(history).to_owned();
         }
-        classify::name_final_reads(history);
+        classify::rename_final_reads(history);
         Ok(warnings)
     }
 
-    /// What an operation does after renaming.
+    /// The meaning of an operation's function after renaming.
     pub(super) fn meaning(&self, op: Op<'_>) -> Meaning {
         let name = self.target(op.f()).unwrap_or(op.f());
         op.invoke.history().header.meaning(name)
@@ -92,7 +92,7 @@ impl Mapping {
                     absent(&rule.function)
                 )));
             }
-            if !ops.any(|op| found(op, rule).iter().any(Option::is_some)) {
+            if !ops.any(|op| field_values(op, rule).iter().any(Option::is_some)) {
                 return Err(rule.error(format!(
                     "no operation has the field `{}`; `.NAME` is a field of the operation, \
                      `.value.NAME` or `.value.INDEX` a part of its value",
@@ -128,10 +128,10 @@ impl Mapping {
             let meaning = self.meaning(op);
             let rules = self.fields.iter().filter(|rule| self.covers(rule, op));
             // All paths refer to the operation as it was recorded.
-            let mut moves: Vec<_> = rules.map(|rule| (rule, found(op, rule))).collect();
+            let mut moves: Vec<_> = rules.map(|rule| (rule, field_values(op, rule))).collect();
             moves.sort_by_key(|(rule, _)| rule.role != "value");
             for (rule, found) in &moves {
-                remove(history, invoke, rule, found);
+                remove_field(history, invoke, rule, found);
             }
             for (rule, found) in &moves {
                 columns.assign(history, invoke, meaning, rule, found)?;
@@ -148,23 +148,23 @@ impl Mapping {
                 )));
             }
         }
-        history.keys = sparse(&columns.keys);
-        history.nodes = sparse(&columns.nodes);
+        history.keys = sparse_column(&columns.keys);
+        history.nodes = sparse_column(&columns.nodes);
         Ok(())
     }
 }
 
-/// A field in the invocation and in the completion.
+/// The values of a field in the invocation and in the completion.
 type FieldValues = [Option<Value>; 2];
 
-fn found(op: Op<'_>, rule: &FieldRule) -> FieldValues {
+fn field_values(op: Op<'_>, rule: &FieldRule) -> FieldValues {
     [Some(op.invoke), op.completion].map(|event| event?.field(&rule.path))
 }
 
 /// Takes a mapped field out of the value, so that it is not read in two roles.
-fn remove(history: &mut History, invoke: usize, rule: &FieldRule, found: &FieldValues) {
+fn remove_field(history: &mut History, invoke: usize, rule: &FieldRule, found: &FieldValues) {
     for (event, own) in history.with_partner(invoke).zip(found) {
-        // A result may replace the key or owner that the invocation had in the same place.
+        // A result may replace the key or owner that the invocation had at the same path.
         let is_result =
             matches!(rule.role, "key" | "owner") && found[0].is_some() && *own != found[0];
         if own.is_none() || is_result {
@@ -237,9 +237,9 @@ impl Columns {
                 events.for_each(|event| self.nodes[event] = Some(id));
             }
             ("final", Some(flag)) => {
-                let wrong =
+                let invalid =
                     || rule.error(format!("event {invoke} has {flag}; expected true or false"));
-                if flag.as_bool().ok_or_else(wrong)? {
+                if flag.as_bool().ok_or_else(invalid)? {
                     history.fields.finals.push(invoke);
                 }
             }
@@ -250,7 +250,7 @@ impl Columns {
                 let is_ok = history.event(invoke).op().is_ok();
                 for (event, value) in events.zip([argument, found[1].as_ref().filter(|_| is_ok)]) {
                     let Some(value) = value else { continue };
-                    let (name, value) = entry(role, value).ok_or_else(|| {
+                    let (name, value) = role_entry(role, value).ok_or_else(|| {
                         rule.error(format!(
                             "the operation of event {invoke} has {value}; expected an integer"
                         ))
@@ -263,8 +263,8 @@ impl Columns {
     }
 }
 
-/// The entry of a value that stores a role; `None` if the field has the wrong type.
-fn entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
+/// The map entry that stores a role's value; `None` if the value has the wrong type.
+fn role_entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
     if role == "leader" {
         return Some((role, value.clone()));
     }
@@ -281,7 +281,7 @@ fn entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)> {
     }
 }
 
-fn sparse(rows: &[Option<u32>]) -> Sparse {
+fn sparse_column(rows: &[Option<u32>]) -> Sparse {
     let mut column = Sparse::default();
     for (row, &number) in rows.iter().enumerate() {
         column.put(row, number);
@@ -290,7 +290,7 @@ fn sparse(rows: &[Option<u32>]) -> Sparse {
 }
 
 /// Turns an operation into standalone events that no checker reads.
-fn skip(history: &mut History, invoke: usize) {
+fn ignore_operation(history: &mut History, invoke: usize) {
     history.rename(invoke, "ignored");
     for event in history.with_partner(invoke) {
         history.kinds[event] = Kind::Info;
@@ -299,10 +299,10 @@ fn skip(history: &mut History, invoke: usize) {
 }
 
 /// Turns the result of an operation into a `leader` event of the observer.
-fn observe(history: &mut History, invoke: usize) -> Result<(), MappingError> {
+fn to_leader_observation(history: &mut History, invoke: usize) -> Result<(), MappingError> {
     let op = history.event(invoke).op();
     let Some(result) = op.completion.filter(|_| op.is_ok()) else {
-        skip(history, invoke);
+        ignore_operation(history, invoke);
         return Ok(());
     };
     let (event, value) = (result.index(), result.value());
@@ -332,7 +332,7 @@ fn observe(history: &mut History, invoke: usize) -> Result<(), MappingError> {
         history.process_names.push(observer);
         history.process_names.len() - 1
     });
-    skip(history, invoke);
+    ignore_operation(history, invoke);
     history.rename(event, LEADER);
     history.processes.set(event, process as u64);
     history.set_value(event, &view);

@@ -13,13 +13,13 @@ pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
     let unexplained = unexplained_reads(history, claims);
     for &invoke in claims {
         let op = history.event(invoke).op();
-        // A claim whose value was never recorded may have written what nothing else did.
+        // A `put-if-absent` without a recorded value may have written an otherwise unexplained one.
         let inferred = || {
             let reads = unexplained.get(&op.key_id())?;
             let next = reads.partition_point(|(read, _)| *read < invoke);
             reads.get(next).map(|(_, value)| value.clone())
         };
-        let value = proposed(op).or_else(inferred);
+        let value = proposed_value(op).or_else(inferred);
         let value = value.unwrap_or_else(|| format!("value of event {invoke}").into());
         let is_refused = op
             .output()
@@ -38,8 +38,8 @@ pub(super) fn rewrite(history: &mut History, claims: &[usize]) {
     }
 }
 
-/// The value that a claim tried to write. Clients that choose it record it in the completion.
-fn proposed(op: Op<'_>) -> Option<Value> {
+/// The value that an operation tried to write. Clients that choose it record it in the completion.
+fn proposed_value(op: Op<'_>) -> Option<Value> {
     op.invoke.field(".value").or_else(|| {
         let completion = op.completion?;
         if op.outcome() != Outcome::Info {
@@ -61,16 +61,16 @@ fn proposed(op: Op<'_>) -> Option<Value> {
     })
 }
 
-/// By key, the completions and results of the reads whose value nothing is known to have proposed.
+/// By key, the completion index and result of each read whose value no known write explains.
 fn unexplained_reads(
     history: &History,
     claims: &[usize],
 ) -> FxHashMap<Option<u32>, Vec<(usize, Value)>> {
     let claims = claims.iter().map(|&invoke| history.event(invoke).op());
     let writes = claims.chain(history.ops_of(&["write"]));
-    // A refused claim may return the value of the winner.
+    // A refused `put-if-absent` may return the winner's value.
     let writes = writes.filter(|op| op.outcome() != Outcome::Fail);
-    let writes = writes.map(|op| (op.key_id(), proposed(op)));
+    let writes = writes.map(|op| (op.key_id(), proposed_value(op)));
     let swaps = history
         .ops_of(&["cas"])
         .map(|op| (op.key_id(), op.invoke.field(".value.1")));

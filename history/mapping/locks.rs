@@ -3,7 +3,7 @@
 use super::Mapping;
 use crate::{History, Kind, Meaning, Op, is_grant};
 
-/// Fields that hold a token without a rule that says so.
+/// Fields that hold a token by convention, without a mapping rule.
 const TOKENS: &[&str] = &[".token", ".fencing-token", ".value.fencing-token", ".fence"];
 
 /// Copies integer tokens into the values of a lock history, where checkers look for them.

@@ -10,7 +10,7 @@ fn read(text: &str) -> History {
         .history
 }
 
-/// The value of a single operation.
+/// Parses `text` as the value of an operation.
 fn value(text: &str) -> Value {
     let history = read(&format!(
         "{{:type :invoke, :process 0, :f :x, :value {text}}}"
@@ -19,7 +19,7 @@ fn value(text: &str) -> Value {
 }
 
 #[test]
-fn values_of_edn_come_as_near_as_json_can() {
+fn edn_values_map_to_their_closest_json_equivalent() {
     for (text, expected) in [
         ("nil", json!(null)),
         ("true", json!(true)),
@@ -81,7 +81,7 @@ fn values_of_edn_come_as_near_as_json_can() {
 }
 
 #[test]
-fn operations_stand_in_a_list_or_one_after_the_other() {
+fn operations_may_be_in_a_list_or_at_top_level() {
     let ops = "{:type :invoke :f :read :process 0} {:type :ok :f :read :process 0 :value 1}";
     let tagged = ops.replace('{', "#jepsen.history.Op{");
     for text in [
@@ -104,7 +104,7 @@ fn operations_stand_in_a_list_or_one_after_the_other() {
 }
 
 #[test]
-fn what_is_left_out_is_taken_from_the_invocation() {
+fn omitted_fields_are_taken_from_the_invocation() {
     let history = read(
         "{:type :invoke :f :cas :value [1 2] :process 0 :time 7}
          {:type :info :f :cas :value :timed-out :error [:net \"down\"] :process 0 :time 5}
@@ -149,11 +149,11 @@ fn an_operation_without_a_process_has_a_session_of_its_own() {
         json!([["append", 1, 1], ["r", 2, null]])
     );
     let twins = "{:type :invoke :f :read} {:type :invoke :f :read} {:type :ok :f :read :value 1}";
-    assert!(refused(twins).contains("operation 2: a completion without a process"));
+    assert!(error_message(twins).contains("operation 2: a completion without a process"));
 }
 
 #[test]
-fn pairs_of_jepsen_independent_are_told_apart() {
+fn jepsen_independent_pairs_are_split_into_key_and_value() {
     let text = "{:type :invoke :f :read :value [:x nil] :process 0}
         {:type :ok :f :read :value [:x 3] :process 0}
         {:type :info :f :kill :value nil :process :nemesis}
@@ -175,7 +175,7 @@ fn pairs_of_jepsen_independent_are_told_apart() {
     assert!(read(&other).event(1).key().is_none());
 }
 
-fn refused(text: &str) -> String {
+fn error_message(text: &str) -> String {
     match read_bytes(text.as_bytes()) {
         Err(error) => error.to_string(),
         Ok(read) => panic!(
@@ -189,8 +189,8 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn errors_say_where_and_what() {
-    for (text, says) in [
+fn errors_give_position_and_expectation() {
+    for (text, expected) in [
         (
             "{:type :okay}",
             "line 1, column 8: expected invoke, ok, fail or info, found `:okay}`",
@@ -224,11 +224,11 @@ fn errors_say_where_and_what() {
         ),
         (r#"[{"type":"invoke" "f":"x" "process" 0}]"#, "expected `:`"),
     ] {
-        let error = refused(text);
-        assert!(error.contains(says), "{text}: {error}");
+        let error = error_message(text);
+        assert!(error.contains(expected), "{text}: {error}");
     }
     let deep = format!("{{:type :invoke :f :x :value {}", "[".repeat(100_000));
-    assert!(refused(&deep).contains("nested less than 128 deep"));
+    assert!(error_message(&deep).contains("nested less than 128 deep"));
     let skipped = format!(
         "{{:other {}{} :type :invoke :f :x}}",
         "[".repeat(100_000),
@@ -242,7 +242,7 @@ fn errors_say_where_and_what() {
 }
 
 #[test]
-fn a_text_of_many_pieces_is_read_as_one() {
+fn input_spanning_many_chunks_is_read_correctly() {
     let mut text = "[".to_owned();
     for i in 0..20_000 {
         let list: Vec<String> = (0..i % 50).map(|at| (at + i).to_string()).collect();

@@ -15,40 +15,40 @@ impl ValueReader {
     /// Reads one value.
     pub(crate) fn read(&mut self, cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
         self.items.clear();
-        self.value(cursor, values, 0)
+        self.parse_value(cursor, values, 0)
     }
 
-    fn value(
+    fn parse_value(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
         depth: usize,
     ) -> Parsed<Packed> {
         if depth > DEPTH_MAX {
-            return Err(cursor.wrong("a value that is nested less than 128 deep"));
+            return Err(cursor.syntax_error("a value that is nested less than 128 deep"));
         }
         let byte = cursor.peek("a value")?;
         let is_edn = cursor.dialect == Dialect::Edn;
         match byte {
             b'"' => Ok(values.pack_str(&cursor.string()?)),
-            b'[' => self.list(cursor, values, depth, b']'),
-            b'{' => self.map(cursor, values, depth),
-            b'(' if is_edn => self.list(cursor, values, depth, b')'),
+            b'[' => self.parse_list(cursor, values, depth, b']'),
+            b'{' => self.parse_map(cursor, values, depth),
+            b'(' if is_edn => self.parse_list(cursor, values, depth, b')'),
             b':' if is_edn => Ok(values.pack_str(&cursor.name("a keyword")?)),
             b'\\' if is_edn => Ok(values.pack_str(&cursor.character()?)),
-            b'#' if is_edn => self.marked(cursor, values, depth),
+            b'#' if is_edn => self.dispatched_value(cursor, values, depth),
             b'^' if is_edn => {
                 cursor.take();
                 cursor.skip_value()?;
-                self.value(cursor, values, depth + 1)
+                self.parse_value(cursor, values, depth + 1)
             }
-            b'0'..=b'9' | b'-' | b'+' => number(cursor, values),
-            _ if ends_atom(byte) => Err(cursor.wrong("a value")),
-            _ => symbol(cursor, values),
+            b'0'..=b'9' | b'-' | b'+' => parse_number(cursor, values),
+            _ if ends_atom(byte) => Err(cursor.syntax_error("a value")),
+            _ => parse_symbol(cursor, values),
         }
     }
 
-    fn list(
+    fn parse_list(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
@@ -58,7 +58,7 @@ impl ValueReader {
         let base = self.items.len();
         cursor.take();
         while cursor.peek("a value or the end of a list")? != end {
-            let item = self.value(cursor, values, depth + 1)?;
+            let item = self.parse_value(cursor, values, depth + 1)?;
             self.items.push(item);
         }
         cursor.take();
@@ -67,7 +67,7 @@ impl ValueReader {
         Ok(list)
     }
 
-    fn map(
+    fn parse_map(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
@@ -76,10 +76,10 @@ impl ValueReader {
         let base = self.items.len();
         cursor.take();
         while cursor.peek("a key or the end of a map")? != b'}' {
-            let key = self.key(cursor, values)?;
+            let key = self.parse_key(cursor, values)?;
             self.items.push(key);
-            cursor.colon()?;
-            let item = self.value(cursor, values, depth + 1)?;
+            cursor.expect_colon()?;
+            let item = self.parse_value(cursor, values, depth + 1)?;
             self.items.push(item);
         }
         cursor.take();
@@ -88,14 +88,14 @@ impl ValueReader {
         Ok(map)
     }
 
-    /// The key of a map: a name, or the text of whatever it is.
-    fn key(&mut self, cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
+    /// Parses a map key. A key that is not a string or keyword becomes its source text.
+    fn parse_key(&mut self, cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
         let byte = cursor.peek("a key")?;
         if byte == b'"' || byte == b':' && cursor.dialect == Dialect::Edn {
             return Ok(values.pack_str(&cursor.name("a key")?));
         }
         if cursor.dialect == Dialect::Json {
-            return Err(cursor.wrong("a key in quotes"));
+            return Err(cursor.syntax_error("a key in quotes"));
         }
         let start = cursor.at();
         cursor.skip_value()?;
@@ -103,8 +103,8 @@ impl ValueReader {
         Ok(values.pack_str(&text))
     }
 
-    /// A set, a tagged value, or a number that is none (`##NaN`).
-    fn marked(
+    /// Parses a value that starts with `#`: a set, a tagged value, or a symbolic number (`##NaN`).
+    fn dispatched_value(
         &mut self,
         cursor: &mut Cursor<'_>,
         values: &mut Values,
@@ -112,21 +112,21 @@ impl ValueReader {
     ) -> Parsed<Packed> {
         cursor.take();
         match cursor.byte("a value")? {
-            b'{' => self.list(cursor, values, depth, b'}'),
+            b'{' => self.parse_list(cursor, values, depth, b'}'),
             b'#' => {
                 cursor.take();
                 Ok(values.pack_str(&cursor.word("NaN, Inf or -Inf")?))
             }
             _ => {
                 cursor.word("a tag")?;
-                self.value(cursor, values, depth + 1)
+                self.parse_value(cursor, values, depth + 1)
             }
         }
     }
 }
 
-/// `nil`, `true`, `false`, or a symbol as a string.
-fn symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
+/// Parses `nil`, `true`, `false`, or a symbol as a string.
+fn parse_symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
     let start = cursor.at();
     let word = cursor.word("a value")?;
     match &*word {
@@ -134,13 +134,13 @@ fn symbol(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
         "false" => Ok(Packed::bool(false)),
         word if word == cursor.nil_name() => Ok(Packed::NULL),
         word if cursor.dialect == Dialect::Edn => Ok(values.pack_str(word)),
-        _ => Err(cursor.wrong_at(start, "a value")),
+        _ => Err(cursor.syntax_error_at(start, "a value")),
     }
 }
 
-/// A number, or in EDN a symbol that begins with a sign.
-fn number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
-    if let Some(small) = cursor.small() {
+/// Parses a number or, in EDN, a symbol that begins with a sign.
+fn parse_number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
+    if let Some(small) = cursor.small_integer() {
         return Ok(Packed::int(i64::from(small)));
     }
     let start = cursor.at();
@@ -151,35 +151,35 @@ fn number(cursor: &mut Cursor<'_>, values: &mut Values) -> Parsed<Packed> {
     if is_edn && !digits.starts_with(|first: char| first.is_ascii_digit()) {
         return Ok(values.pack_str(&atom));
     }
-    let wrong = || cursor.wrong_at(start, "a number");
+    let invalid = || cursor.syntax_error_at(start, "a number");
     if !is_edn && atom.starts_with('+') {
-        return Err(wrong());
+        return Err(invalid());
     }
     let whole = digits.bytes().take_while(u8::is_ascii_digit).count();
     if whole == 0 || whole > 1 && digits.starts_with('0') {
-        return Err(wrong());
+        return Err(invalid());
     }
     let integer = &atom[..sign + whole];
     match &digits[whole..] {
         "" => Ok(pack_digits(integer, values)),
         "N" if is_edn => Ok(pack_digits(integer, values)),
         rest if is_edn && rest.starts_with('/') => {
-            ratio(integer, &rest[1..], values).ok_or_else(wrong)
+            pack_ratio(integer, &rest[1..], values).ok_or_else(invalid)
         }
         rest if is_edn && rest.ends_with('M') => match atom[..atom.len() - 1].parse::<f64>() {
             Ok(_) => Ok(values.pack_str(&atom)),
-            Err(_) => Err(wrong()),
+            Err(_) => Err(invalid()),
         },
         rest if is_fraction(rest, is_edn) => {
-            let float: f64 = atom.parse().map_err(|_| wrong())?;
-            let number = serde_json::Number::from_f64(float).ok_or_else(wrong)?;
+            let float: f64 = atom.parse().map_err(|_| invalid())?;
+            let number = serde_json::Number::from_f64(float).ok_or_else(invalid)?;
             Ok(values.pack_number(&number))
         }
-        _ => Err(wrong()),
+        _ => Err(invalid()),
     }
 }
 
-/// Whether what follows the whole part of a number is a fraction, an exponent, or both.
+/// Whether the text after a number's integer part is a fraction, an exponent, or both.
 fn is_fraction(rest: &str, is_edn: bool) -> bool {
     let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
     let mut rest = rest;
@@ -198,7 +198,7 @@ fn is_fraction(rest: &str, is_edn: bool) -> bool {
     rest.is_empty()
 }
 
-/// An integer of any size.
+/// Packs a decimal integer of any size.
 fn pack_digits(integer: &str, values: &mut Values) -> Packed {
     match integer.parse::<i128>() {
         Ok(integer) => values.pack_integer(integer),
@@ -210,8 +210,8 @@ fn pack_digits(integer: &str, values: &mut Values) -> Packed {
     }
 }
 
-/// A ratio in lowest terms, as text; an integer if it is one.
-fn ratio(numerator: &str, denominator: &str, values: &mut Values) -> Option<Packed> {
+/// Packs a ratio as text in lowest terms, or as an integer if it is one.
+fn pack_ratio(numerator: &str, denominator: &str, values: &mut Values) -> Option<Packed> {
     if !denominator.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }

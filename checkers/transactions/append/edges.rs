@@ -23,55 +23,56 @@ use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::sets;
 
-/// The graph of the dependencies between these transactions.
-pub(crate) fn graph(
+/// Builds the dependency graph of the transactions.
+pub(crate) fn dependency_graph(
     txns: &Transactions<'_>,
     lists: &Lists,
     incompatible: &[Incompatible],
 ) -> Graph {
-    let tails = Tails::of(txns, lists, incompatible, txns.len());
-    Graph::build(txns.len() + tails.sets, |edges| {
-        appended(lists, edges);
-        tails.add(lists, edges);
-        sessions(txns, lists, edges);
+    let unobserved_edges = UnobservedEdges::of(txns, lists, incompatible, txns.len());
+    Graph::build(txns.len() + unobserved_edges.sets, |edges| {
+        add_ww_edges(lists, edges);
+        unobserved_edges.add_set_edges(lists, edges);
+        add_session_edges(txns, lists, edges);
         for read in incompatible {
             if let Some(writer) = read.last {
                 edges.add(writer, read.txn, Dep::Wr);
             }
         }
-        for_all_reads(txns, incompatible, |txn, key, len| {
-            if let Some(writer) = lists.last(key, len) {
+        for_each_prefix_read(txns, incompatible, |txn, key, len| {
+            if let Some(writer) = lists.last_writer(key, len) {
                 edges.add(writer, txn, Dep::Wr);
             }
-            match lists.next(key, len) {
+            match lists.next_writer(key, len) {
                 Some(writer) => edges.add(txn, writer, Dep::Rw),
-                None => tails.read(lists, (txn, txn), key, edges),
+                None => unobserved_edges.add_reader_edges(lists, (txn, txn), key, edges),
             }
         });
     })
 }
 
-/// The same graph with only those anti-dependencies by which updates of what nobody read have to be
-/// next if none is lost.
-pub(super) fn updates(graph: &Graph, lists: &Lists) -> Graph {
+/// Replaces the anti-dependencies of `graph` with edges that order each of [`Lists::updates`]
+/// before the other unobserved appends to its key. A cycle then shows a lost update.
+pub(super) fn lost_update_graph(graph: &Graph, lists: &Lists) -> Graph {
     Graph::build(graph.len(), |edges| {
         for from in (0..).take(graph.len()) {
-            for edge in graph.from(from) {
+            for edge in graph.edges_from(from) {
                 if edge.dep() != Dep::Rw {
                     edges.add(from, edge.target(), edge.dep());
                 }
             }
         }
         for &(key, txn) in &lists.updates {
-            for &(_, writer) in lists.unseen(key) {
+            for &(_, writer) in lists.unobserved(key) {
                 edges.add(txn, writer, Dep::Rw);
             }
         }
     })
 }
 
-/// Calls `each` with transaction, key and length of every read that is a beginning of the longest.
-pub(super) fn for_all_reads(
+/// Calls `each` with the transaction, key and length of every read that is a prefix of the longest
+/// read.
+pub(super) fn for_each_prefix_read(
     txns: &Transactions<'_>,
     incompatible: &[Incompatible],
     mut each: impl FnMut(u32, u32, u32),
@@ -101,16 +102,15 @@ pub(super) fn for_all_reads(
     }
 }
 
-/// Each element after the one before it.
-pub(super) fn appended(lists: &Lists, edges: &mut Edges) {
-    for_all_appended(lists, |_, before, writer| {
+/// Adds a ww edge between the writers of consecutive elements.
+pub(super) fn add_ww_edges(lists: &Lists, edges: &mut Edges) {
+    for_each_ww(lists, |_, before, writer| {
         edges.add(before, writer, Dep::Ww)
     });
 }
 
-/// Calls `each` with key, the transaction that appended an element, and the one that appended the
-/// next, which is another.
-pub(super) fn for_all_appended(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
+/// Calls `each` with the key and both writers of consecutive elements, if the writers differ.
+pub(super) fn for_each_ww(lists: &Lists, mut each: impl FnMut(u32, u32, u32)) {
     let mut each = |key, before, writer| {
         if before != writer {
             each(key, before, writer);
@@ -119,7 +119,7 @@ pub(super) fn for_all_appended(lists: &Lists, mut each: impl FnMut(u32, u32, u32
     for key in (0..).take(lists.len()) {
         let writers = lists.writers(key).iter();
         let mut last: Option<u32> = None;
-        for writer in writers.filter_map(|writer| writer.happened()) {
+        for writer in writers.filter_map(|writer| writer.committed()) {
             if let Some(last) = last {
                 each(key, last, writer);
             }
@@ -127,11 +127,11 @@ pub(super) fn for_all_appended(lists: &Lists, mut each: impl FnMut(u32, u32, u32
         }
     }
     let mut before = None;
-    for &(key, writer) in lists.all_unseen() {
+    for &(key, writer) in lists.all_unobserved() {
         let same = before.filter(|&(other, _)| lists.has_order && other == key);
         let last = match same {
             Some((_, before)) => Some(before),
-            None => lists.last(key, lists.longest(key).1),
+            None => lists.last_writer(key, lists.longest_read(key).1),
         };
         if let Some(last) = last {
             each(key, last, writer);
@@ -140,11 +140,11 @@ pub(super) fn for_all_appended(lists: &Lists, mut each: impl FnMut(u32, u32, u32
     }
 }
 
-/// Each transaction that happened after the one before it in its session.
-fn sessions(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) {
+/// Adds a session edge between consecutive committed transactions of each session.
+fn add_session_edges(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) {
     let mut last = vec![NEVER; txns.session_count as usize];
     for txn in (0..).take(txns.len()) {
-        if lists.happened(txns, txn) {
+        if lists.committed(txns, txn) {
             let last = &mut last[txns.session[txn as usize] as usize];
             if *last != NEVER {
                 edges.add(*last, txn, Dep::Session);
@@ -154,54 +154,54 @@ fn sessions(txns: &Transactions<'_>, lists: &Lists, edges: &mut Edges) {
     }
 }
 
-/// What comes after whole lists: for each key with appends that nobody read, whether its readers
-/// are before them one by one or by sets, and where those sets begin.
-pub(super) struct Tails {
+/// Anti-dependencies from readers of a whole list to its unobserved appends. Each key uses either
+/// direct edges or set vertices.
+pub(super) struct UnobservedEdges {
     first_set: FxHashMap<u32, Option<u32>>,
-    /// How many sets there are.
+    /// The number of set vertices.
     pub(super) sets: usize,
 }
 
-impl Tails {
-    /// Those of a graph whose vertices from `first` on are to be the sets.
+impl UnobservedEdges {
+    /// Chooses the encoding of each key, and numbers the set vertices from `first`.
     pub(super) fn of(
         txns: &Transactions<'_>,
         lists: &Lists,
         incompatible: &[Incompatible],
         first: usize,
-    ) -> Tails {
+    ) -> UnobservedEdges {
         let mut readers: FxHashMap<u32, usize> = FxHashMap::default();
-        let mut keys: Vec<u32> = lists.all_unseen().iter().map(|&(key, _)| key).collect();
+        let mut keys: Vec<u32> = lists.all_unobserved().iter().map(|&(key, _)| key).collect();
         keys.dedup();
         readers.extend(keys.iter().map(|&key| (key, 0)));
         if !keys.is_empty() {
-            for_all_reads(txns, incompatible, |_, key, len| {
-                if lists.next(key, len).is_none()
+            for_each_prefix_read(txns, incompatible, |_, key, len| {
+                if lists.next_writer(key, len).is_none()
                     && let Some(count) = readers.get_mut(&key)
                 {
                     *count += 1;
                 }
             });
         }
-        let mut tails = Tails {
+        let mut unobserved_edges = UnobservedEdges {
             first_set: FxHashMap::default(),
             sets: 0,
         };
         for key in keys {
-            let (after, before) = (lists.unseen(key).len(), readers[&key]);
-            // In an order each is before the next one, and readers before the first.
-            let is_large = !lists.has_order && sets::are_better(before, after);
-            let set = is_large.then(|| number(first + tails.sets));
-            tails.first_set.insert(key, set);
+            let (after, before) = (lists.unobserved(key).len(), readers[&key]);
+            // Ordered appends form a chain, so readers need only an edge to the first.
+            let is_large = !lists.has_order && sets::are_worthwhile(before, after);
+            let set = is_large.then(|| number(first + unobserved_edges.sets));
+            unobserved_edges.first_set.insert(key, set);
             if is_large {
-                tails.sets += sets::of(after);
+                unobserved_edges.sets += sets::vertex_count(after);
             }
         }
-        tails
+        unobserved_edges
     }
 
-    /// The edges of the sets: first those from each append on, then those up to each.
-    pub(super) fn add(&self, lists: &Lists, edges: &mut Edges) {
+    /// Adds the outgoing edges of the set vertices.
+    pub(super) fn add_set_edges(&self, lists: &Lists, edges: &mut Edges) {
         let mut keys: Vec<(u32, u32)> = self
             .first_set
             .iter()
@@ -209,26 +209,32 @@ impl Tails {
             .collect();
         keys.sort_unstable();
         for (key, first) in keys {
-            let unseen = lists.unseen(key);
-            sets::add(unseen.iter().map(|&(_, writer)| writer), first, edges);
+            let unobserved = lists.unobserved(key);
+            sets::add_set_edges(unobserved.iter().map(|&(_, writer)| writer), first, edges);
         }
     }
 
-    /// The edges of a transaction that read a whole list, from a vertex that stands for it.
-    pub(super) fn read(&self, lists: &Lists, (txn, from): (u32, u32), key: u32, edges: &mut Edges) {
+    /// Adds the rw edges of `txn`, which read the whole list of `key`, starting at vertex `from`.
+    pub(super) fn add_reader_edges(
+        &self,
+        lists: &Lists,
+        (txn, from): (u32, u32),
+        key: u32,
+        edges: &mut Edges,
+    ) {
         let Some(&first) = self.first_set.get(&key) else {
             return;
         };
-        let unseen = lists.unseen(key);
+        let unobserved = lists.unobserved(key);
         let Some(first) = first else {
             let count = if lists.has_order { 1 } else { usize::MAX };
-            let others = unseen.iter().filter(|&&(_, writer)| writer != txn);
+            let others = unobserved.iter().filter(|&&(_, writer)| writer != txn);
             for &(_, writer) in others.take(count) {
                 edges.add(from, writer, Dep::Rw);
             }
             return;
         };
-        let own = unseen.binary_search(&(key, txn)).ok();
-        sets::read(from, own, unseen.len(), first, edges);
+        let own = unobserved.binary_search(&(key, txn)).ok();
+        sets::add_reader_edges(from, own, unobserved.len(), first, edges);
     }
 }

@@ -11,7 +11,7 @@ use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::Case;
 
-/// Tells of the transactions of a history.
+/// Renders counterexamples for list-append transactions.
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
@@ -19,8 +19,8 @@ pub(crate) struct Explainer<'a, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
-    /// Tells a case of an anomaly that is no cycle.
-    pub(crate) fn case(self, base: Base, case: &Case) -> Counterexample {
+    /// Explains an instance of a non-cycle anomaly.
+    pub(crate) fn explain_case(self, base: Base, case: &Case) -> Counterexample {
         let txns = self.txns;
         let mut names = Names::default();
         let (txn, other) = (names.of(case.txn), case.other.map(|other| names.of(other)));
@@ -29,7 +29,7 @@ impl<'h> Explainer<'_, 'h> {
         let element = case
             .element
             .map_or_else(|| "nothing".to_owned(), |word| txns.value(word));
-        let (said, of_other) = match base {
+        let (description, of_other) = match base {
             Base::DuplicateElements => (
                 format!("read {element} in {key} more than once, though it was appended once"),
                 String::new(),
@@ -65,7 +65,7 @@ impl<'h> Explainer<'_, 'h> {
                 format!("read {element} in {key} before appending it"),
                 String::new(),
             ),
-            Base::LostUpdate if self.read_it_too(case) => (
+            Base::LostUpdate if self.other_read_same_version(case) => (
                 format!("read {key} up to {element}, as {other} did, and appended to it"),
                 format!("read {key} up to {element}, as {txn} did, and appended to it"),
             ),
@@ -82,27 +82,36 @@ impl<'h> Explainer<'_, 'h> {
         };
         let mut story = Story::default();
         let event = txns.event(case.txn);
-        story.add(event, format!("{txn} ({}) {said}", words::who(event)));
+        story.add(
+            event,
+            format!("{txn} ({}) {description}", words::who(event)),
+        );
         if let Some(second) = case.other {
             let event = txns.event(second);
             story.add(event, format!("{other} ({}) {of_other}", words::who(event)));
         }
         let anomaly = crate::anomalies::Anomaly::from(base);
-        story.finish(format!("{anomaly}: {txn} {said}"))
+        story.finish(format!("{anomaly}: {txn} {description}"))
     }
 
-    /// Whether the other transaction of a case read the same version.
-    fn read_it_too(self, case: &Case) -> bool {
+    /// Whether the other transaction of `case` read the same version.
+    fn other_read_same_version(self, case: &Case) -> bool {
         let mut lists = case.other.into_iter().flat_map(|txn| self.lists_read(txn));
         lists.any(|(key, list)| key == case.key && list.last().copied() == case.element)
     }
 
-    /// Why one transaction is before another.
-    pub(crate) fn why(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
+    /// Explains the dependency of `to` on `from`.
+    pub(crate) fn explain_dependency(
+        self,
+        names: &mut Names,
+        from: u32,
+        to: u32,
+        dep: Dep,
+    ) -> String {
         let (a, b) = (names.of(from), names.of(to));
         let txns = self.txns;
         match dep {
-            Dep::Ww => match self.appended_after(from, to) {
+            Dep::Ww => match self.find_ww(from, to) {
                 Some((key, Some(first), second)) => format!(
                     "{a} appended {} to {}, {b} appended {} after it",
                     txns.value(first),
@@ -114,7 +123,7 @@ impl<'h> Explainer<'_, 'h> {
                      creates another cycle"
                 ),
             },
-            Dep::Wr => match self.read_from(from, to) {
+            Dep::Wr => match self.find_wr(from, to) {
                 Some((key, list)) => format!(
                     "{a} appended the last element of {} = {}, which {b} read",
                     txns.key(key),
@@ -122,7 +131,7 @@ impl<'h> Explainer<'_, 'h> {
                 ),
                 None => format!("{b} read what {a} appended"),
             },
-            _ => match self.missed(from, to) {
+            _ => match self.find_rw(from, to) {
                 Some((key, list, element)) => format!(
                     "{a} read {} = {}, without {} that {b} appended",
                     txns.key(key),
@@ -156,38 +165,42 @@ impl<'h> Explainer<'_, 'h> {
     }
 
     fn longest(self, key: u32) -> &'h [Word] {
-        let (start, len) = self.lists.longest(key);
+        let (start, len) = self.lists.longest_read(key);
         self.txns.list(start, len)
     }
 
-    /// An element that was appended by `to` right after one of `from`: key, that one, and it.
-    fn appended_after(self, from: u32, to: u32) -> Option<(u32, Option<Word>, Word)> {
+    /// Finds an element that `to` appended directly after one of `from`. Returns the key and both
+    /// elements.
+    fn find_ww(self, from: u32, to: u32) -> Option<(u32, Option<Word>, Word)> {
         self.appends(to).find_map(|(key, word)| {
             let list = self.longest(key);
-            let place = list.iter().position(|&other| other == word);
-            let place = place.unwrap_or(list.len());
-            let writers = &self.lists.writers(key)[..place];
+            let position = list.iter().position(|&other| other == word);
+            let position = position.unwrap_or(list.len());
+            let writers = &self.lists.writers(key)[..position];
             let before = writers
                 .iter()
-                .rposition(|writer| writer.happened().is_some())?;
-            let is_from = writers[before].happened() == Some(from);
+                .rposition(|writer| writer.committed().is_some())?;
+            let is_from = writers[before].committed() == Some(from);
             is_from.then(|| (key, Some(list[before]), word))
         })
     }
 
-    /// A list that `to` read and that ends with an element of `from`.
-    fn read_from(self, from: u32, to: u32) -> Option<(u32, &'h [Word])> {
+    /// Finds a list that `to` read and whose last element `from` appended.
+    fn find_wr(self, from: u32, to: u32) -> Option<(u32, &'h [Word])> {
         self.lists_read(to).find(|&(key, list)| {
             let last = list.last().map(|&word| (key, word));
             let fits = self.longest(key).starts_with(list);
-            let by_place =
-                fits && self.lists.last(key, u32::try_from(list.len()).unwrap_or(0)) == Some(from);
-            by_place || last.is_some_and(|last| self.appends(from).any(|other| other == last))
+            let by_position = fits
+                && self
+                    .lists
+                    .last_writer(key, u32::try_from(list.len()).unwrap_or(0))
+                    == Some(from);
+            by_position || last.is_some_and(|last| self.appends(from).any(|other| other == last))
         })
     }
 
-    /// A list that `from` read, and the next element, which `to` appended.
-    fn missed(self, from: u32, to: u32) -> Option<(u32, &'h [Word], Word)> {
+    /// Finds a list that `from` read and whose next element `to` appended.
+    fn find_rw(self, from: u32, to: u32) -> Option<(u32, &'h [Word], Word)> {
         self.lists_read(from).find_map(|(key, list)| {
             let longest = self.longest(key);
             if !longest.starts_with(list) {
@@ -196,14 +209,14 @@ impl<'h> Explainer<'_, 'h> {
             let writers = &self.lists.writers(key)[list.len()..];
             let element = match writers
                 .iter()
-                .position(|writer| writer.happened().is_some())
+                .position(|writer| writer.committed().is_some())
             {
-                Some(at) if writers[at].happened() == Some(to) => longest[list.len() + at],
+                Some(at) if writers[at].committed() == Some(to) => longest[list.len() + at],
                 Some(_) => return None,
                 None => {
-                    let unseen =
+                    let unobserved =
                         |&(other, word): &(u32, Word)| other == key && !longest.contains(&word);
-                    self.appends(to).find(unseen)?.1
+                    self.appends(to).find(unobserved)?.1
                 }
             };
             Some((key, list, element))

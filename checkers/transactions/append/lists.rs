@@ -1,4 +1,4 @@
-//! The versions of every list: the longest read of it, and who appended each of its elements.
+//! The version order of every list: its longest read, and the writer of each element.
 //!
 //! ```text
 //! key x   longest read   [ 3  | 1  | 4  ]     elements of the history
@@ -13,36 +13,35 @@ use history::{MopKind, MopValue, Outcome, Word};
 use crate::graph::VERTICES_MAX;
 use crate::input::Transactions;
 
-/// Who appended an element, and whether that is the last word on it.
+/// The transaction that appended an element, with flags for aborted and intermediate appends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Writer(u32);
 
 impl Writer {
-    /// Nobody did, or the element is in the list for a second time.
-    pub(crate) const NOBODY: Writer = Writer(u32::MAX);
+    /// Marks a garbage or duplicate element.
+    pub(crate) const NONE: Writer = Writer(u32::MAX);
 
     fn new(txn: u32, is_intermediate: bool, is_failed: bool) -> Writer {
         Writer(txn << 2 | u32::from(is_failed) << 1 | u32::from(is_intermediate))
     }
 
-    /// The transaction.
     pub(crate) fn txn(self) -> Option<u32> {
-        (self != Writer::NOBODY).then_some(self.0 >> 2)
+        (self != Writer::NONE).then_some(self.0 >> 2)
     }
 
-    /// The transaction, if it did not fail.
-    pub(crate) fn happened(self) -> Option<u32> {
+    /// The transaction, unless it aborted.
+    pub(crate) fn committed(self) -> Option<u32> {
         self.txn().filter(|_| !self.is_failed())
     }
 
-    /// Whether the transaction failed.
+    /// Whether the transaction aborted.
     pub(crate) fn is_failed(self) -> bool {
-        self != Writer::NOBODY && self.0 & 2 != 0
+        self != Writer::NONE && self.0 & 2 != 0
     }
 
     /// Whether the transaction appended to the same list again later.
     pub(crate) fn is_intermediate(self) -> bool {
-        self != Writer::NOBODY && self.0 & 1 != 0
+        self != Writer::NONE && self.0 & 1 != 0
     }
 }
 
@@ -51,27 +50,28 @@ impl Writer {
 pub(crate) struct Lists {
     /// The longest read of each key, as a range of the elements of the history.
     longest: Vec<(u32, u32)>,
-    /// Where the writers of each key begin.
+    /// The offset of each key in `writers`.
     starts: Vec<u32>,
     writers: Vec<Writer>,
-    /// Appends that nobody read, of transactions that happened: key and transaction, in order.
-    unseen: Vec<(u32, u32)>,
-    /// Whether those of one key are taken to be in the list in the order in which they are here.
+    /// Key and transaction of each unobserved append of a committed transaction, sorted.
+    unobserved: Vec<(u32, u32)>,
+    /// Whether `unobserved` is a candidate version order for each key, rather than a set.
     pub(crate) has_order: bool,
-    /// Keys with those who read all that anybody did, alone appended to it, and were not read.
+    /// Key and transaction of each unobserved append whose transaction was the only one to read the
+    /// whole list and append to it.
     pub(crate) updates: Vec<(u32, u32)>,
-    /// Unanswered transactions that happened, in order.
-    pub(crate) seen_info: Vec<u32>,
-    /// Keys and places of elements that nobody appended.
+    /// Indeterminate transactions that are known to have committed, sorted.
+    pub(crate) committed_info: Vec<u32>,
+    /// Key and position of each element that no transaction appended.
     pub(crate) garbage: Vec<(u32, u32)>,
-    /// Keys and places of elements that are in the list for a second time.
+    /// Key and position of each duplicate element.
     pub(crate) repeated: Vec<(u32, u32)>,
-    /// Keys and appends whose elements are in the list after one that their transaction appended
-    /// later, or are not there while that one is.
-    pub(crate) turned: Vec<(u32, Append)>,
+    /// Appends, by key, whose element is missing or follows a later append of the same transaction,
+    /// although that later append was observed.
+    pub(crate) reordered: Vec<(u32, Append)>,
 }
 
-/// Two transactions of which nobody read what they appended to a key, one next to the other.
+/// Two transactions whose unobserved appends to a key are adjacent in the candidate order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pair {
     key: u32,
@@ -80,8 +80,7 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// The other way round.
-    pub(crate) fn turned(self) -> Pair {
+    pub(crate) fn reversed(self) -> Pair {
         Pair {
             first: self.second,
             second: self.first,
@@ -93,31 +92,31 @@ impl Pair {
 /// Why a history cannot be checked.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
-    /// A micro-operation that lists do not have.
+    /// A micro-operation that is not valid on a list.
     #[error(
         "the transaction of event {event} has a micro-operation `{found}`; expected `append` of a \
          value or `r` of a list"
     )]
     Mop { event: u32, found: &'static str },
-    /// An element that was appended twice, so that nobody can say which was read.
+    /// An element was appended twice, so its reads are ambiguous.
     #[error(
         "the transactions of events {first} and {second} append the same element to the same list; each must be distinct"
     )]
     Twice { first: u32, second: u32 },
 }
 
-/// An append as it is looked up: its element, and its transaction.
+/// An appended element and its transaction.
 pub(crate) type Append = (Word, u32);
 
 impl Lists {
-    /// The lists of these transactions; [`Lists::settle`] is to follow.
+    /// Infers the version order of every list. Call [`Lists::resolve_indeterminate`] afterwards.
     ///
     /// # Errors
-    /// If they are no transactions of lists, or append an element twice.
+    /// If a micro-operation is not valid on a list, or an element is appended twice.
     pub(crate) fn of(txns: &Transactions<'_>) -> Result<Lists, Malformed> {
         assert!(txns.len() < VERTICES_MAX, "{} transactions", txns.len());
-        let (longest, mut ends) = survey(txns)?;
-        let appends = by_key(txns, &mut ends);
+        let (longest, mut ends) = scan_keys(txns)?;
+        let appends = appends_by_key(txns, &mut ends);
         let mut starts = Vec::with_capacity(longest.len() + 1);
         let mut total = 0;
         for &(_, len) in &longest {
@@ -129,47 +128,46 @@ impl Lists {
             longest,
             starts,
             writers: Vec::with_capacity(total as usize),
-            unseen: Vec::new(),
+            unobserved: Vec::new(),
             has_order: false,
             updates: Vec::new(),
-            seen_info: Vec::new(),
+            committed_info: Vec::new(),
             garbage: Vec::new(),
             repeated: Vec::new(),
-            turned: Vec::new(),
+            reordered: Vec::new(),
         };
-        let mut places = Places::default();
+        let mut index = AppendIndex::default();
         let mut begin = 0;
         for key in (0..).take(lists.longest.len()) {
             let end = ends[key as usize] as usize;
-            lists.join(txns, key, &appends[begin..end], &mut places)?;
+            lists.match_writers(txns, key, &appends[begin..end], &mut index)?;
             begin = end;
         }
         Ok(lists)
     }
 
-    /// Settles which unanswered transactions happened: those of which something is in the longest
-    /// reads, and these others of which something was read. What one of the rest appended may not
-    /// have happened, or may yet.
-    pub(crate) fn settle(&mut self, txns: &Transactions<'_>, others: &[u32]) {
-        self.seen_info.extend_from_slice(others);
-        self.seen_info.sort_unstable();
-        self.seen_info.dedup();
-        let seen = &self.seen_info;
-        self.unseen.retain(|&(_, txn)| {
+    /// Marks indeterminate transactions as committed if a longest read has one of their elements,
+    /// or if they are in `others`. Drops the appends of the rest, which may never take effect.
+    pub(crate) fn resolve_indeterminate(&mut self, txns: &Transactions<'_>, others: &[u32]) {
+        self.committed_info.extend_from_slice(others);
+        self.committed_info.sort_unstable();
+        self.committed_info.dedup();
+        let seen = &self.committed_info;
+        self.unobserved.retain(|&(_, txn)| {
             txns.outcome[txn as usize] == Outcome::Ok || seen.binary_search(&txn).is_ok()
         });
-        self.unseen.dedup();
+        self.unobserved.dedup();
     }
 
-    /// Finds out who appended each element of the longest read of a key.
-    fn join(
+    /// Finds the writer of each element in the longest read of `key`.
+    fn match_writers(
         &mut self,
         txns: &Transactions<'_>,
         key: u32,
         appends: &[Append],
-        places: &mut Places,
+        index: &mut AppendIndex,
     ) -> Result<(), Malformed> {
-        places
+        index
             .fill(appends)
             .map_err(|(first, second)| Malformed::Twice {
                 first: txns.invoke[first as usize],
@@ -177,36 +175,36 @@ impl Lists {
             })?;
         let (start, len) = self.longest[key as usize];
         for (at, &word) in (0..).zip(txns.list(start, len)) {
-            let writer = match places.take(appends, word, at) {
-                Taken::Now(place) => {
-                    let txn = appends[place].1;
-                    let again = appends.get(place + 1).is_some_and(|next| next.1 == txn);
+            let writer = match index.mark_observed(appends, word, at) {
+                Lookup::Found(position) => {
+                    let txn = appends[position].1;
+                    let again = appends.get(position + 1).is_some_and(|next| next.1 == txn);
                     let outcome = txns.outcome[txn as usize];
                     if outcome == Outcome::Info {
-                        self.seen_info.push(txn);
+                        self.committed_info.push(txn);
                     }
                     Writer::new(txn, again, outcome == Outcome::Fail)
                 }
-                Taken::Before => {
+                Lookup::Duplicate => {
                     self.repeated.push((key, at));
-                    Writer::NOBODY
+                    Writer::NONE
                 }
-                Taken::Never => {
+                Lookup::Garbage => {
                     self.garbage.push((key, at));
-                    Writer::NOBODY
+                    Writer::NONE
                 }
             };
             self.writers.push(writer);
         }
-        // The last in the list of those that the present transaction has appended so far.
+        // The append of the current transaction with the highest position so far.
         let mut last: Option<(Append, u32)> = None;
-        for (&(word, txn), &at) in appends.iter().zip(&places.taken) {
-            if at == NOWHERE && txns.outcome[txn as usize] != Outcome::Fail {
-                self.unseen.push((key, txn));
+        for (&(word, txn), &at) in appends.iter().zip(&index.positions) {
+            if at == UNOBSERVED && txns.outcome[txn as usize] != Outcome::Fail {
+                self.unobserved.push((key, txn));
             }
             match last {
-                Some((earlier, place)) if earlier.1 == txn && at < place => {
-                    self.turned.push((key, earlier));
+                Some((earlier, position)) if earlier.1 == txn && at < position => {
+                    self.reordered.push((key, earlier));
                 }
                 _ => last = Some(((word, txn), at)),
             }
@@ -214,17 +212,17 @@ impl Lists {
         Ok(())
     }
 
-    /// Whether a transaction happened for certain.
-    pub(crate) fn happened(&self, txns: &Transactions<'_>, txn: u32) -> bool {
+    /// Whether a transaction is known to have committed.
+    pub(crate) fn committed(&self, txns: &Transactions<'_>, txn: u32) -> bool {
         match txns.outcome[txn as usize] {
             Outcome::Ok => true,
             Outcome::Fail => false,
-            Outcome::Info => self.seen_info.binary_search(&txn).is_ok(),
+            Outcome::Info => self.committed_info.binary_search(&txn).is_ok(),
         }
     }
 
-    /// How much of the first `len` elements is not what a transaction appended itself in the end.
-    pub(crate) fn of_others(&self, key: u32, len: u32, txn: u32) -> u32 {
+    /// The length of the first `len` elements without the trailing appends of `txn`.
+    pub(crate) fn external_len(&self, key: u32, len: u32, txn: u32) -> u32 {
         let before = self.writers(key)[..len as usize].iter().rev();
         let own = (0..len)
             .zip(before)
@@ -232,60 +230,60 @@ impl Lists {
         own.last().map_or(len, |(at, _)| len - 1 - at)
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.longest.len()
     }
 
     /// The longest read of a key, as a range of the elements of the history.
-    pub(crate) fn longest(&self, key: u32) -> (u32, u32) {
+    pub(crate) fn longest_read(&self, key: u32) -> (u32, u32) {
         self.longest[key as usize]
     }
 
-    /// Who appended the elements of the longest read of a key.
+    /// The writer of each element in the longest read of `key`.
     pub(crate) fn writers(&self, key: u32) -> &[Writer] {
         let key = key as usize;
         &self.writers[self.starts[key] as usize..self.starts[key + 1] as usize]
     }
 
-    /// The last transaction that had happened and appended to the first `len` elements.
-    pub(crate) fn last(&self, key: u32, len: u32) -> Option<u32> {
+    /// The last committed writer among the first `len` elements.
+    pub(crate) fn last_writer(&self, key: u32, len: u32) -> Option<u32> {
         let before = &self.writers(key)[..len as usize];
-        before.iter().rev().find_map(|writer| writer.happened())
+        before.iter().rev().find_map(|writer| writer.committed())
     }
 
-    /// The first transaction that happened and appended after the first `len` elements.
-    pub(crate) fn next(&self, key: u32, len: u32) -> Option<u32> {
+    /// The first committed writer after the first `len` elements.
+    pub(crate) fn next_writer(&self, key: u32, len: u32) -> Option<u32> {
         let after = &self.writers(key)[len as usize..];
-        after.iter().find_map(|writer| writer.happened())
+        after.iter().find_map(|writer| writer.committed())
     }
 
-    /// Transactions that appended to a key what nobody read, in order.
-    pub(crate) fn unseen(&self, key: u32) -> &[(u32, u32)] {
-        let start = self.unseen.partition_point(|&(other, _)| other < key);
-        let len = self.unseen[start..].partition_point(|&(other, _)| other == key);
-        &self.unseen[start..start + len]
+    /// The unobserved appends to `key`, as key and transaction.
+    pub(crate) fn unobserved(&self, key: u32) -> &[(u32, u32)] {
+        let start = self.unobserved.partition_point(|&(other, _)| other < key);
+        let len = self.unobserved[start..].partition_point(|&(other, _)| other == key);
+        &self.unobserved[start..start + len]
     }
 
-    /// All appends that nobody read: key and transaction, in order.
-    pub(crate) fn all_unseen(&self) -> &[(u32, u32)] {
-        &self.unseen
+    /// The unobserved appends to all keys, as key and transaction.
+    pub(crate) fn all_unobserved(&self) -> &[(u32, u32)] {
+        &self.unobserved
     }
 
-    /// The same with an order of what nobody read: that of the answers, but what has to be first
-    /// if no update is lost.
-    pub(crate) fn in_order(&self, txns: &Transactions<'_>) -> Lists {
+    /// A copy with a candidate order of the unobserved appends: [`Lists::updates`] first, then by
+    /// completion.
+    pub(crate) fn with_candidate_order(&self, txns: &Transactions<'_>) -> Lists {
         let mut lists = self.clone();
         lists.has_order = true;
-        lists.unseen.sort_by_key(|&(key, txn)| {
+        lists.unobserved.sort_by_key(|&(key, txn)| {
             let is_update = self.updates.binary_search(&(key, txn)).is_ok();
             (key, !is_update, txns.complete[txn as usize])
         });
         lists
     }
 
-    /// A pair of these, if there is one.
-    pub(crate) fn neighbours(
+    /// Finds a key on which the unobserved append of `second` directly follows that of `first`.
+    pub(crate) fn adjacent_pair(
         &self,
         txns: &Transactions<'_>,
         first: u32,
@@ -295,31 +293,34 @@ impl Lists {
         let appends = appends.filter(|mop| mop.kind() == MopKind::Append);
         let mut keys = appends.map(|mop| txns.keys.number(mop.key()));
         let key = keys.find(|&key| {
-            let mut pairs = self.unseen(key).windows(2);
+            let mut pairs = self.unobserved(key).windows(2);
             pairs.any(|pair| (pair[0].1, pair[1].1) == (first, second))
         });
         key.map(|key| Pair { key, first, second })
     }
 
-    /// Turns two neighbours.
-    pub(crate) fn turn(&mut self, Pair { key, first, .. }: Pair) {
-        let start = self.unseen.partition_point(|&(other, _)| other < key);
-        let place = self.unseen(key).iter().position(|&(_, txn)| txn == first);
-        let place = start + place.expect("an append that nobody read");
-        self.unseen.swap(place, place + 1);
+    /// Swaps two adjacent unobserved appends.
+    pub(crate) fn swap_pair(&mut self, Pair { key, first, .. }: Pair) {
+        let start = self.unobserved.partition_point(|&(other, _)| other < key);
+        let index = self
+            .unobserved(key)
+            .iter()
+            .position(|&(_, txn)| txn == first);
+        let index = start + index.expect("the pair is among the unobserved appends");
+        self.unobserved.swap(index, index + 1);
     }
 
-    /// Bytes that they hold.
     pub(crate) fn heap_bytes(&self) -> u64 {
-        (self.longest.capacity() * 12 + self.writers.capacity() * 4 + self.unseen.capacity() * 8)
-            as u64
+        (self.longest.capacity() * 12
+            + self.writers.capacity() * 4
+            + self.unobserved.capacity() * 8) as u64
     }
 }
 
-/// The longest read of each key, and how often each is appended to.
-type Survey = (Vec<(u32, u32)>, Vec<u32>);
+/// The longest read of each key, and the number of appends to each key.
+type KeyStats = (Vec<(u32, u32)>, Vec<u32>);
 
-fn survey(txns: &Transactions<'_>) -> Result<Survey, Malformed> {
+fn scan_keys(txns: &Transactions<'_>) -> Result<KeyStats, Malformed> {
     let mut longest = vec![(0, 0); txns.keys.len()];
     let mut counts = vec![0; txns.keys.len()];
     for txn in (0..).take(txns.len()) {
@@ -346,9 +347,8 @@ fn survey(txns: &Transactions<'_>) -> Result<Survey, Malformed> {
     Ok((longest, counts))
 }
 
-/// All appends, those of one key together, in the order of their transactions. The counts become
-/// the ends of the keys.
-fn by_key(txns: &Transactions<'_>, counts: &mut [u32]) -> Vec<Append> {
+/// Groups the appends by key, in transaction order. Replaces each count with its key's end offset.
+fn appends_by_key(txns: &Transactions<'_>, counts: &mut [u32]) -> Vec<Append> {
     let mut total: u32 = 0;
     for count in counts.iter_mut() {
         let begin = total;
@@ -362,57 +362,55 @@ fn by_key(txns: &Transactions<'_>, counts: &mut [u32]) -> Vec<Append> {
                 if appends.is_empty() {
                     appends = vec![(word, 0); total as usize];
                 }
-                let place = &mut counts[txns.keys.number(mop.key()) as usize];
-                appends[*place as usize] = (word, txn);
-                *place += 1;
+                let cursor = &mut counts[txns.keys.number(mop.key()) as usize];
+                appends[*cursor as usize] = (word, txn);
+                *cursor += 1;
             }
         }
     }
     appends
 }
 
-/// A table from the elements that were appended to one key to their places; used for one key after
-/// the other.
+/// A hash table from the elements appended to one key to their indices; reused for each key.
 #[derive(Default)]
-struct Places {
-    /// Place + 1, 0 where there is none.
+struct AppendIndex {
+    /// The index of an append plus one; 0 marks an empty slot.
     table: Vec<u32>,
-    /// Where in the list each was found; [`NOWHERE`] if it was not.
-    taken: Vec<u32>,
+    /// The position of each append in the longest read; [`UNOBSERVED`] if it is unobserved.
+    positions: Vec<u32>,
 }
 
-const NOWHERE: u32 = u32::MAX;
+const UNOBSERVED: u32 = u32::MAX;
 
-enum Taken {
-    Now(usize),
-    Before,
-    Never,
+enum Lookup {
+    Found(usize),
+    Duplicate,
+    Garbage,
 }
 
-impl Places {
-    /// The pair of transactions that append the same, if there is one.
+impl AppendIndex {
+    /// Indexes the appends. Fails with both transactions if an element is appended twice.
     fn fill(&mut self, appends: &[Append]) -> Result<(), (u32, u32)> {
         self.table.clear();
         self.table
             .resize((2 * appends.len()).next_power_of_two(), 0);
-        self.taken.clear();
-        self.taken.resize(appends.len(), NOWHERE);
-        for (place, &(word, txn)) in (1..).zip(appends) {
+        self.positions.clear();
+        self.positions.resize(appends.len(), UNOBSERVED);
+        for (index, &(word, txn)) in (1..).zip(appends) {
             let slot = self.slot(appends, word);
             let found = &mut self.table[slot];
             if *found != 0 {
                 return Err((appends[*found as usize - 1].1, txn));
             }
-            *found = place;
+            *found = index;
         }
         Ok(())
     }
 
-    /// Where an element is, or would be.
+    /// The slot that holds `word`, or the empty slot where it belongs.
     fn slot(&self, appends: &[Append], word: Word) -> usize {
         let mask = self.table.len() - 1;
-        // The upper half of a product with the golden ratio spreads integers that follow each
-        // other as well as those that do not.
+        // Fibonacci hashing spreads consecutive integers as well as arbitrary ones.
         let hash = u64::from(word.bits()).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
         let mut slot = hash as usize & mask;
         while self.table[slot] != 0 && appends[self.table[slot] as usize - 1].0 != word {
@@ -421,16 +419,16 @@ impl Places {
         slot
     }
 
-    fn take(&mut self, appends: &[Append], word: Word, at: u32) -> Taken {
+    fn mark_observed(&mut self, appends: &[Append], word: Word, at: u32) -> Lookup {
         match self.table[self.slot(appends, word)] {
-            0 => Taken::Never,
+            0 => Lookup::Garbage,
             found => {
-                let place = found as usize - 1;
-                if self.taken[place] != NOWHERE {
-                    return Taken::Before;
+                let index = found as usize - 1;
+                if self.positions[index] != UNOBSERVED {
+                    return Lookup::Duplicate;
                 }
-                self.taken[place] = at;
-                Taken::Now(place)
+                self.positions[index] = at;
+                Lookup::Found(index)
             }
         }
     }

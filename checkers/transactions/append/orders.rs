@@ -4,7 +4,7 @@
 //! order; unobserved appends come last, in any order:
 //!
 //! ```text
-//! x = [3 1], and nobody read 4 of T1 and 5 of T2:    [3 1 4 5] or [3 1 5 4]
+//! x = [3 1], unobserved appends 4 (T1) and 5 (T2):    [3 1 4 5] or [3 1 5 4]
 //! ```
 //!
 //! The search starts with one candidate order. A cycle depends on adjacent pairs in it, at least
@@ -20,13 +20,13 @@ use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::walk::Cycle;
 
-/// Orders that are tried before looking for one is given up.
+/// The number of orders to try before the search is abandoned.
 const ORDERS_MAX: usize = 1 << 12;
-/// How often one is improved everywhere at once before.
+/// The number of greedy rounds before the exhaustive search.
 const ROUNDS_MAX: usize = 1 << 6;
 
-/// Cycles that there are in every order of what nobody read, those that were found first; none if
-/// there is an order without them. `find` looks for cycles in one of them.
+/// Returns the first cycles found if every order of the unobserved appends has a cycle, and none
+/// otherwise. `find` searches one order for cycles.
 pub(super) fn refute(
     txns: &Transactions<'_>,
     lists: &Lists,
@@ -34,9 +34,9 @@ pub(super) fn refute(
 ) -> Cycles {
     let mut search = Search {
         txns,
-        lists: lists.in_order(txns),
+        lists: lists.with_candidate_order(txns),
         find,
-        turned: Vec::new(),
+        reversed: Vec::new(),
         tried: 0,
         first: None,
     };
@@ -45,11 +45,11 @@ pub(super) fn refute(
         if cycles.found.is_empty() {
             return cycles;
         }
-        if !search.improve(&cycles) {
+        if !search.reverse_greedily(&cycles) {
             break;
         }
     }
-    search.turned.clear();
+    search.reversed.clear();
     match search.refute() {
         Ok(Some(_)) => search.first.unwrap_or_default(),
         Ok(None) => Cycles::default(),
@@ -61,28 +61,28 @@ struct Search<'a, 'h, F> {
     txns: &'a Transactions<'h>,
     lists: Lists,
     find: F,
-    /// Pairs that were turned, and are to stay so.
-    turned: Vec<Pair>,
+    /// Pairs that were reversed and must stay reversed.
+    reversed: Vec<Pair>,
     tried: usize,
     first: Option<Cycles>,
 }
 
 impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
-    /// Turns a pair of each of these cycles that was not turned yet; false if there is none.
-    fn improve(&mut self, cycles: &Cycles) -> bool {
-        let before = self.turned.len();
+    /// Reverses one not yet reversed pair in each cycle. Returns whether any was reversed.
+    fn reverse_greedily(&mut self, cycles: &Cycles) -> bool {
+        let before = self.reversed.len();
         for cycle in &cycles.each {
-            let pairs = self.pairs(cycle);
-            if let Some(pair) = pairs.into_iter().find(|pair| !self.turned.contains(pair)) {
-                self.lists.turn(pair);
-                self.turned.push(pair.turned());
+            let pairs = self.adjacent_pairs(cycle);
+            if let Some(pair) = pairs.into_iter().find(|pair| !self.reversed.contains(pair)) {
+                self.lists.swap_pair(pair);
+                self.reversed.push(pair.reversed());
             }
         }
-        self.turned.len() > before
+        self.reversed.len() > before
     }
 
-    /// Those of the turned pairs with which there is no order without a cycle; `None` if there is
-    /// one. An error is what was given up.
+    /// Returns the reversed pairs under which every order has a cycle, or `None` if some order is
+    /// acyclic. Fails with the undecided anomalies if the search is abandoned.
     fn refute(&mut self) -> Result<Option<Vec<Pair>>, Cycles> {
         self.tried += 1;
         let cycles = (self.find)(&self.lists);
@@ -99,41 +99,41 @@ impl<F: Fn(&Lists) -> Cycles> Search<'_, '_, F> {
                 ..Cycles::default()
             });
         }
-        let pairs = self.pairs(&found.cycle);
-        // A cycle of writes and reads only shows that the order is none.
+        let pairs = self.adjacent_pairs(&found.cycle);
+        // A cycle of only ww and wr edges merely shows that this order is impossible.
         if found.cycle.steps.iter().any(|&(_, dep)| dep == Dep::Rw) {
             self.first.get_or_insert(cycles);
         }
         let mut because = Vec::new();
         for pair in pairs {
-            if self.turned.contains(&pair) {
+            if self.reversed.contains(&pair) {
                 because.push(pair);
                 continue;
             }
-            let turned = pair.turned();
-            self.turned.push(turned);
-            self.lists.turn(pair);
+            let reversed = pair.reversed();
+            self.reversed.push(reversed);
+            self.lists.swap_pair(pair);
             let refuted = self.refute()?;
-            self.lists.turn(turned);
-            self.turned.pop();
+            self.lists.swap_pair(reversed);
+            self.reversed.pop();
             let Some(mut others) = refuted else {
                 return Ok(None);
             };
-            if !others.contains(&turned) {
+            if !others.contains(&reversed) {
                 return Ok(Some(others));
             }
-            others.retain(|&other| other != turned);
+            others.retain(|&other| other != reversed);
             because.append(&mut others);
         }
         Ok(Some(because))
     }
 
-    /// The neighbours in the order of what nobody read on which a cycle rests.
-    fn pairs(&self, cycle: &Cycle) -> Vec<Pair> {
+    /// The pairs of adjacent unobserved appends that a cycle depends on.
+    fn adjacent_pairs(&self, cycle: &Cycle) -> Vec<Pair> {
         let steps = &cycle.steps;
         let next = |at: usize| steps[(at + 1) % steps.len()].0;
         let writes = (0..steps.len()).filter(|&at| steps[at].1 == Dep::Ww);
-        let pair = |at: usize| self.lists.neighbours(self.txns, steps[at].0, next(at));
+        let pair = |at: usize| self.lists.adjacent_pair(self.txns, steps[at].0, next(at));
         writes.filter_map(pair).collect()
     }
 }
@@ -143,30 +143,30 @@ mod tests {
     use testing::script;
     use verdict::{Budget, Checked, Checker, Verdict};
 
-    fn checked(level: &str, text: &str) -> Checked {
+    fn check_at_level(level: &str, text: &str) -> Checked {
         let text = format!("param level \"{level}\"\n{text}");
         super::super::Append.check(&script::history("append", &text), &Budget::unlimited())
     }
 
-    /// One saw B's appends without A's, the other A's without B's; and nobody read `x`.
-    const BOTH: &str = r#"
+    /// C sees B's appends but not A's, D sees A's but not B's, and `x` is never read.
+    const OPPOSITE_VIEWS: &str = r#"
         0-8 A txn - [["append","x",1],["append","u",1],["append","z",1]]
         0-9 B txn - [["append","x",2],["append","y",1],["append","v",1]]
         0-9 C txn - [["r","y",null],["r","z",null]] -> [["r","y",[1]],["r","z",[]]]
         0-9 D txn - [["r","u",null],["r","v",null]] -> [["r","u",[1]],["r","v",[]]]"#;
 
-    /// The same answers as what was asked.
-    fn answered(text: &str) -> String {
+    /// Gives each operation without a result its argument as the result.
+    fn with_echoed_results(text: &str) -> String {
         let line = |line: &str| match line.split_once(" - ") {
-            Some((_, asked)) if !line.contains("->") => format!("{line} -> {asked}\n"),
+            Some((_, argument)) if !line.contains("->") => format!("{line} -> {argument}\n"),
             _ => format!("{line}\n"),
         };
         text.lines().map(line).collect()
     }
 
     #[test]
-    fn what_nobody_read_was_appended_in_some_order() {
-        let both = answered(BOTH);
+    fn unobserved_appends_must_have_some_order() {
+        let both = with_echoed_results(OPPOSITE_VIEWS);
         let apart = both.replace(r#""x",2"#, r#""w",2"#);
         for (level, name) in [
             ("monotonic-view", "G-monotonic"),
@@ -174,30 +174,44 @@ mod tests {
             ("parallel-snapshot-isolation", "G-single"),
             ("update-serializable", "G-single"),
         ] {
-            let found = checked(level, &both);
-            let told = found.counterexample.expect("a counterexample").summary;
-            assert!(told.starts_with(name), "{level}: {told}");
-            assert_eq!(checked(level, &apart).verdict, Verdict::Valid, "{level}");
-            // Either reader by itself says which was first.
+            let found = check_at_level(level, &both);
+            let summary = found.counterexample.expect("a counterexample").summary;
+            assert!(summary.starts_with(name), "{level}: {summary}");
+            assert_eq!(
+                check_at_level(level, &apart).verdict,
+                Verdict::Valid,
+                "{level}"
+            );
+            // Either reader alone is consistent with one order of A and B.
             for reader in ["C txn", "D txn"] {
                 let lines = both.lines().filter(|line| !line.contains(reader));
                 let one: String = lines.map(|line| format!("{line}\n")).collect();
-                assert_eq!(checked(level, &one).verdict, Verdict::Valid, "{level}");
+                assert_eq!(
+                    check_at_level(level, &one).verdict,
+                    Verdict::Valid,
+                    "{level}"
+                );
             }
         }
-        assert_eq!(checked("causal-cerone", &both).verdict, Verdict::Valid);
+        assert_eq!(
+            check_at_level("causal-cerone", &both).verdict,
+            Verdict::Valid
+        );
     }
 
-    /// An update is lost if somebody else has to have been first for another reason.
+    /// An update is lost if another constraint, here session order, puts another append first.
     #[test]
-    fn an_update_is_lost_to_an_append_that_nobody_read() {
+    fn unobserved_append_can_cause_a_lost_update() {
         let text = r#"
             0-1 A txn - [["append","x",1]] -> [["append","x",1]]
             2-3 A txn - [["r","x",null],["append","x",2]] -> [["r","x",[]],["append","x",2]]"#;
-        assert_eq!(checked("cursor-stability", text).verdict, Verdict::Valid);
+        assert_eq!(
+            check_at_level("cursor-stability", text).verdict,
+            Verdict::Valid
+        );
         let counting = format!("param session_order \"always\"\n{text}");
-        let found = checked("cursor-stability", &counting);
-        let told = found.counterexample.expect("a counterexample").summary;
-        assert!(told.starts_with("lost-update-process"), "{told}");
+        let found = check_at_level("cursor-stability", &counting);
+        let summary = found.counterexample.expect("a counterexample").summary;
+        assert!(summary.starts_with("lost-update-process"), "{summary}");
     }
 }

@@ -15,7 +15,7 @@
 use history::{Mop, MopKind, MopValue};
 use verdict::Budget;
 
-use super::edges::{self, Tails};
+use super::edges::{self, UnobservedEdges};
 use super::lists::Lists;
 use crate::anomalies::Needs;
 use crate::cycles::{self, Cycles};
@@ -25,39 +25,39 @@ use crate::id::number;
 use crate::input::{NEVER, Transactions};
 use crate::walk::{Class, Cycle};
 
-/// Looks for a cycle of one of the classes of moments.
+/// Finds cycles of `class` among read and commit points.
 pub(super) fn find(
     txns: &Transactions<'_>,
     lists: &Lists,
     (class, needs): (Class, Needs),
     budget: &Budget,
 ) -> Cycles {
-    let moments = Moments::of(txns, lists, class);
-    let dsg = moments.dsg(needs);
+    let points = Points::of(txns, lists, class);
+    let dsg = points.dsg(needs);
     let (sought, anomaly) = ([(cycles::ALL, &[class][..])], class.base().with(needs));
-    let mut found = cycles::find_some(&dsg, &sought, anomaly, |_| false, budget);
+    let mut found = cycles::find_classes(&dsg, &sought, anomaly, |_| false, budget);
     let all = found.found.iter_mut().map(|found| &mut found.cycle);
     for cycle in all.chain(&mut found.each) {
-        moments.merge(cycle);
+        points.to_txn_cycle(cycle);
     }
     found
 }
 
-/// The moments of transactions: vertices after those of the transactions, which are their commits.
-struct Moments<'a, 'h> {
+/// The read and write points of transactions. Their vertices follow the transactions' own vertices,
+/// which represent commits.
+struct Points<'a, 'h> {
     txns: &'a Transactions<'h>,
     lists: &'a Lists,
     class: Class,
-    /// The transaction of each moment, in order.
+    /// The transaction of each point, sorted.
     of: Vec<u32>,
-    /// Transactions and keys with who appended to them before, in order; only where appends have
-    /// moments.
+    /// Writer, key and previous writer of each append, sorted; filled only for G-monotonic.
     overwritten: Vec<(u32, u32, u32)>,
 }
 
-impl<'a, 'h> Moments<'a, 'h> {
-    fn of(txns: &'a Transactions<'h>, lists: &'a Lists, class: Class) -> Moments<'a, 'h> {
-        let mut moments = Moments {
+impl<'a, 'h> Points<'a, 'h> {
+    fn of(txns: &'a Transactions<'h>, lists: &'a Lists, class: Class) -> Points<'a, 'h> {
+        let mut points = Points {
             txns,
             lists,
             class,
@@ -65,43 +65,43 @@ impl<'a, 'h> Moments<'a, 'h> {
             overwritten: Vec::new(),
         };
         if class == Class::GMonotonic {
-            let add = |key, before, writer| moments.overwritten.push((writer, key, before));
-            edges::for_all_appended(lists, add);
-            moments.overwritten.sort_unstable();
+            let add = |key, before, writer| points.overwritten.push((writer, key, before));
+            edges::for_each_ww(lists, add);
+            points.overwritten.sort_unstable();
         }
         for txn in (0..).take(txns.len()) {
-            let count = moments.micro_operations(txn).count();
+            let count = points.mops_with_points(txn).count();
             let count = match class {
                 Class::PrefixViolation => count.min(1),
                 _ => count,
             };
-            moments.of.extend((0..count).map(|_| txn));
+            points.of.extend((0..count).map(|_| txn));
         }
-        moments
+        points
     }
 
-    /// The micro-operations that have a moment, or share one.
-    fn micro_operations(&self, txn: u32) -> impl Iterator<Item = Mop> {
-        let happened = self.lists.happened(self.txns, txn);
+    /// The micro-operations of `txn` that have or share a point.
+    fn mops_with_points(&self, txn: u32) -> impl Iterator<Item = Mop> {
+        let committed = self.lists.committed(self.txns, txn);
         let mops = self.txns.mops(txn).iter().copied();
-        let is_answered = self.txns.outcome[txn as usize] == history::Outcome::Ok;
-        let has_one = move |mop: &Mop| match mop.kind() {
-            MopKind::Read => is_answered,
+        let is_ok = self.txns.outcome[txn as usize] == history::Outcome::Ok;
+        let has_point = move |mop: &Mop| match mop.kind() {
+            MopKind::Read => is_ok,
             _ => self.class == Class::GMonotonic,
         };
-        mops.filter(move |mop| happened && has_one(mop))
+        mops.filter(move |mop| committed && has_point(mop))
     }
 
     fn dsg(&self, needs: Needs) -> Dsg {
         let vertices = self.txns.len() + self.of.len();
-        let tails = Tails::of(self.txns, self.lists, &[], vertices);
-        let graph = Graph::build(vertices + tails.sets, |edges| {
-            edges::appended(self.lists, edges);
-            tails.add(self.lists, edges);
+        let unobserved_edges = UnobservedEdges::of(self.txns, self.lists, &[], vertices);
+        let graph = Graph::build(vertices + unobserved_edges.sets, |edges| {
+            edges::add_ww_edges(self.lists, edges);
+            unobserved_edges.add_set_edges(self.lists, edges);
             let mut last = vec![NEVER; self.txns.session_count as usize];
             let mut next = number(self.txns.len());
             for txn in (0..).take(self.txns.len()) {
-                if !self.lists.happened(self.txns, txn) {
+                if !self.lists.committed(self.txns, txn) {
                     continue;
                 }
                 let session = &mut last[self.txns.session[txn as usize] as usize];
@@ -110,7 +110,7 @@ impl<'a, 'h> Moments<'a, 'h> {
                     before = NEVER;
                 }
                 let first = next;
-                for mop in self.micro_operations(txn) {
+                for mop in self.mops_with_points(txn) {
                     if next == first || self.class != Class::PrefixViolation {
                         if before != NEVER {
                             edges.add(before, next, Dep::Session);
@@ -118,7 +118,7 @@ impl<'a, 'h> Moments<'a, 'h> {
                         before = next;
                         next += 1;
                     }
-                    self.depend((txn, next - 1), mop, &tails, edges);
+                    self.add_dependencies((txn, next - 1), mop, &unobserved_edges, edges);
                 }
                 if before != NEVER {
                     edges.add(before, txn, Dep::Session);
@@ -129,35 +129,41 @@ impl<'a, 'h> Moments<'a, 'h> {
         Dsg { graph, after }
     }
 
-    /// The dependencies of a micro-operation at a moment.
-    fn depend(&self, (txn, moment): (u32, u32), mop: Mop, tails: &Tails, edges: &mut Edges) {
+    /// Adds the dependency edges of a micro-operation at its point.
+    fn add_dependencies(
+        &self,
+        (txn, point): (u32, u32),
+        mop: Mop,
+        unobserved_edges: &UnobservedEdges,
+        edges: &mut Edges,
+    ) {
         let lists = self.lists;
         let key = self.txns.keys.number(mop.key());
         if mop.kind() == MopKind::Append {
-            let place = |other: &(u32, u32, u32)| (other.0, other.1) < (txn, key);
-            let first = self.overwritten.partition_point(place);
+            let is_earlier = |other: &(u32, u32, u32)| (other.0, other.1) < (txn, key);
+            let first = self.overwritten.partition_point(is_earlier);
             let same = self.overwritten[first..].iter();
             for &(_, _, before) in same.take_while(|other| (other.0, other.1) == (txn, key)) {
-                edges.add(before, moment, Dep::Ww);
+                edges.add(before, point, Dep::Ww);
             }
             return;
         }
         let len = match mop.value() {
-            MopValue::List { len, .. } => lists.of_others(key, len, txn),
+            MopValue::List { len, .. } => lists.external_len(key, len, txn),
             _ => 0,
         };
-        if let Some(writer) = lists.last(key, len) {
-            edges.add(writer, moment, Dep::Wr);
+        if let Some(writer) = lists.last_writer(key, len) {
+            edges.add(writer, point, Dep::Wr);
         }
-        match lists.next(key, len) {
+        match lists.next_writer(key, len) {
             Some(writer) if writer == txn => {}
-            Some(writer) => edges.add(moment, writer, Dep::Rw),
-            None => tails.read(lists, (txn, moment), key, edges),
+            Some(writer) => edges.add(point, writer, Dep::Rw),
+            None => unobserved_edges.add_reader_edges(lists, (txn, point), key, edges),
         }
     }
 
-    /// Makes a cycle of moments one of transactions.
-    fn merge(&self, cycle: &mut Cycle) {
+    /// Converts a cycle of points into a cycle of transactions.
+    fn to_txn_cycle(&self, cycle: &mut Cycle) {
         let first = self.txns.len();
         let txn = |vertex: u32| match (vertex as usize).checked_sub(first) {
             Some(at) => self.of[at],

@@ -5,17 +5,17 @@
 
 use verdict::{Budget, Exhausted};
 
-use super::query::{Before, Visibility, VisibilityQuery};
+use super::query::{Constraint, Visibility, VisibilityQuery};
 use super::ready::SPEND_EVERY;
 use crate::anomalies::Needs;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read, Registers};
 
-pub(super) fn consequences(
-    asked: VisibilityQuery<'_>,
+pub(super) fn derive_constraints(
+    query: VisibilityQuery<'_>,
     budget: &Budget,
-) -> Result<Vec<Before>, Exhausted> {
-    let registers = asked.registers;
+) -> Result<Vec<Constraint>, Exhausted> {
+    let registers = query.registers;
     let mut scan = Scan {
         registers,
         reader: 0,
@@ -25,15 +25,15 @@ pub(super) fn consequences(
     };
     let mut steps = 0;
     for txn in (0..).take(registers.len()) {
-        steps += scan.transaction(txn, asked.sees);
+        steps += scan.scan_transaction(txn, query.sees);
         if txn % SPEND_EVERY == 0 {
             budget.spend(steps + u64::from(SPEND_EVERY))?;
             budget.hold(registers.heap_bytes() + 12 * scan.found.capacity() as u64)?;
             steps = 0;
         }
     }
-    if asked.sees == Visibility::Read && asked.needs > Needs::Data {
-        scan.sessions(asked.session);
+    if query.sees == Visibility::Read && query.needs > Needs::Data {
+        scan.add_session_constraints(query.session);
     }
     Ok(scan.found)
 }
@@ -41,28 +41,28 @@ pub(super) fn consequences(
 struct Scan<'r> {
     registers: &'r Registers,
     reader: u32,
-    /// The reads of the present transaction with their places, by key.
+    /// Key and index of each read of the current transaction, sorted.
     by_key: Vec<(u32, u32)>,
-    /// The transactions that it read of, each with the place of the first such read.
+    /// The transactions that the current one read from, each with the index of the first such read.
     observed: Vec<(u32, u32)>,
-    found: Vec<Before>,
+    found: Vec<Constraint>,
 }
 
 impl Scan<'_> {
-    /// How many steps it took.
-    fn transaction(&mut self, txn: u32, sees: Visibility) -> u64 {
+    /// Derives the constraints from one transaction's reads. Returns the number of steps to charge.
+    fn scan_transaction(&mut self, txn: u32, sees: Visibility) -> u64 {
         let reads = self.registers.reads(txn);
         if reads.len() < 2 {
             return 1;
         }
         self.reader = txn;
-        let places = || (0..).zip(reads);
+        let positions = || (0..).zip(reads);
         self.by_key.clear();
         self.by_key
-            .extend(places().map(|(at, read)| (read.key, at)));
+            .extend(positions().map(|(at, read)| (read.key, at)));
         self.by_key.sort_unstable();
         self.observed.clear();
-        let others = places().filter(|(_, read)| read.writer != INIT);
+        let others = positions().filter(|(_, read)| read.writer != INIT);
         self.observed
             .extend(others.map(|(at, read)| (read.writer, at)));
         self.observed.sort_unstable();
@@ -75,11 +75,14 @@ impl Scan<'_> {
             } else {
                 0
             };
-            steps += self.pair(reads, other, since);
+            steps += self.constrain_writer(reads, other, since);
         }
-        // Two values of one key are in the order in which they were read.
-        for pair in 1..self.by_key.len() {
-            let ((key, first), (other, second)) = (self.by_key[pair - 1], self.by_key[pair]);
+        // Two versions of one key must be ordered as they were read.
+        for constrain_writer in 1..self.by_key.len() {
+            let ((key, first), (other, second)) = (
+                self.by_key[constrain_writer - 1],
+                self.by_key[constrain_writer],
+            );
             let first = reads[first as usize].writer;
             if key == other && first != INIT {
                 self.add(first, reads[second as usize].writer);
@@ -88,23 +91,24 @@ impl Scan<'_> {
         steps
     }
 
-    /// The reads from a place on of keys that the other wrote, of each key the first.
-    fn pair(&mut self, reads: &[Read], other: u32, since: u32) -> u64 {
+    /// Orders `other` before the writers of the reads, from index `since` on, of keys that it also
+    /// wrote. Returns the number of steps to charge.
+    fn constrain_writer(&mut self, reads: &[Read], other: u32, since: u32) -> u64 {
         let registers = self.registers;
         let writes = registers.writes(other);
         if writes.len() <= self.by_key.len() {
             for &key in writes {
-                let place = self.by_key.partition_point(|&read| read < (key, since));
-                if let Some(&(_, at)) = self.by_key.get(place).filter(|read| read.0 == key) {
+                let position = self.by_key.partition_point(|&read| read < (key, since));
+                if let Some(&(_, at)) = self.by_key.get(position).filter(|read| read.0 == key) {
                     self.add(other, reads[at as usize].writer);
                 }
             }
             return writes.len() as u64;
         }
         for at in 0..self.by_key.len() {
-            let (key, place) = self.by_key[at];
-            if place >= since && writes.binary_search(&key).is_ok() {
-                self.add(other, reads[place as usize].writer);
+            let (key, position) = self.by_key[at];
+            if position >= since && writes.binary_search(&key).is_ok() {
+                self.add(other, reads[position as usize].writer);
             }
         }
         self.by_key.len() as u64
@@ -112,7 +116,7 @@ impl Scan<'_> {
 
     fn add(&mut self, first: u32, second: u32) {
         if first != second && first != self.reader {
-            self.found.push(Before {
+            self.found.push(Constraint {
                 first,
                 second,
                 reader: self.reader,
@@ -120,13 +124,14 @@ impl Scan<'_> {
         }
     }
 
-    /// The last write of each key earlier in the session of a read.
-    fn sessions(&mut self, session: &[u32]) {
+    /// Orders a session's last earlier write of a key before the version that a later read
+    /// returned.
+    fn add_session_constraints(&mut self, session: &[u32]) {
         let registers = self.registers;
         let mut by_session: Vec<u32> = (0..).take(registers.len()).collect();
-        by_session.retain(|&txn| registers.happened[txn as usize]);
+        by_session.retain(|&txn| registers.committed[txn as usize]);
         by_session.sort_by_key(|&txn| session[txn as usize]);
-        // Who wrote a key last, of which session.
+        // The session and transaction of the last write to each key.
         let mut last = vec![(NEVER, NEVER); registers.key_count()];
         for txn in by_session {
             self.reader = txn;

@@ -10,79 +10,79 @@
 //! ```
 //!
 //! Sessions and reads form chains of at most k sessions. Without session order there are no such
-//! chains, so [`walk`] searches backwards from each reader. That is superlinear, but needed only if
-//! the history is not causal with session order.
+//! chains, so [`derive_without_sessions`] searches backwards from each reader. That is superlinear,
+//! but needed only if the history is not causal with session order.
 
 use verdict::{Budget, Exhausted};
 
-use super::query::{Before, VisibilityQuery};
+use super::query::{Constraint, VisibilityQuery};
 use super::ready::{Ready, SPEND_EVERY};
 use crate::anomalies::Needs;
 use crate::id::number;
 use crate::input::NEVER;
 use crate::registers::{INIT, Registers};
 
-/// All consequences that are not already so by reads and orders, at least the last one of each
-/// session. `None` if reads and orders are circular.
-pub(super) fn consequences(
-    asked: VisibilityQuery<'_>,
+/// Derives the constraints that the causal order does not already imply, keeping only the last
+/// writer of each session. Returns `None` if the causal order is cyclic.
+pub(super) fn derive_constraints(
+    query: VisibilityQuery<'_>,
     budget: &Budget,
-) -> Result<Option<Vec<Before>>, Exhausted> {
-    let mut run = Run::new(asked, budget)?;
+) -> Result<Option<Vec<Constraint>>, Exhausted> {
+    let mut sweep = ClockSweep::new(query, budget)?;
     let mut ends: Vec<u32> = Vec::new();
-    if asked.needs == Needs::Realtime {
-        let happened = &asked.registers.happened;
+    if query.needs == Needs::Realtime {
+        let committed = &query.registers.committed;
         let ended = |&txn: &u32| {
-            happened[txn as usize] && (asked.after[txn as usize] as usize) < happened.len()
+            committed[txn as usize] && (query.after[txn as usize] as usize) < committed.len()
         };
-        ends.extend((0..number(happened.len())).filter(ended));
-        ends.sort_by_key(|&txn| asked.after[txn as usize]);
-        run.rows.keep(&ends);
+        ends.extend((0..number(committed.len())).filter(ended));
+        ends.sort_by_key(|&txn| query.after[txn as usize]);
+        sweep.clocks.retain_for(&ends);
     }
-    let mut ready = Ready::new(asked.registers, true);
+    let mut ready = Ready::new(query.registers, true);
     let mut ends = ends.into_iter().peekable();
-    for txn in (0..).take(asked.registers.len()) {
+    for txn in (0..).take(query.registers.len()) {
         if txn % SPEND_EVERY == 0 {
-            run.pay(budget)?;
+            sweep.charge_budget(budget)?;
         }
-        while let Some(end) = ends.next_if(|&end| asked.after[end as usize] <= txn) {
-            if !ready.is_given(end) {
+        while let Some(end) = ends.next_if(|&end| query.after[end as usize] <= txn) {
+            if !ready.is_emitted(end) {
                 return Ok(None);
             }
-            run.ended(end);
+            sweep.join_completed(end);
         }
-        if asked.registers.happened[txn as usize] && !ready.offer(txn) {
-            run.waits(txn);
+        if query.registers.committed[txn as usize] && !ready.offer(txn) {
+            sweep.save_realtime_clock(txn);
         }
-        while let Some(txn) = ready.give() {
-            run.take(txn);
+        while let Some(txn) = ready.pop_ready() {
+            sweep.process_txn(txn);
         }
     }
-    Ok(Some(run.found))
+    Ok(Some(sweep.found))
 }
 
-struct Run<'a> {
-    asked: VisibilityQuery<'a>,
+struct ClockSweep<'a> {
+    query: VisibilityQuery<'a>,
     sessions: Sessions,
     writes: Writes,
-    rows: Rows,
-    /// What had ended before the present transaction began, and the clock that is being made.
+    clocks: Clocks,
+    /// The join of the clocks of all real-time predecessors of the current transaction.
     ended: Vec<u32>,
     clock: Vec<u32>,
     steps: u64,
-    found: Vec<Before>,
+    found: Vec<Constraint>,
 }
 
-impl<'a> Run<'a> {
-    fn new(asked: VisibilityQuery<'a>, budget: &Budget) -> Result<Run<'a>, Exhausted> {
-        let sessions = Sessions::of(asked.registers, asked.session);
+impl<'a> ClockSweep<'a> {
+    fn new(query: VisibilityQuery<'a>, budget: &Budget) -> Result<ClockSweep<'a>, Exhausted> {
+        let sessions = Sessions::of(query.registers, query.session);
         let width = sessions.starts.len() - 1;
-        let writes = Writes::of(asked.registers, &sessions);
-        budget.hold(asked.registers.heap_bytes() + 12 * writes.places.len() as u64)?;
-        Ok(Run {
-            asked,
+        let writes = Writes::of(query.registers, &sessions);
+        budget.hold(query.registers.heap_bytes() + 12 * writes.positions.len() as u64)?;
+        Ok(ClockSweep {
+            query,
             writes,
-            rows: Rows::new(asked.registers, width),
+            clocks: Clocks::new(query.registers, width),
             ended: vec![0; width],
             clock: vec![0; width],
             sessions,
@@ -91,35 +91,35 @@ impl<'a> Run<'a> {
         })
     }
 
-    fn pay(&mut self, budget: &Budget) -> Result<(), Exhausted> {
+    fn charge_budget(&mut self, budget: &Budget) -> Result<(), Exhausted> {
         budget.spend(std::mem::take(&mut self.steps) + u64::from(SPEND_EVERY))?;
-        let rows = 4 * self.rows.numbers.len() as u64;
+        let clocks = 4 * self.clocks.numbers.len() as u64;
         let found = 12 * self.found.capacity() as u64;
-        budget.hold(self.asked.registers.heap_bytes() + rows + found)
+        budget.hold(self.query.registers.heap_bytes() + clocks + found)
     }
 
-    fn ended(&mut self, txn: u32) {
-        join(&mut self.ended, self.rows.of(txn));
-        self.rows.release(txn);
+    fn join_completed(&mut self, txn: u32) {
+        join(&mut self.ended, self.clocks.of(txn));
+        self.clocks.release(txn);
     }
 
-    /// A transaction is not ready yet: what had ended before it began is kept for later.
-    fn waits(&mut self, txn: u32) {
-        if self.asked.needs == Needs::Realtime {
-            self.rows.set(txn, &self.ended);
+    /// Saves the real-time clock of a transaction that is not ready yet.
+    fn save_realtime_clock(&mut self, txn: u32) {
+        if self.query.needs == Needs::Realtime {
+            self.clocks.set(txn, &self.ended);
         }
     }
 
-    fn take(&mut self, txn: u32) {
-        let registers = self.asked.registers;
-        if self.rows.has(txn) {
-            self.clock.copy_from_slice(self.rows.of(txn));
+    fn process_txn(&mut self, txn: u32) {
+        let registers = self.query.registers;
+        if self.clocks.has(txn) {
+            self.clock.copy_from_slice(self.clocks.of(txn));
         } else {
             self.clock.copy_from_slice(&self.ended);
         }
         let previous = registers.previous[txn as usize];
         if previous != NEVER {
-            join(&mut self.clock, self.rows.of(previous));
+            join(&mut self.clock, self.clocks.of(previous));
         }
         let reads = registers.reads(txn);
         let others = || {
@@ -129,27 +129,28 @@ impl<'a> Run<'a> {
                 .filter(|&writer| writer != INIT)
         };
         for writer in others() {
-            join(&mut self.clock, self.rows.of(writer));
+            join(&mut self.clock, self.clocks.of(writer));
         }
         self.steps += (self.clock.len() * (reads.len() + 1)) as u64;
         for read in reads {
-            self.seen(txn, read.key, read.writer);
+            self.constrain_read(txn, read.key, read.writer);
         }
         if previous != NEVER {
-            self.rows.release(previous);
+            self.clocks.release(previous);
         }
         for writer in others() {
-            self.rows.release(writer);
+            self.clocks.release(writer);
         }
-        let (session, place) = self.sessions.place(self.asked.session, txn);
-        self.clock[session] = place + 1;
-        self.rows.set(txn, &self.clock);
-        self.rows.drop_if_unused(txn);
+        let (session, position) = self.sessions.position(self.query.session, txn);
+        self.clock[session] = position + 1;
+        self.clocks.set(txn, &self.clock);
+        self.clocks.drop_if_unused(txn);
     }
 
-    /// What a reader sees of a key beyond what the writer that it read of had before it.
-    fn seen(&mut self, reader: u32, key: u32, writer: u32) {
-        let known = (writer != INIT).then(|| self.rows.of(writer));
+    /// Adds a constraint for each session with a write of `key` that is visible to `reader` but not
+    /// to `writer`.
+    fn constrain_read(&mut self, reader: u32, key: u32, writer: u32) {
+        let known = (writer != INIT).then(|| self.clocks.of(writer));
         self.steps += 1;
         for block in self.writes.blocks_of(key) {
             let block = &mut self.writes.blocks[block];
@@ -158,15 +159,15 @@ impl<'a> Run<'a> {
             if upto <= from {
                 continue;
             }
-            let places = &self.writes.places[block.start as usize..block.end as usize];
-            let Some(place) = block
-                .last_before(places, upto)
-                .filter(|&place| place >= from)
+            let positions = &self.writes.positions[block.start as usize..block.end as usize];
+            let Some(position) = block
+                .last_before(positions, upto)
+                .filter(|&position| position >= from)
             else {
                 continue;
             };
-            self.found.push(Before {
-                first: self.sessions.txn(session, place),
+            self.found.push(Constraint {
+                first: self.sessions.txn(session, position),
                 second: writer,
                 reader,
             });
@@ -180,49 +181,49 @@ fn join(clock: &mut [u32], other: &[u32]) {
     }
 }
 
-/// The transactions that happened, by session.
+/// The committed transactions, grouped by session.
 struct Sessions {
     starts: Vec<u32>,
     txns: Vec<u32>,
-    /// The place of each within its session.
-    places: Vec<u32>,
+    /// The position of each transaction in its session.
+    positions: Vec<u32>,
 }
 
 impl Sessions {
     fn of(registers: &Registers, session: &[u32]) -> Sessions {
-        let happened = || {
+        let committed = || {
             (0..)
                 .zip(session)
-                .filter(|(txn, _)| registers.happened[*txn as usize])
+                .filter(|(txn, _)| registers.committed[*txn as usize])
         };
         let count = session.iter().max().map_or(0, |most| *most as usize + 1);
         let mut starts = vec![0; count + 1];
-        let mut places = vec![0; session.len()];
-        for (txn, &session) in happened() {
+        let mut positions = vec![0; session.len()];
+        for (txn, &session) in committed() {
             let session: u32 = session;
-            places[txn as usize] = starts[session as usize + 1];
+            positions[txn as usize] = starts[session as usize + 1];
             starts[session as usize + 1] += 1;
         }
         for at in 0..count {
             starts[at + 1] += starts[at];
         }
         let mut txns = vec![0; starts[count] as usize];
-        for (txn, &session) in happened() {
-            txns[(starts[session as usize] + places[txn as usize]) as usize] = txn;
+        for (txn, &session) in committed() {
+            txns[(starts[session as usize] + positions[txn as usize]) as usize] = txn;
         }
         Sessions {
             starts,
             txns,
-            places,
+            positions,
         }
     }
 
-    fn place(&self, session: &[u32], txn: u32) -> (usize, u32) {
-        (session[txn as usize] as usize, self.places[txn as usize])
+    fn position(&self, session: &[u32], txn: u32) -> (usize, u32) {
+        (session[txn as usize] as usize, self.positions[txn as usize])
     }
 
-    fn txn(&self, session: usize, place: u32) -> u32 {
-        self.txns[(self.starts[session] + place) as usize]
+    fn txn(&self, session: usize, position: u32) -> u32 {
+        self.txns[(self.starts[session] + position) as usize]
     }
 }
 
@@ -231,35 +232,35 @@ struct Block {
     session: u32,
     start: u32,
     end: u32,
-    /// Where the last search ended.
+    /// The index at which the last search ended.
     hint: u32,
 }
 
 impl Block {
-    /// The last place before a limit.
-    fn last_before(&mut self, places: &[u32], limit: u32) -> Option<u32> {
+    /// The last position below `limit`, searching from the hint.
+    fn last_before(&mut self, positions: &[u32], limit: u32) -> Option<u32> {
         let at = self.hint as usize;
-        let count = if places[at] < limit {
+        let count = if positions[at] < limit {
             let mut step = 1;
-            while at + step < places.len() && places[at + step] < limit {
+            while at + step < positions.len() && positions[at + step] < limit {
                 step *= 2;
             }
-            let end = (at + step).min(places.len());
-            at + places[at..end].partition_point(|&place| place < limit)
+            let end = (at + step).min(positions.len());
+            at + positions[at..end].partition_point(|&position| position < limit)
         } else {
-            places[..at].partition_point(|&place| place < limit)
+            positions[..at].partition_point(|&position| position < limit)
         };
         self.hint = number(count.saturating_sub(1));
-        count.checked_sub(1).map(|at| places[at])
+        count.checked_sub(1).map(|at| positions[at])
     }
 }
 
-/// Who wrote each key: by session, in its order.
+/// The writers of each key, grouped by session and in session order.
 struct Writes {
     /// The first block of each key.
     starts: Vec<u32>,
     blocks: Vec<Block>,
-    places: Vec<u32>,
+    positions: Vec<u32>,
 }
 
 impl Writes {
@@ -272,13 +273,13 @@ impl Writes {
         for key in 0..keys {
             ends[key + 1] += ends[key];
         }
-        // Each write as its session and its place in it, keys apart.
+        // The session and position of each write, grouped by key.
         let mut written = vec![(0u32, 0u32); ends[keys] as usize];
         for (session, range) in (0..).zip(sessions.starts.windows(2)) {
             let txns = &sessions.txns[range[0] as usize..range[1] as usize];
-            for (place, &txn) in (0..).zip(txns) {
+            for (position, &txn) in (0..).zip(txns) {
                 for &key in registers.writes(txn) {
-                    written[ends[key as usize] as usize] = (session, place);
+                    written[ends[key as usize] as usize] = (session, position);
                     ends[key as usize] += 1;
                 }
             }
@@ -286,7 +287,7 @@ impl Writes {
         let mut writes = Writes {
             starts: vec![0],
             blocks: Vec::new(),
-            places: written.iter().map(|&(_, place)| place).collect(),
+            positions: written.iter().map(|&(_, position)| position).collect(),
         };
         let mut start = 0;
         for end in ends.iter().take(keys) {
@@ -311,19 +312,19 @@ impl Writes {
     }
 }
 
-/// Clocks of the transactions that are still to be looked at.
-struct Rows {
+/// The vector clocks of the transactions that are still referenced.
+struct Clocks {
     width: usize,
     numbers: Vec<u32>,
     free: Vec<u32>,
     /// The row of each transaction.
     row: Vec<u32>,
-    /// How often each is still to be looked at.
+    /// The number of remaining references to each transaction's clock.
     uses: Vec<u32>,
 }
 
-impl Rows {
-    fn new(registers: &Registers, width: usize) -> Rows {
+impl Clocks {
+    fn new(registers: &Registers, width: usize) -> Clocks {
         let mut uses = vec![0; registers.len()];
         let writers = registers.all_reads().iter().map(|read| read.writer);
         for other in writers.chain(registers.previous.iter().copied()) {
@@ -331,7 +332,7 @@ impl Rows {
                 uses[other as usize] += 1;
             }
         }
-        Rows {
+        Clocks {
             width,
             numbers: Vec::new(),
             free: Vec::new(),
@@ -340,7 +341,7 @@ impl Rows {
         }
     }
 
-    fn keep(&mut self, txns: &[u32]) {
+    fn retain_for(&mut self, txns: &[u32]) {
         for &txn in txns {
             self.uses[txn as usize] += 1;
         }
@@ -381,14 +382,17 @@ impl Rows {
     }
 }
 
-/// Steps back that are taken before it is given up.
+/// The number of backward steps before the search is abandoned.
 const STEPS_MAX: u64 = 1 << 30;
 
-/// The same without sessions: what is before each reader by reads alone, looked at one by one.
-pub(super) fn walk(registers: &Registers, budget: &Budget) -> Result<Vec<Before>, Exhausted> {
+/// Derives the constraints without session order, by searching backwards from each reader.
+pub(super) fn derive_without_sessions(
+    registers: &Registers,
+    budget: &Budget,
+) -> Result<Vec<Constraint>, Exhausted> {
     let mut found = Vec::new();
     let mut seen = vec![NEVER; registers.len()];
-    let (mut open, mut steps, mut paid) = (Vec::new(), 0, 0);
+    let (mut open, mut steps, mut charged) = (Vec::new(), 0, 0);
     for reader in (0..).take(registers.len()) {
         open.push(reader);
         while let Some(txn) = open.pop() {
@@ -404,7 +408,7 @@ pub(super) fn walk(registers: &Registers, budget: &Budget) -> Result<Vec<Before>
                 let writes_it = |key: u32| registers.writes(other).binary_search(&key).is_ok();
                 for missed in registers.reads(reader) {
                     if missed.writer != other && writes_it(missed.key) {
-                        found.push(Before {
+                        found.push(Constraint {
                             first: other,
                             second: missed.writer,
                             reader,
@@ -413,10 +417,10 @@ pub(super) fn walk(registers: &Registers, budget: &Budget) -> Result<Vec<Before>
                 }
                 steps += registers.reads(reader).len() as u64;
             }
-            if steps - paid > u64::from(SPEND_EVERY) {
-                budget.spend(steps - paid)?;
+            if steps - charged > u64::from(SPEND_EVERY) {
+                budget.spend(steps - charged)?;
                 budget.hold(registers.heap_bytes() + 12 * found.len() as u64)?;
-                paid = steps;
+                charged = steps;
             }
             if steps > STEPS_MAX {
                 return Err(Exhausted::Steps);

@@ -10,7 +10,7 @@ use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, Registers};
 
-/// Tells of the transactions of a history.
+/// Renders counterexamples for weak isolation levels.
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
     pub(crate) txns: &'a Transactions<'h>,
@@ -19,38 +19,50 @@ pub(crate) struct Explainer<'a, 'h> {
     pub(crate) order: Option<Order<'a>>,
 }
 
-/// Transactions between two are told if they are no more than this.
+/// The maximum number of intermediate transactions to name on a causal path.
 const BETWEEN_MAX: usize = 4;
 
 impl Explainer<'_, '_> {
-    /// Tells a cycle of transactions that would have to commit before each other.
-    pub(crate) fn broken(self, sees: Visibility, needs: Needs, steps: &[Step]) -> Counterexample {
+    /// Explains a cycle of commit-order constraints.
+    pub(crate) fn explain_violation(
+        self,
+        sees: Visibility,
+        needs: Needs,
+        steps: &[Step],
+    ) -> Counterexample {
         let anomaly = sees.base().with(needs);
         let mut names = Names::default();
         let mut story = Story::default();
         if let [step] = steps {
-            let StepReason::Seen(reader) = step.why else {
+            let StepReason::VisibleTo(reader) = step.why else {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
-            let said = self.seen(&mut names, needs, step.txn, INIT, reader);
-            self.row(&mut story, &mut names, step.txn, "wrote first");
-            let note = self.row(&mut story, &mut names, reader, &said);
+            let description = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
+            self.add_row(&mut story, &mut names, step.txn, "wrote first");
+            let note = self.add_row(&mut story, &mut names, reader, &description);
             return story.finish(format!("{anomaly}: {note}"));
         }
         let order: Vec<String> = steps.iter().map(|step| names.of(step.txn)).collect();
         for (at, step) in steps.iter().enumerate() {
             let next = steps[(at + 1) % steps.len()].txn;
             let (a, b) = (names.of(step.txn), names.of(next));
-            let (txn, said) = match step.why {
-                StepReason::Seen(reader) => {
-                    let said = self.seen(&mut names, needs, step.txn, next, reader);
-                    (reader, format!("{said}, so {a} commits before {b}"))
+            let (txn, description) = match step.why {
+                StepReason::VisibleTo(reader) => {
+                    let description =
+                        self.explain_stale_read(&mut names, needs, step.txn, next, reader);
+                    (reader, format!("{description}, so {a} commits before {b}"))
                 }
-                StepReason::Dep(dep) => (step.txn, self.dependency(dep, &a, &b, step.txn, next)),
-                StepReason::Earlier(key) => (step.txn, self.earlier(key, &a, &b, step.txn, next)),
+                StepReason::Dep(dep) => (
+                    step.txn,
+                    self.explain_dependency(dep, &a, &b, step.txn, next),
+                ),
+                StepReason::Earlier(key) => (
+                    step.txn,
+                    self.explain_version_order(key, &a, &b, step.txn, next),
+                ),
             };
             if at + 1 < ROWS_MAX || at + 1 == steps.len() {
-                self.row(&mut story, &mut names, txn, &said);
+                self.add_row(&mut story, &mut names, txn, &description);
             }
         }
         story.finish(format!(
@@ -59,63 +71,85 @@ impl Explainer<'_, '_> {
         ))
     }
 
-    /// Adds a transaction and what is said of it. What it says.
-    fn row(self, story: &mut Story, names: &mut Names, txn: u32, said: &str) -> String {
+    /// Adds a row that describes `txn`, and returns its text.
+    fn add_row(self, story: &mut Story, names: &mut Names, txn: u32, description: &str) -> String {
         let event = self.txns.event(txn);
-        let note = format!("{} ({}) {said}", names.of(txn), words::who(event));
+        let note = format!("{} ({}) {description}", names.of(txn), words::who(event));
         story.add(event, note.clone());
         note
     }
 
-    fn dependency(self, dep: Dep, a: &str, b: &str, from: u32, to: u32) -> String {
+    fn explain_dependency(self, dep: Dep, a: &str, b: &str, from: u32, to: u32) -> String {
         match dep {
             Dep::Session => format!("is earlier than {b} in the same session, so {a} < {b}"),
             Dep::Realtime => format!("completed before {b} began, so {a} < {b}"),
             _ => {
                 let mut reads = self.registers.reads(to).iter();
                 let read = reads.find(|read| read.writer == from);
-                let what = read.map_or_else(String::new, |read| self.written(from, read.key));
+                let what =
+                    read.map_or_else(String::new, |read| self.last_write_text(from, read.key));
                 format!("wrote {what}, which {b} read, so {a} < {b}")
             }
         }
     }
 
-    fn earlier(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
-        let (first, second) = (self.written(from, key), self.written(to, key));
+    fn explain_version_order(self, key: u32, a: &str, b: &str, from: u32, to: u32) -> String {
+        let (first, second) = (
+            self.last_write_text(from, key),
+            self.last_write_text(to, key),
+        );
         format!("wrote {first}, which precedes {second} of {b}, so {a} commits before {b}")
     }
 
-    /// That a reader read a key of `second` though it saw `first`, which wrote it too.
-    fn seen(self, names: &mut Names, needs: Needs, first: u32, second: u32, reader: u32) -> String {
+    /// Explains that `reader` read a key from `second` although it saw `first`, which also wrote
+    /// that key.
+    fn explain_stale_read(
+        self,
+        names: &mut Names,
+        needs: Needs,
+        first: u32,
+        second: u32,
+        reader: u32,
+    ) -> String {
         let writes = self.registers.writes(first);
         let mut reads = self.registers.reads(reader).iter();
-        let is_wrong = |read: &&Read| match self.order {
-            Some(order) => order.is_after(self.registers, first, **read),
+        let is_stale = |read: &&Read| match self.order {
+            Some(order) => order.wrote_later_version(self.registers, first, **read),
             None => writes.binary_search(&read.key).is_ok(),
         };
         let read = reads
-            .rfind(|read| read.writer == second && is_wrong(read))
+            .rfind(|read| read.writer == second && is_stale(read))
             .expect("a key that one wrote and the other read");
         let what = match second {
             INIT if self.order.is_some() => format!("nothing in {}", self.txns.key(read.key)),
             INIT => format!("the initial value of {}", self.txns.key(read.key)),
-            _ => format!("{} of {}", self.written(second, read.key), names.of(second)),
+            _ => format!(
+                "{} of {}",
+                self.last_write_text(second, read.key),
+                names.of(second)
+            ),
         };
-        let sight = self.sight(names, needs, first, reader);
+        let visibility = self.explain_visibility(names, needs, first, reader);
         format!(
-            "read {what}, though {sight} {}, which wrote {}",
+            "read {what}, though {visibility} {}, which wrote {}",
             names.of(first),
-            self.written(first, read.key)
+            self.last_write_text(first, read.key)
         )
     }
 
-    /// How a reader sees another transaction.
-    fn sight(self, names: &mut Names, needs: Needs, first: u32, reader: u32) -> String {
+    /// Explains why `first` is visible to `reader`.
+    fn explain_visibility(
+        self,
+        names: &mut Names,
+        needs: Needs,
+        first: u32,
+        reader: u32,
+    ) -> String {
         let mut reads = self.registers.reads(reader).iter();
         if let Some(read) = reads.find(|read| read.writer == first) {
-            return format!("it read {} of", self.written(first, read.key));
+            return format!("it read {} of", self.last_write_text(first, read.key));
         }
-        let path = self.path(needs, first, reader);
+        let path = self.causal_path(needs, first, reader);
         match path.as_deref() {
             Some([]) => "in session or real-time order it follows".to_owned(),
             Some(between) if between.len() <= BETWEEN_MAX => {
@@ -126,8 +160,9 @@ impl Explainer<'_, '_> {
         }
     }
 
-    /// The fewest transactions between two by reads, sessions, and real time once.
-    fn path(self, needs: Needs, first: u32, reader: u32) -> Option<Vec<u32>> {
+    /// The intermediate transactions on a shortest path from `first` to `reader`, through reads,
+    /// session order and at most one real-time edge.
+    fn causal_path(self, needs: Needs, first: u32, reader: u32) -> Option<Vec<u32>> {
         let mut later = vec![NEVER; self.registers.len()];
         let mut open = std::collections::VecDeque::from([reader]);
         while let Some(txn) = open.pop_front() {
@@ -158,8 +193,8 @@ impl Explainer<'_, '_> {
         None
     }
 
-    /// A key and what a transaction wrote to it last.
-    fn written(self, txn: u32, key: u32) -> String {
-        crate::explain::written(self.txns, txn, key)
+    /// Formats the last write of `txn` to `key`.
+    fn last_write_text(self, txn: u32, key: u32) -> String {
+        crate::explain::last_write_text(self.txns, txn, key)
     }
 }

@@ -7,16 +7,16 @@ use crate::registers::{INIT, Read, Registers};
 /// Which other transactions are visible to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Visibility {
-    /// What it has read something of before.
+    /// The writers of the transaction's earlier reads.
     Observed,
-    /// What it reads something of, and its session.
+    /// The writers of all of the transaction's reads, and its session predecessors.
     Read,
-    /// What is before it by reads and sessions.
+    /// The transaction's causal past.
     Past,
 }
 
 impl Visibility {
-    /// The anomaly of a history that is not of the level.
+    /// The anomaly kind that a violation is reported as.
     pub(crate) fn base(self) -> Base {
         match self {
             Visibility::Observed => Base::ObservedVanishes,
@@ -31,43 +31,43 @@ impl Visibility {
 pub(crate) struct VisibilityQuery<'a> {
     pub(crate) registers: &'a Registers,
     pub(crate) sees: Visibility,
-    /// Whether the order of sessions counts, and that of real time, which only counts for the past.
+    /// The orders that apply. Real-time order affects only [`Visibility::Past`].
     pub(crate) needs: Needs,
     pub(crate) session: &'a [u32],
-    /// For each transaction the first that began after it had ended.
+    /// For each transaction, its first real-time successor.
     pub(crate) after: &'a [u32],
-    /// The order of versions, where it is known.
+    /// The version order, if it is known.
     pub(crate) order: Option<Order<'a>>,
 }
 
 /// The order in which the versions of each key were written.
 #[derive(Clone, Copy)]
 pub(crate) struct Order<'a> {
-    /// The place of each version: the same for several that were never read, which are the last.
-    pub(crate) places: &'a [u32],
-    /// Whether it agrees with reads and sessions.
+    /// The position of each version. Unobserved versions share the last position.
+    pub(crate) positions: &'a [u32],
+    /// Whether the version order is consistent with read dependencies and session order.
     pub(crate) keeps_sessions: bool,
 }
 
 impl Order<'_> {
-    /// Whether a transaction wrote the key of a read after what was read.
-    pub(crate) fn is_after(self, registers: &Registers, txn: u32, read: Read) -> bool {
+    /// Whether `txn` wrote a later version of the key than the one that `read` returned.
+    pub(crate) fn wrote_later_version(self, registers: &Registers, txn: u32, read: Read) -> bool {
         let Some(version) = registers.version(txn, read.key) else {
             return false;
         };
-        let place = |version: u32| self.places[version as usize];
+        let position = |version: u32| self.positions[version as usize];
         let writer = Some(read.writer).filter(|&writer| writer != INIT);
         let other = writer.and_then(|writer| registers.version(writer, read.key));
-        other.is_none_or(|other| place(version) > place(other))
+        other.is_none_or(|other| position(version) > position(other))
     }
 }
 
-/// One transaction has to commit before another, because a third read the other's write of a key
-/// though it saw the first's.
+/// A constraint that `first` commits before `second`, because `reader` read a key from `second`
+/// although it saw `first`, which also wrote that key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Before {
+pub(crate) struct Constraint {
     pub(crate) first: u32,
-    /// [`INIT`] if the third read the value before the first write, which is a violation already.
+    /// [`INIT`] if `reader` read the initial value, which is a violation by itself.
     pub(crate) second: u32,
     pub(crate) reader: u32,
 }
@@ -83,8 +83,8 @@ pub(crate) struct Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepReason {
     Dep(Dep),
-    /// This transaction saw it, and read what the other wrote.
-    Seen(u32),
-    /// It wrote this key before the other, as the order of versions shows.
+    /// The given reader saw the first transaction, but read the second one's write.
+    VisibleTo(u32),
+    /// The first transaction precedes the second in the version order of the given key.
     Earlier(u32),
 }

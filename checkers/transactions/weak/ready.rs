@@ -5,18 +5,19 @@ use verdict::{Budget, Exhausted};
 use crate::input::NEVER;
 use crate::registers::{INIT, Registers};
 
-/// How many transactions are looked at between two looks at the budget.
+/// The number of transactions processed between budget checks.
 pub(super) const SPEND_EVERY: u32 = 1 << 14;
 
-/// Takes transactions in the order of their invocations and gives them back in an order that keeps
-/// reads and sessions: each when all before it have been given.
+/// An incremental topological sort. Transactions are offered in invocation order, and each is
+/// emitted after its read dependencies and session predecessor.
 pub(crate) struct Ready<'r> {
     registers: &'r Registers,
     in_sessions: bool,
-    given: Vec<bool>,
-    /// The last one that waits for each, and the one that waits for the same as each.
+    emitted: Vec<bool>,
+    /// For each transaction, the head of the linked list of those waiting for it; see
+    /// `next_waiter`.
     waiting: Vec<u32>,
-    also: Vec<u32>,
+    next_waiter: Vec<u32>,
     ready: Vec<u32>,
 }
 
@@ -25,48 +26,47 @@ impl<'r> Ready<'r> {
         Ready {
             registers,
             in_sessions,
-            given: vec![false; registers.len()],
+            emitted: vec![false; registers.len()],
             waiting: vec![NEVER; registers.len()],
-            also: vec![NEVER; registers.len()],
+            next_waiter: vec![NEVER; registers.len()],
             ready: Vec::new(),
         }
     }
 
-    /// One more. Whether it is ready at once.
+    /// Adds a transaction. Returns whether it is ready immediately.
     pub(crate) fn offer(&mut self, txn: u32) -> bool {
-        match self.missing(txn) {
+        match self.unmet_dependency(txn) {
             None => {
                 self.ready.push(txn);
                 true
             }
             Some(other) => {
-                self.also[txn as usize] = self.waiting[other as usize];
+                self.next_waiter[txn as usize] = self.waiting[other as usize];
                 self.waiting[other as usize] = txn;
                 false
             }
         }
     }
 
-    /// The next one that is ready, if there is one.
-    pub(crate) fn give(&mut self) -> Option<u32> {
+    /// Emits the next ready transaction, and wakes those that wait for it.
+    pub(crate) fn pop_ready(&mut self) -> Option<u32> {
         let txn = self.ready.pop()?;
-        self.given[txn as usize] = true;
+        self.emitted[txn as usize] = true;
         let mut waiting = std::mem::replace(&mut self.waiting[txn as usize], NEVER);
         while waiting != NEVER {
-            let next = self.also[waiting as usize];
+            let next = self.next_waiter[waiting as usize];
             self.offer(waiting);
             waiting = next;
         }
         Some(txn)
     }
 
-    /// Whether this one has been given.
-    pub(super) fn is_given(&self, txn: u32) -> bool {
-        self.given[txn as usize]
+    pub(super) fn is_emitted(&self, txn: u32) -> bool {
+        self.emitted[txn as usize]
     }
 
-    fn missing(&self, txn: u32) -> Option<u32> {
-        let is_missing = |other: &u32| *other != NEVER && !self.given[*other as usize];
+    fn unmet_dependency(&self, txn: u32) -> Option<u32> {
+        let is_missing = |other: &u32| *other != NEVER && !self.emitted[*other as usize];
         let previous = self.registers.previous[txn as usize];
         let previous = Some(previous).filter(|other| self.in_sessions && is_missing(other));
         let writers = || self.registers.reads(txn).iter().map(|read| read.writer);
@@ -74,29 +74,29 @@ impl<'r> Ready<'r> {
     }
 }
 
-/// The place of each transaction in such an order; `None` if there is none.
-pub(super) fn places(
+/// The position of each transaction in a topological order; `None` if there is a cycle.
+pub(super) fn topological_positions(
     registers: &Registers,
     in_sessions: bool,
     budget: &Budget,
 ) -> Result<Option<Vec<u32>>, Exhausted> {
     const { assert!(INIT == NEVER) };
     let mut ready = Ready::new(registers, in_sessions);
-    let mut places = vec![NEVER; registers.len()];
-    let (mut given, mut offered) = (0, 0);
+    let mut positions = vec![NEVER; registers.len()];
+    let (mut emitted, mut offered) = (0, 0);
     for txn in (0..).take(registers.len()) {
         if txn % SPEND_EVERY == 0 {
             budget.spend(u64::from(SPEND_EVERY))?;
         }
-        if !registers.happened[txn as usize] {
+        if !registers.committed[txn as usize] {
             continue;
         }
         offered += 1;
         ready.offer(txn);
-        while let Some(txn) = ready.give() {
-            places[txn as usize] = given;
-            given += 1;
+        while let Some(txn) = ready.pop_ready() {
+            positions[txn as usize] = emitted;
+            emitted += 1;
         }
     }
-    Ok((given == offered).then_some(places))
+    Ok((emitted == offered).then_some(positions))
 }

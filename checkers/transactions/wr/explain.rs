@@ -6,18 +6,18 @@ use history::{MopKind, MopValue};
 use verdict::Counterexample;
 use verdict::words::{self, ROWS_MAX, Story};
 
-use super::moments::{Moments, OrderQuery};
+use super::points::{OrderQuery, Points};
 use super::proof::{self, Proof, Step, StepReason};
 use super::versions::{Sources, Versions};
-use super::witness::Part;
+use super::witness::Subset;
 use crate::anomalies::{Anomaly, Base, Needs};
-use crate::explain::{Names, written};
+use crate::explain::{Names, last_write_text};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{Ambiguous, INIT, Registers};
 use crate::report::Case;
 
-/// Tells of the transactions of a history.
+/// Renders counterexamples for register transactions.
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a, 'h> {
     pub(super) txns: &'a Transactions<'h>,
@@ -26,8 +26,8 @@ pub(super) struct Explainer<'a, 'h> {
 }
 
 impl Explainer<'_, '_> {
-    /// Tells a case of an anomaly that is no cycle.
-    pub(super) fn case(self, base: Base, case: &Case) -> Counterexample {
+    /// Explains an instance of a non-cycle anomaly.
+    pub(super) fn explain_case(self, base: Base, case: &Case) -> Counterexample {
         let mut names = Names::default();
         let (txn, other) = (names.of(case.txn), case.other.map(|other| names.of(other)));
         let other = other.unwrap_or_else(|| "nobody".to_owned());
@@ -35,7 +35,7 @@ impl Explainer<'_, '_> {
         let value = case
             .element
             .map_or_else(|| "null".to_owned(), |word| self.txns.value(word));
-        let (said, of_other) = match base {
+        let (description, of_other) = match base {
             Base::GarbageRead => (
                 format!("read {key} = {value}, which no transaction wrote"),
                 String::new(),
@@ -65,16 +65,16 @@ impl Explainer<'_, '_> {
                 format!("{} ({}) {text}", names.of(at), words::who(event)),
             );
         };
-        row(case.txn, said.clone());
+        row(case.txn, description.clone());
         if let Some(second) = case.other {
             row(second, of_other);
         }
-        story.finish(format!("{}: {txn} {said}", Anomaly::from(base)))
+        story.finish(format!("{}: {txn} {description}", Anomaly::from(base)))
     }
 
-    /// What the order of versions shows by itself: updates that were lost, and, where an order was
-    /// declared, versions before each other. Each with how many there are and one of them.
-    pub(super) fn of_versions(
+    /// Finds lost updates and, if a version order was declared, cyclic versions. Returns each
+    /// anomaly with its count and one counterexample.
+    pub(super) fn version_anomalies(
         self,
         versions: &Versions<'_>,
         sources: Sources,
@@ -83,18 +83,18 @@ impl Explainer<'_, '_> {
         let updates = versions.updates.chunk_by(|a, b| a.0 == b.0);
         let mut lost = updates.filter(|group| group.len() > 1);
         if let Some(group) = lost.next() {
-            let told = self.lost_update(versions.key(group[0].0), group);
-            found.push((Base::LostUpdate, 1 + lost.count() as u64, told));
+            let rendered = self.explain_lost_update(versions.key(group[0].0), group);
+            found.push((Base::LostUpdate, 1 + lost.count() as u64, rendered));
         }
         let shortest = versions.cycles.iter().min_by_key(|cycle| cycle.len());
-        if let Some(cycle) = shortest.filter(|_| sources.any()) {
-            let told = self.cyclic(versions, cycle, sources);
-            found.push((Base::CyclicVersions, versions.cycles.len() as u64, told));
+        if let Some(cycle) = shortest.filter(|_| sources.any_declared()) {
+            let rendered = self.explain_cyclic_versions(versions, cycle, sources);
+            found.push((Base::CyclicVersions, versions.cycles.len() as u64, rendered));
         }
         found
     }
 
-    fn lost_update(self, key: u32, group: &[(u32, u32)]) -> Counterexample {
+    fn explain_lost_update(self, key: u32, group: &[(u32, u32)]) -> Counterexample {
         let (first, second) = (group[0].1, group[1].1);
         let mut names = Names::default();
         let mut story = Story::default();
@@ -105,15 +105,16 @@ impl Explainer<'_, '_> {
             .iter()
             .find(|read| read.key == key)
         {
-            Some(read) if read.writer != INIT => written(self.txns, read.writer, key),
+            Some(read) if read.writer != INIT => last_write_text(self.txns, read.writer, key),
             _ => format!("the initial value of {}", self.txns.key(key)),
         };
         for (txn, name, other) in [(first, &a, &b), (second, &b, &a)] {
             let event = self.txns.event(txn);
-            let wrote = written(self.txns, txn, key);
+            let wrote = last_write_text(self.txns, txn, key);
             let who = words::who(event);
-            let said = format!("{name} ({who}) read {what}, as {other} did, and wrote {wrote}");
-            story.add(event, said);
+            let description =
+                format!("{name} ({who}) read {what}, as {other} did, and wrote {wrote}");
+            story.add(event, description);
         }
         story.finish(format!(
             "{}: {a} and {b} both read {what} and wrote to it",
@@ -121,19 +122,24 @@ impl Explainer<'_, '_> {
         ))
     }
 
-    fn cyclic(self, versions: &Versions<'_>, cycle: &[u32], sources: Sources) -> Counterexample {
+    fn explain_cyclic_versions(
+        self,
+        versions: &Versions<'_>,
+        cycle: &[u32],
+        sources: Sources,
+    ) -> Counterexample {
         let mut story = Story::default();
-        let mut told = Vec::new();
+        let mut rendered = Vec::new();
         for &version in cycle.iter().take(ROWS_MAX) {
             let key = versions.key(version);
             let Some(writer) = versions.writer(version) else {
-                told.push(format!("the initial value of {}", self.txns.key(key)));
+                rendered.push(format!("the initial value of {}", self.txns.key(key)));
                 continue;
             };
             let event = self.txns.event(writer);
-            let wrote = written(self.txns, writer, key);
+            let wrote = last_write_text(self.txns, writer, key);
             story.add(event, format!("{} wrote {wrote}", words::who(event)));
-            told.push(wrote);
+            rendered.push(wrote);
         }
         let of = match (sources.linearizable, sources.sequential) {
             (true, _) => "real time, sessions and transactions",
@@ -143,12 +149,18 @@ impl Explainer<'_, '_> {
         story.finish(format!(
             "{}: {of} order {} in a cycle",
             Anomaly::from(Base::CyclicVersions),
-            told.join(" and ")
+            rendered.join(" and ")
         ))
     }
 
-    /// Why one transaction is before another.
-    pub(super) fn why(self, names: &mut Names, from: u32, to: u32, dep: Dep) -> String {
+    /// Explains the dependency of `to` on `from`.
+    pub(super) fn explain_dependency(
+        self,
+        names: &mut Names,
+        from: u32,
+        to: u32,
+        dep: Dep,
+    ) -> String {
         let (a, b) = (names.of(from), names.of(to));
         match dep {
             Dep::Wr => {
@@ -156,77 +168,81 @@ impl Explainer<'_, '_> {
                 match reads.find(|read| read.writer == from) {
                     Some(read) => format!(
                         "{a} wrote {}, which {b} read",
-                        written(self.txns, from, read.key)
+                        last_write_text(self.txns, from, read.key)
                     ),
                     None => format!("{b} read what {a} wrote"),
                 }
             }
-            Dep::Ww => match self.overwritten(from, to) {
+            Dep::Ww => match self.find_ww(from, to) {
                 Some(key) => format!(
                     "{a} wrote {}, {b} wrote {} after it",
-                    written(self.txns, from, key),
-                    written(self.txns, to, key)
+                    last_write_text(self.txns, from, key),
+                    last_write_text(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} wrote"),
             },
-            _ => match self.missed(from, to) {
+            _ => match self.find_rw(from, to) {
                 Some((key, INIT)) => format!(
                     "{a} read the initial value of {}, not {} of {b}",
                     self.txns.key(key),
-                    written(self.txns, to, key)
+                    last_write_text(self.txns, to, key)
                 ),
                 Some((key, writer)) => format!(
                     "{a} read {}, which {b} overwrote with {}",
-                    written(self.txns, writer, key),
-                    written(self.txns, to, key)
+                    last_write_text(self.txns, writer, key),
+                    last_write_text(self.txns, to, key)
                 ),
                 None => format!("{b} overwrote what {a} read"),
             },
         }
     }
 
-    fn is_before(self, key: u32, first: u32, second: u32) -> bool {
+    fn version_precedes(self, key: u32, first: u32, second: u32) -> bool {
         let Some(versions) = self.versions else {
             return false;
         };
         match (
-            versions.read(key, first),
+            versions.version_of(key, first),
             self.registers.version(second, key),
         ) {
             (Some(first), Some(second)) => {
-                let mut later = versions.order.from(first).iter();
+                let mut later = versions.order.edges_from(first).iter();
                 later.any(|edge| edge.target() == second)
             }
             _ => false,
         }
     }
 
-    fn overwritten(self, from: u32, to: u32) -> Option<u32> {
+    fn find_ww(self, from: u32, to: u32) -> Option<u32> {
         let mut keys = self.registers.writes(from).iter().copied();
-        keys.find(|&key| self.is_before(key, from, to))
+        keys.find(|&key| self.version_precedes(key, from, to))
     }
 
-    fn missed(self, from: u32, to: u32) -> Option<(u32, u32)> {
+    fn find_rw(self, from: u32, to: u32) -> Option<(u32, u32)> {
         let mut reads = self.registers.reads(from).iter();
-        let missed = reads.find(|read| self.is_before(read.key, read.writer, to));
+        let missed = reads.find(|read| self.version_precedes(read.key, read.writer, to));
         missed.map(|read| (read.key, read.writer))
     }
 }
 
-/// Tells that some transactions have no order: why each would have to be before the next, or, where
-/// that takes more than a few steps, what they did.
-pub(super) fn no_order(
+/// Explains why these transactions have no valid order: with a proof if there is a short one,
+/// otherwise by listing their micro-operations.
+pub(super) fn explain_no_order(
     txns: &Transactions<'_>,
-    part: &Part,
-    asked: OrderQuery<'_>,
+    subset: &Subset,
+    query: OrderQuery<'_>,
 ) -> Counterexample {
-    let anomaly = asked.moments.base().with(asked.needs);
-    if let Some(proof) = proof::find(asked) {
-        let explainer = Proven { txns, part, asked };
+    let anomaly = query.points.base().with(query.needs);
+    if let Some(proof) = proof::find(query) {
+        let explainer = ProofExplainer {
+            txns,
+            subset,
+            query,
+        };
         return explainer.explain(&proof);
     }
     let mut story = Story::default();
-    for &txn in part.txns.iter().take(ROWS_MAX) {
+    for &txn in subset.txns.iter().take(ROWS_MAX) {
         let event = txns.event(txn);
         let mops: Vec<String> = txns
             .mops(txn)
@@ -235,18 +251,18 @@ pub(super) fn no_order(
             .collect();
         story.add(event, format!("{}: {}", words::who(event), mops.join(", ")));
     }
-    let kept = match asked.needs {
+    let kept = match query.needs {
         Needs::Data => "",
         Needs::Process => " consistent with session order",
         Needs::Realtime => " consistent with real-time order",
     };
-    let what = match asked.moments {
-        Moments::One => "the latest write",
-        Moments::Apart | Moments::Two => "from one snapshot",
+    let what = match query.points {
+        Points::One => "the latest write",
+        Points::Disjoint | Points::Two => "from one snapshot",
     };
     story.finish(format!(
         "{anomaly}: these {} transactions have no order{kept} in which each reads {what}",
-        part.txns.len()
+        subset.txns.len()
     ))
 }
 
@@ -263,55 +279,61 @@ fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
     format!("{did} {} = {value}", txns.value(mop.key()))
 }
 
-/// Tells steps of which each follows from others. Where a transaction has two moments it reads at
-/// the first and writes at the second.
-struct Proven<'a, 'h> {
+/// Renders a proof. A transaction with two points reads at the first and writes at the second.
+struct ProofExplainer<'a, 'h> {
     txns: &'a Transactions<'h>,
-    part: &'a Part,
-    asked: OrderQuery<'a>,
+    subset: &'a Subset,
+    query: OrderQuery<'a>,
 }
 
-impl Proven<'_, '_> {
+impl ProofExplainer<'_, '_> {
     fn explain(&self, proof: &Proof) -> Counterexample {
         let mut names = Names::default();
-        let circle = proof.circle.iter();
-        let mut circle: Vec<String> = circle.map(|&at| self.moment(&mut names, at)).collect();
+        let cycle = proof.cycle.iter();
+        let mut cycle: Vec<String> = cycle.map(|&at| self.point_name(&mut names, at)).collect();
         let mut rows: BTreeMap<u32, Vec<String>> = BTreeMap::new();
         for step in proof
             .steps
             .iter()
-            .filter(|step| step.why != StepReason::Itself)
+            .filter(|step| step.why != StepReason::ReadsBeforeCommit)
         {
-            let (txn, said) = self.said(&mut names, step);
+            let (txn, description) = self.describe_step(&mut names, step);
             let (from, to) = step.pair;
-            let (from, to) = (self.moment(&mut names, from), self.moment(&mut names, to));
+            let (from, to) = (
+                self.point_name(&mut names, from),
+                self.point_name(&mut names, to),
+            );
             let row = rows.entry(txn).or_default();
-            row.push(format!("{said}, so {from} < {to}"));
+            row.push(format!("{description}, so {from} < {to}"));
         }
         let mut story = Story::default();
-        for (txn, said) in rows {
-            let event = self.txns.event(self.part.txns[txn as usize]);
-            let name = self.txn(&mut names, txn);
+        for (txn, description) in rows {
+            let event = self.txns.event(self.subset.txns[txn as usize]);
+            let name = self.txn_name(&mut names, txn);
             story.add(
                 event,
-                format!("{name} ({}) {}", words::who(event), said.join("; it ")),
+                format!(
+                    "{name} ({}) {}",
+                    words::who(event),
+                    description.join("; it ")
+                ),
             );
         }
-        circle.push(circle[0].clone());
+        cycle.push(cycle[0].clone());
         story.finish(format!(
             "{}: each would have to be before the next: {}",
-            self.asked.moments.base().with(self.asked.needs),
-            circle.join(" < ")
+            self.query.points.base().with(self.query.needs),
+            cycle.join(" < ")
         ))
     }
 
-    fn txn(&self, names: &mut Names, txn: u32) -> String {
-        names.of(self.part.txns[txn as usize])
+    fn txn_name(&self, names: &mut Names, txn: u32) -> String {
+        names.of(self.subset.txns[txn as usize])
     }
 
-    fn moment(&self, names: &mut Names, moment: u32) -> String {
-        let (txn, reads, commits) = self.asked.what(moment);
-        let name = self.txn(names, txn);
+    fn point_name(&self, names: &mut Names, point: u32) -> String {
+        let (txn, reads, commits) = self.query.decode_point(point);
+        let name = self.txn_name(names, txn);
         match (reads, commits) {
             (true, true) => name,
             (true, false) => format!("{name}'s reads"),
@@ -319,17 +341,17 @@ impl Proven<'_, '_> {
         }
     }
 
-    /// Who shows a step, and what it did.
-    fn said(&self, names: &mut Names, step: &Step) -> (u32, String) {
-        let key = |key: u32| self.part.keys[key as usize];
+    /// Returns the transaction that justifies a step, and a description of its action.
+    fn describe_step(&self, names: &mut Names, step: &Step) -> (u32, String) {
+        let key = |key: u32| self.subset.keys[key as usize];
         let wrote = |txn: u32, written_key: u32| {
-            written(self.txns, self.part.txns[txn as usize], key(written_key))
+            last_write_text(self.txns, self.subset.txns[txn as usize], key(written_key))
         };
-        let ends = [step.pair.0, step.pair.1].map(|moment| self.asked.what(moment).0);
+        let ends = [step.pair.0, step.pair.1].map(|point| self.query.decode_point(point).0);
         let [from, to] = ends;
-        let next = self.txn(names, to);
+        let next = self.txn_name(names, to);
         match step.why {
-            StepReason::Itself => (from, String::new()),
+            StepReason::ReadsBeforeCommit => (from, String::new()),
             StepReason::Session => (from, format!("is earlier than {next} in the same session")),
             StepReason::Realtime => (from, format!("completed before {next} began")),
             StepReason::Read(key) => (
@@ -351,7 +373,11 @@ impl Proven<'_, '_> {
                 read,
                 other,
             } => {
-                let missed = format!("{} of {}", wrote(other, read.key), self.txn(names, other));
+                let missed = format!(
+                    "{} of {}",
+                    wrote(other, read.key),
+                    self.txn_name(names, other)
+                );
                 if read.writer == INIT {
                     let key = self.txns.key(key(read.key));
                     return (
@@ -362,7 +388,7 @@ impl Proven<'_, '_> {
                 let what = wrote(read.writer, read.key);
                 let what = format!(
                     "read {what} of {}, not {missed}",
-                    self.txn(names, read.writer)
+                    self.txn_name(names, read.writer)
                 );
                 match from == other {
                     true => (reader, format!("{what}, which is earlier")),
@@ -373,8 +399,8 @@ impl Proven<'_, '_> {
     }
 }
 
-/// That a value that was read does not name its write.
-pub(super) fn ambiguous(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
+/// Explains that a read matches two writes.
+pub(super) fn explain_ambiguous_read(txns: &Transactions<'_>, ambiguous: &Ambiguous) -> String {
     let value = match ambiguous.mop.value() {
         MopValue::One(word) => txns.value(word),
         _ => "null".to_owned(),

@@ -7,7 +7,7 @@
 //! w1 ... w2 ... r reads w1        r is before w2, or w2 is before w1
 //! ```
 //!
-//! The search picks one, repairs the order ([`Line::link`]) and resumes where it changed. If
+//! The search picks one, repairs the order ([`Schedule::link`]) and resumes where it changed. If
 //! neither is possible, it reverses the latest choice that caused the conflict; if none remains, no
 //! order exists. Transactions take effect close to their invocation, so steps are short and the
 //! total is usually O(n k) for k concurrent transactions. For this reason real-time order is kept
@@ -19,8 +19,8 @@
 
 use verdict::{Budget, Exhausted};
 
-use super::line::{Causes, Line};
-use super::moments::{Alternatives, Moments, OrderQuery, Pair};
+use super::points::{Alternatives, OrderQuery, Pair, Points};
+use super::schedule::{Premises, Schedule};
 use crate::anomalies::Needs;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
@@ -29,46 +29,46 @@ use crate::weak::Ready;
 /// The outcome of the search for an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum OrderOutcome {
-    /// The moments of the transactions, as [`Line`] numbers them.
+    /// A valid order of the points, numbered as in [`Schedule`].
     Order(Vec<u32>),
-    /// There is none, not even for these transactions alone.
+    /// No order exists, even for this subset of the transactions.
     None(Vec<u32>),
-    /// It is not known: so many transactions have one.
+    /// The search was abandoned after ordering `ordered` transactions.
     GaveUp {
         ordered: usize,
-        /// The limit that was reached, if it was not one of this search.
+        /// The exhausted budget limit; `None` if the search hit its own limit.
         limit: Option<Exhausted>,
     },
 }
 
-/// How many moments are looked at before it is given up, and between two looks at the budget.
-const LOOKS_MAX: u64 = 1 << 26;
+/// The number of points to visit before the search is abandoned.
+const VISITS_MAX: u64 = 1 << 26;
 const SPEND_EVERY: u64 = 1 << 14;
 
-/// After so many contradictions all choices are forgotten; after half as many more the next time.
-const AFRESH_AFTER: u64 = 100;
+/// The number of conflicts before the first restart; it grows by half after each restart.
+const RESTART_AFTER: u64 = 100;
 
-/// Looks for an order.
-pub(super) fn find(asked: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
-    let registers = asked.registers;
+/// Searches for an order that explains all reads.
+pub(super) fn find(query: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
+    let registers = query.registers;
     let members = (0..).take(registers.len());
-    let members = members.filter(|&txn| registers.happened[txn as usize]);
-    let mut after = asked.after.to_vec();
-    let Some(txns) = as_they_began(asked, members.clone(), &mut after) else {
+    let members = members.filter(|&txn| registers.committed[txn as usize]);
+    let mut after = query.after.to_vec();
+    let Some(txns) = initial_order(query, members.clone(), &mut after) else {
         return OrderOutcome::None(members.collect());
     };
-    let line = Line::new(asked, &txns, after);
-    let held = budget.hold(registers.heap_bytes() + line.heap_bytes());
+    let schedule = Schedule::new(query, &txns, after);
+    let held = budget.hold(registers.heap_bytes() + schedule.heap_bytes());
     let search = Search {
-        asked,
-        line,
+        query,
+        schedule,
         done: 0,
         committed: 0,
         committed_max: 0,
         current: vec![INIT; registers.key_count()],
         overwritten: vec![INIT; registers.version_count()],
-        contradictions: 0,
-        afresh_after: AFRESH_AFTER,
+        conflicts: 0,
+        restart_after: RESTART_AFTER,
     };
     match held.and_then(|()| budget.spend(txns.len() as u64)) {
         Ok(()) => search.run(budget),
@@ -76,23 +76,23 @@ pub(super) fn find(asked: OrderQuery<'_>, budget: &Budget) -> OrderOutcome {
     }
 }
 
-/// Transactions in the order in which they began, but for those that have to be after others;
-/// `None` if that is circular.
-fn as_they_began(
-    asked: OrderQuery<'_>,
+/// Sorts the transactions by invocation, delaying each until its dependencies; `None` if they are
+/// cyclic.
+fn initial_order(
+    query: OrderQuery<'_>,
     members: impl Iterator<Item = u32>,
     after: &mut [u32],
 ) -> Option<Vec<u32>> {
-    let mut ready = Ready::new(asked.registers, asked.needs > Needs::Data);
-    let mut txns = Vec::with_capacity(asked.registers.len());
+    let mut ready = Ready::new(query.registers, query.needs > Needs::Data);
+    let mut txns = Vec::with_capacity(query.registers.len());
     let (mut count, mut last_begun) = (0, 0);
     for txn in members {
         count += 1;
         ready.offer(txn);
-        while let Some(txn) = ready.give() {
-            // It had to wait for one that began after it had ended.
+        while let Some(txn) = ready.pop_ready() {
+            // The transaction depends on one of its real-time successors.
             if after[txn as usize] <= last_begun {
-                if asked.needs == Needs::Realtime {
+                if query.needs == Needs::Realtime {
                     return None;
                 }
                 after[txn as usize] = NEVER;
@@ -105,41 +105,41 @@ fn as_they_began(
 }
 
 struct Search<'a> {
-    asked: OrderQuery<'a>,
-    line: Line<'a>,
-    /// How many moments of the line have been gone through, and how many transactions committed
-    /// there; the most that ever had.
+    query: OrderQuery<'a>,
+    schedule: Schedule<'a>,
+    /// The number of points applied. `committed` counts their commits, and `committed_max` is its
+    /// maximum.
     done: usize,
     committed: usize,
     committed_max: usize,
-    /// Who wrote last to each key, and who had before each version.
+    /// The last writer of each key. `overwritten` has the previous writer for each version.
     current: Vec<u32>,
     overwritten: Vec<u32>,
-    /// How many contradictions there were since the choices were forgotten.
-    contradictions: u64,
-    afresh_after: u64,
+    /// The number of conflicts since the last restart.
+    conflicts: u64,
+    restart_after: u64,
 }
 
 impl Search<'_> {
     fn run(mut self, budget: &Budget) -> OrderOutcome {
-        let mut paid = 0;
-        while let Some(&moment) = self.line.order.get(self.done) {
-            let Some(ways) = self.wrong(moment) else {
-                self.go_on(moment);
+        let mut charged = 0;
+        while let Some(&point) = self.schedule.order.get(self.done) {
+            let Some(alternatives) = self.find_conflict(point) else {
+                self.apply_point(point);
                 continue;
             };
-            if let Err(txns) = self.choose(ways) {
+            if let Err(txns) = self.resolve_conflict(alternatives) {
                 return OrderOutcome::None(txns);
             }
-            if self.line.looks > paid + SPEND_EVERY {
-                let spent = budget.spend(self.line.looks - paid);
-                paid = self.line.looks;
-                if spent.is_err() || paid > LOOKS_MAX {
+            if self.schedule.visits > charged + SPEND_EVERY {
+                let spent = budget.spend(self.schedule.visits - charged);
+                charged = self.schedule.visits;
+                if spent.is_err() || charged > VISITS_MAX {
                     return self.give_up(spent.err());
                 }
             }
         }
-        OrderOutcome::Order(self.line.order)
+        OrderOutcome::Order(self.schedule.order)
     }
 
     fn give_up(&self, limit: Option<Exhausted>) -> OrderOutcome {
@@ -149,110 +149,120 @@ impl Search<'_> {
         }
     }
 
-    fn go_on(&mut self, moment: u32) {
-        let (txn, _, commits) = self.asked.what(moment);
+    fn apply_point(&mut self, point: u32) {
+        let (txn, _, commits) = self.query.decode_point(point);
         self.done += 1;
         if !commits {
             return;
         }
         self.committed += 1;
         self.committed_max = self.committed_max.max(self.committed);
-        let registers = self.asked.registers;
+        let registers = self.query.registers;
         for (&key, version) in registers.writes(txn).iter().zip(registers.versions(txn)) {
             let current = &mut self.current[key as usize];
             self.overwritten[version as usize] = std::mem::replace(current, txn);
         }
     }
 
-    /// Goes back to before a place.
-    fn go_back(&mut self, place: usize) {
-        while self.done > place {
+    /// Undoes the points from `position` on.
+    fn rewind_to(&mut self, position: usize) {
+        while self.done > position {
             self.done -= 1;
-            let (txn, _, commits) = self.asked.what(self.line.order[self.done]);
+            let (txn, _, commits) = self.query.decode_point(self.schedule.order[self.done]);
             if !commits {
                 continue;
             }
             self.committed -= 1;
-            let registers = self.asked.registers;
+            let registers = self.query.registers;
             for (&key, version) in registers.writes(txn).iter().zip(registers.versions(txn)) {
                 self.current[key as usize] = self.overwritten[version as usize];
             }
         }
     }
 
-    /// What is wrong with the next moment: the ways out.
-    fn wrong(&self, moment: u32) -> Option<Alternatives> {
-        let registers = self.asked.registers;
-        let (txn, reads, _) = self.asked.what(moment);
+    /// If the next point has a stale read or a write conflict, returns the alternatives that
+    /// resolve it.
+    fn find_conflict(&self, point: u32) -> Option<Alternatives> {
+        let registers = self.query.registers;
+        let (txn, reads, _) = self.query.decode_point(point);
         if reads {
-            let is_wrong = |read: &&Read| self.current[read.key as usize] != read.writer;
-            let read = registers.reads(txn).iter().find(is_wrong)?;
-            return Some(self.asked.around_read(txn, *read, self.next(*read)));
+            let is_stale = |read: &&Read| self.current[read.key as usize] != read.writer;
+            let read = registers.reads(txn).iter().find(is_stale)?;
+            return Some(
+                self.query
+                    .read_alternatives(txn, *read, self.next_writer(*read)),
+            );
         }
-        if self.asked.moments != Moments::Apart {
+        if self.query.points != Points::Disjoint {
             return None;
         }
-        let begin = self.asked.begin(txn);
+        let begin = self.query.read_point(txn);
         let others = registers.writes(txn).iter();
         let mut others = others.map(|&key| self.current[key as usize]);
-        let overlaps =
-            |&other: &u32| other != INIT && self.line.place(other) > self.line.place(begin);
+        let overlaps = |&other: &u32| {
+            other != INIT && self.schedule.position(other) > self.schedule.position(begin)
+        };
         let other = others.find(overlaps)?;
-        Some(self.asked.around_writes(other, txn))
+        Some(self.query.write_alternatives(other, txn))
     }
 
-    /// Who wrote first over what is read.
-    fn next(&self, read: Read) -> u32 {
-        let mut next = self.current[read.key as usize];
+    /// The first transaction that overwrote the version that `read` returned.
+    fn next_writer(&self, read: Read) -> u32 {
+        let mut next_writer = self.current[read.key as usize];
         loop {
-            let version = self.asked.registers.version(next, read.key);
-            let before = self.overwritten[version.expect("it wrote the key") as usize];
+            let version = self.query.registers.version(next_writer, read.key);
+            let before = self.overwritten[version.expect("the transaction wrote the key") as usize];
             if before == read.writer {
-                return next;
+                return next_writer;
             }
-            next = before;
+            next_writer = before;
         }
     }
 
-    /// Takes one of the ways out, or turns round an earlier choice. Transactions that have no
-    /// order, if there is nothing left to choose.
-    fn choose(&mut self, ways: Alternatives) -> Result<(), Vec<u32>> {
-        let Alternatives { one, mut other } = ways;
-        let Err(mut against) = self.link(one, Causes::default(), other) else {
+    /// Applies one alternative, backtracking if needed. Fails with a set of transactions that has
+    /// no order if no choice remains.
+    fn resolve_conflict(&mut self, alternatives: Alternatives) -> Result<(), Vec<u32>> {
+        let Alternatives { one, mut other } = alternatives;
+        let Err(mut conflict) = self.link(one, Premises::default(), other) else {
             return Ok(());
         };
-        self.contradictions += 1;
-        if self.contradictions > self.afresh_after {
-            self.contradictions = 0;
-            self.afresh_after += self.afresh_after / 2;
-            self.line.begin_afresh();
+        self.conflicts += 1;
+        if self.conflicts > self.restart_after {
+            self.conflicts = 0;
+            self.restart_after += self.restart_after / 2;
+            self.schedule.restart();
             return Ok(());
         }
         loop {
             if let Some(pair) = other {
-                match self.link(pair, against.clone(), None) {
+                match self.link(pair, conflict.clone(), None) {
                     Ok(()) => return Ok(()),
-                    Err(more) => against.extend(more),
+                    Err(more) => conflict.extend(more),
                 }
             }
-            let Some(last) = against.links.pop_last() else {
-                if self.asked.needs < Needs::Realtime && !against.began.is_empty() {
-                    self.line.free(&against.began);
+            let Some(last) = conflict.links.pop_last() else {
+                if self.query.needs < Needs::Realtime && !conflict.began.is_empty() {
+                    self.schedule.relax_realtime(&conflict.began);
                     return Ok(());
                 }
-                return Err(against.txns.into_iter().collect());
+                return Err(conflict.txns.into_iter().collect());
             };
-            let causes;
-            (causes, other) = self.line.take_back(last);
-            against.extend(causes);
+            let premises;
+            (premises, other) = self.schedule.backtrack_to(last);
+            conflict.extend(premises);
         }
     }
 
-    fn link(&mut self, pair: Pair, causes: Causes, other: Option<Pair>) -> Result<(), Causes> {
-        let to = self.line.place(pair.1);
-        if to < self.line.place(pair.0) {
-            self.go_back(to);
+    fn link(
+        &mut self,
+        pair: Pair,
+        premises: Premises,
+        other: Option<Pair>,
+    ) -> Result<(), Premises> {
+        let to = self.schedule.position(pair.1);
+        if to < self.schedule.position(pair.0) {
+            self.rewind_to(to);
         }
-        self.line.link(pair, causes, other)
+        self.schedule.link(pair, premises, other)
     }
 }

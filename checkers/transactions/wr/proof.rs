@@ -2,43 +2,43 @@
 //! form a cycle.
 //!
 //! The premises are read dependencies, session order and real-time order. A read, or a pair of
-//! writes, allows two orderings ([`Alternatives`]); if one is ruled out, the other follows. This nearly
-//! always suffices for small sets. No proof is produced if a case split would be needed.
+//! writes, allows two orderings ([`Alternatives`]); if one is ruled out, the other follows. This
+//! nearly always suffices for small sets. No proof is produced if a case split would be needed.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use verdict::words::ROWS_MAX;
 
-use super::moments::{Alternatives, Moments, OrderQuery, Pair};
+use super::points::{Alternatives, OrderQuery, Pair, Points};
 use crate::anomalies::Needs;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
 
-/// The reason why one moment precedes another.
+/// The reason why one point precedes another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StepReason {
     /// A transaction reads before it commits.
-    Itself,
-    /// One wrote this key, the other read that.
+    ReadsBeforeCommit,
+    /// The second transaction read the first one's write of this key.
     Read(u32),
     Session,
     Realtime,
-    /// A transaction read this, but not of this other one that wrote the key too.
+    /// `reader` made `read`, and so missed the write of `other` to the same key.
     Missed {
         reader: u32,
         read: Read,
         other: u32,
     },
-    /// Both wrote this key.
+    /// Both transactions wrote this key.
     Written(u32),
 }
 
-/// A moment that is before another.
+/// A derived constraint that one point precedes another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) pair: Pair,
     pub(super) why: StepReason,
-    /// The steps that close the other way.
+    /// The steps that rule out the other alternative.
     because: Vec<usize>,
 }
 
@@ -46,33 +46,35 @@ pub(super) struct Step {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Proof {
     pub(super) steps: Vec<Step>,
-    /// Moments that would each have to be before the next, the last before the first.
-    pub(super) circle: Vec<u32>,
+    /// Points of which each must precede the next, and the last the first.
+    pub(super) cycle: Vec<u32>,
 }
 
-/// More transactions are not looked at: nobody would read that.
+/// A proof about more transactions would be too long to read.
 const TXNS_MAX: usize = ROWS_MAX;
 
 /// A short proof that these transactions have no order, if there is one.
-pub(super) fn find(asked: OrderQuery<'_>) -> Option<Proof> {
-    if asked.registers.len() > TXNS_MAX {
+pub(super) fn find(query: OrderQuery<'_>) -> Option<Proof> {
+    if query.registers.len() > TXNS_MAX {
         return None;
     }
-    let (mut steps, ways) = (given(asked), ways(asked));
+    let (mut steps, choices) = (initial_steps(query), all_alternatives(query));
     let mut known = 0;
     loop {
-        let circle = |place: usize| {
-            let (from, to) = steps[place].pair;
-            let mut circle = way(&steps, to, from)?;
-            circle.insert(0, place);
-            Some(told(&steps, &circle))
+        let cycle = |position: usize| {
+            let (from, to) = steps[position].pair;
+            let mut cycle = shortest_path(&steps, to, from)?;
+            cycle.insert(0, position);
+            Some(extract_proof(&steps, &cycle))
         };
-        let circles = (known..steps.len()).filter_map(circle);
+        let circles = (known..steps.len()).filter_map(cycle);
         if let Some(shortest) = circles.min_by_key(|proof| proof.steps.len()) {
             return Some(shortest);
         }
         known = steps.len();
-        let new = ways.iter().flat_map(|&way| follows(&steps, way));
+        let new = choices
+            .iter()
+            .flat_map(|&choice| forced_steps(&steps, choice));
         for step in new.collect::<Vec<Step>>() {
             if steps.iter().all(|other| other.pair != step.pair) {
                 steps.push(step);
@@ -84,21 +86,27 @@ pub(super) fn find(asked: OrderQuery<'_>) -> Option<Proof> {
     }
 }
 
-/// The steps of which the other way is closed.
-fn follows(steps: &[Step], (ways, why): (Alternatives, StepReason)) -> impl Iterator<Item = Step> {
-    let pairs = [(Some(ways.one), ways.other), (ways.other, Some(ways.one))];
+/// The alternatives that must hold because the other one is ruled out.
+fn forced_steps(
+    steps: &[Step],
+    (alternatives, why): (Alternatives, StepReason),
+) -> impl Iterator<Item = Step> {
+    let pairs = [
+        (Some(alternatives.one), alternatives.other),
+        (alternatives.other, Some(alternatives.one)),
+    ];
     pairs.into_iter().filter_map(move |(pair, other)| {
         let because = match other {
-            Some((from, to)) => way(steps, to, from)?,
+            Some((from, to)) => shortest_path(steps, to, from)?,
             None => Vec::new(),
         };
         pair.map(|pair| Step { pair, why, because })
     })
 }
 
-/// What is known at first.
-fn given(asked: OrderQuery<'_>) -> Vec<Step> {
-    let registers = asked.registers;
+/// The initial constraints: read dependencies and the applicable orders.
+fn initial_steps(query: OrderQuery<'_>) -> Vec<Step> {
+    let registers = query.registers;
     let mut steps: Vec<Step> = Vec::new();
     let mut add = |from, to, why| {
         steps.push(Step {
@@ -108,33 +116,33 @@ fn given(asked: OrderQuery<'_>) -> Vec<Step> {
         });
     };
     for txn in (0..).take(registers.len()) {
-        let begin = asked.begin(txn);
+        let begin = query.read_point(txn);
         if begin != txn {
-            add(begin, txn, StepReason::Itself);
+            add(begin, txn, StepReason::ReadsBeforeCommit);
         }
         let reads = registers.reads(txn).iter();
         let of_others = reads.filter(|read| read.writer != INIT);
         of_others.for_each(|read| add(read.writer, begin, StepReason::Read(read.key)));
         let previous = registers.previous[txn as usize];
-        if asked.needs > Needs::Data && previous != NEVER {
+        if query.needs > Needs::Data && previous != NEVER {
             add(previous, begin, StepReason::Session);
         }
-        if asked.needs == Needs::Realtime {
-            let ended = (0..txn).filter(|&other| asked.after[other as usize] <= txn);
+        if query.needs == Needs::Realtime {
+            let ended = (0..txn).filter(|&other| query.after[other as usize] <= txn);
             ended.for_each(|other| add(other, begin, StepReason::Realtime));
         }
     }
     steps
 }
 
-/// All that leaves two ways.
-fn ways(asked: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
-    let registers = asked.registers;
+/// The alternatives of every read and every pair of conflicting writes.
+fn all_alternatives(query: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
+    let registers = query.registers;
     let writers = |key: u32| {
         let txns = (0..).take(registers.len());
         txns.filter(move |&txn| registers.version(txn, key).is_some())
     };
-    let mut ways = Vec::new();
+    let mut alternatives = Vec::new();
     for txn in (0..).take(registers.len()) {
         for read in registers.reads(txn) {
             for other in writers(read.key).filter(|&other| other != txn && other != read.writer) {
@@ -143,40 +151,45 @@ fn ways(asked: OrderQuery<'_>) -> Vec<(Alternatives, StepReason)> {
                     read: *read,
                     other,
                 };
-                ways.push((asked.around_read(txn, *read, other), why));
+                alternatives.push((query.read_alternatives(txn, *read, other), why));
             }
         }
-        if asked.moments == Moments::Apart {
+        if query.points == Points::Disjoint {
             for &key in registers.writes(txn) {
                 let others = writers(key).filter(|&other| other < txn);
-                let written = |other| (asked.around_writes(other, txn), StepReason::Written(key));
-                ways.extend(others.map(written));
+                let written = |other| {
+                    (
+                        query.write_alternatives(other, txn),
+                        StepReason::Written(key),
+                    )
+                };
+                alternatives.extend(others.map(written));
             }
         }
     }
-    ways
+    alternatives
 }
 
-/// The fewest steps from one moment to another.
-fn way(steps: &[Step], from: u32, to: u32) -> Option<Vec<usize>> {
+/// The indices of the steps on a shortest path between two points.
+fn shortest_path(steps: &[Step], from: u32, to: u32) -> Option<Vec<usize>> {
     let mut by: Vec<(u32, usize)> = Vec::new();
     let mut open = VecDeque::from([from]);
-    while let Some(moment) = open.pop_front() {
-        if moment == to {
-            let mut way = Vec::new();
+    while let Some(point) = open.pop_front() {
+        if point == to {
+            let mut path = Vec::new();
             let mut at = to;
             while at != from {
                 let step = by.iter().find(|(reached, _)| *reached == at)?.1;
-                way.insert(0, step);
+                path.insert(0, step);
                 at = steps[step].pair.0;
             }
-            return Some(way);
+            return Some(path);
         }
-        for (place, step) in steps.iter().enumerate() {
+        for (position, step) in steps.iter().enumerate() {
             let (before, next) = step.pair;
             let is_new = next != from && by.iter().all(|(reached, _)| *reached != next);
-            if before == moment && is_new {
-                by.push((next, place));
+            if before == point && is_new {
+                by.push((next, position));
                 open.push_back(next);
             }
         }
@@ -184,17 +197,23 @@ fn way(steps: &[Step], from: u32, to: u32) -> Option<Vec<usize>> {
     None
 }
 
-/// The steps of a circle and all that they follow from, and the moments of the circle.
-fn told(steps: &[Step], circle: &[usize]) -> Proof {
-    let mut open = circle.to_vec();
+/// Builds a proof from the steps of a cycle and all steps that they depend on.
+fn extract_proof(steps: &[Step], cycle: &[usize]) -> Proof {
+    let mut open = cycle.to_vec();
     let mut needed = BTreeSet::new();
-    while let Some(place) = open.pop() {
-        if needed.insert(place) {
-            open.extend(&steps[place].because);
+    while let Some(position) = open.pop() {
+        if needed.insert(position) {
+            open.extend(&steps[position].because);
         }
     }
     Proof {
-        steps: needed.iter().map(|&place| steps[place].clone()).collect(),
-        circle: circle.iter().map(|&place| steps[place].pair.0).collect(),
+        steps: needed
+            .iter()
+            .map(|&position| steps[position].clone())
+            .collect(),
+        cycle: cycle
+            .iter()
+            .map(|&position| steps[position].pair.0)
+            .collect(),
     }
 }

@@ -35,27 +35,27 @@ const fn flag(name: &'static str, about: &'static str) -> Param {
     }
 }
 
-/// Whether writes follow reads.
+/// The parameter that declares that writes follow reads.
 pub(super) const WFR_KEYS: Param = flag(
     "wfr_keys",
     "assume that writes follow reads: the version that a transaction reads precedes the one it \
      writes, even below read committed",
 );
 
-/// Whether keys are sequentially consistent.
+/// The parameter that declares keys sequentially consistent.
 pub(super) const SEQUENTIAL_KEYS: Param = flag(
     "sequential_keys",
     "assume that each key is sequentially consistent: every session observes its versions in \
      order",
 );
 
-/// Whether keys are linearizable.
+/// The parameter that declares keys linearizable.
 pub(super) const LINEARIZABLE_KEYS: Param = flag(
     "linearizable_keys",
     "assume that each key is linearizable: transactions observe its versions in real-time order",
 );
 
-/// Where the order of versions comes from.
+/// The declared assumptions from which version order may be inferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sources {
     pub(super) wfr: bool,
@@ -64,41 +64,41 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// What the header declares.
+    /// Reads the assumptions from the header parameters.
     pub(super) fn of(header: &Header) -> Sources {
-        let given = |param: Param| {
+        let is_set = |param: Param| {
             let value = header.params.get(param.name);
             value.is_some_and(|value| *value == true)
         };
         Sources {
-            wfr: given(WFR_KEYS),
-            sequential: given(SEQUENTIAL_KEYS),
-            linearizable: given(LINEARIZABLE_KEYS),
+            wfr: is_set(WFR_KEYS),
+            sequential: is_set(SEQUENTIAL_KEYS),
+            linearizable: is_set(LINEARIZABLE_KEYS),
         }
     }
 
-    /// Whether something is declared that transactions need not keep.
-    pub(super) fn any(self) -> bool {
+    /// Whether any assumption is declared.
+    pub(super) fn any_declared(self) -> bool {
         self.wfr || self.sequential || self.linearizable
     }
 }
 
-/// The order of versions, as far as it is known.
+/// The known partial order of versions.
 pub(super) struct Versions<'r> {
     registers: &'r Registers,
-    /// Edges from versions to later ones; the value before the first write of a key is a version
-    /// behind all others.
+    /// Edges from versions to later versions. Initial values are numbered after all written
+    /// versions.
     pub(super) order: Graph,
-    /// Who wrote each version.
+    /// The writer of each version.
     writers: Vec<u32>,
-    /// For each version the transactions that read it.
+    /// The offset of each version in `readers`.
     reader_starts: Vec<u32>,
     readers: Vec<u32>,
-    /// Versions on cycles, by cycle.
+    /// The versions of each cyclic component.
     pub(super) cycles: Vec<Vec<u32>>,
-    /// Whether write dependencies say more than reads do.
+    /// Whether ww edges add information beyond the wr edges.
     has_ww: bool,
-    /// Versions that transactions read and overwrote, each with such a transaction.
+    /// Version and transaction of each read-modify-write, sorted.
     pub(super) updates: Vec<(u32, u32)>,
 }
 
@@ -121,36 +121,36 @@ impl<'r> Versions<'r> {
             reader_starts: Vec::new(),
             readers: Vec::new(),
             cycles: Vec::new(),
-            has_ww: sources.any(),
+            has_ww: sources.any_declared(),
             updates: Vec::new(),
         };
         versions.find_readers();
         let mut pairs = Vec::new();
-        versions.updated(&mut pairs);
+        versions.order_by_updates(&mut pairs);
         if sources.sequential {
-            versions.in_sessions(session, &mut pairs);
+            versions.order_by_sessions(session, &mut pairs);
         }
         if sources.linearizable {
-            versions.in_real_time(after, &mut pairs);
+            versions.order_by_real_time(after, &mut pairs);
         }
-        versions.link(&pairs);
+        versions.build_order(&pairs);
         versions
     }
 
-    /// How many versions there are, those before the first writes included.
+    /// The number of versions, including initial values.
     fn len(&self) -> usize {
         self.writers.len() + self.registers.key_count()
     }
 
-    /// The version that was read.
-    pub(super) fn read(&self, key: u32, writer: u32) -> Option<u32> {
+    /// The version of `key` that `writer` wrote, or the initial version for [`INIT`].
+    pub(super) fn version_of(&self, key: u32, writer: u32) -> Option<u32> {
         match writer {
             INIT => Some(number(self.writers.len()) + key),
             _ => self.registers.version(writer, key),
         }
     }
 
-    /// Who wrote a version; `None` for the value before the first write.
+    /// The writer of a version; `None` for an initial value.
     pub(super) fn writer(&self, version: u32) -> Option<u32> {
         self.writers.get(version as usize).copied()
     }
@@ -168,7 +168,7 @@ impl<'r> Versions<'r> {
             let reads =
                 txns.flat_map(|txn| registers.reads(txn).iter().map(move |read| (txn, *read)));
             let version = |(txn, read): (u32, crate::registers::Read)| {
-                Some((txn, this.read(read.key, read.writer)?))
+                Some((txn, this.version_of(read.key, read.writer)?))
             };
             reads.filter_map(version).collect::<Vec<(u32, u32)>>()
         };
@@ -183,31 +183,32 @@ impl<'r> Versions<'r> {
         let mut next = starts.clone();
         let mut readers = vec![0; reads.len()];
         for (txn, version) in reads {
-            let place = &mut next[version as usize];
-            readers[*place as usize] = txn;
-            *place += 1;
+            let position = &mut next[version as usize];
+            readers[*position as usize] = txn;
+            *position += 1;
         }
         self.reader_starts = starts;
         self.readers = readers;
     }
 
-    /// What a transaction read of a key before it wrote it.
-    fn early_reads(&self, txn: u32) -> impl Iterator<Item = Read> {
+    /// The reads of a transaction that precede its own write of their key.
+    fn reads_before_write(&self, txn: u32) -> impl Iterator<Item = Read> {
         let reads = self.registers.reads(txn).iter().copied();
-        reads.filter(|read| !read.is_late)
+        reads.filter(|read| !read.follows_own_write)
     }
 
-    /// The first and the last version of each key that a transaction meets.
-    fn meets(&self, txn: u32, mut each: impl FnMut(u32, u32, u32)) {
-        let reads: Vec<Read> = self.early_reads(txn).collect();
+    /// Calls `each` with every key of a transaction, and the first and last version that it read or
+    /// wrote.
+    fn for_each_access(&self, txn: u32, mut each: impl FnMut(u32, u32, u32)) {
+        let reads: Vec<Read> = self.reads_before_write(txn).collect();
         for (at, read) in reads.iter().enumerate() {
             let is_first = reads[..at].iter().all(|other| other.key != read.key);
-            let Some(first) = self.read(read.key, read.writer).filter(|_| is_first) else {
+            let Some(first) = self.version_of(read.key, read.writer).filter(|_| is_first) else {
                 continue;
             };
             let last = self.registers.version(txn, read.key).or_else(|| {
                 let last = reads.iter().rfind(|other| other.key == read.key)?;
-                self.read(read.key, last.writer)
+                self.version_of(read.key, last.writer)
             });
             each(read.key, first, last.unwrap_or(first));
         }
@@ -223,7 +224,7 @@ impl<'r> Versions<'r> {
         }
     }
 
-    fn updated(&mut self, pairs: &mut Vec<(u32, u32)>) {
+    fn order_by_updates(&mut self, pairs: &mut Vec<(u32, u32)>) {
         for txn in (0..).take(self.registers.len()) {
             for (&key, version) in self
                 .registers
@@ -231,8 +232,8 @@ impl<'r> Versions<'r> {
                 .iter()
                 .zip(self.registers.versions(txn))
             {
-                let read = self.early_reads(txn).find(|read| read.key == key);
-                if let Some(read) = read.and_then(|read| self.read(key, read.writer)) {
+                let read = self.reads_before_write(txn).find(|read| read.key == key);
+                if let Some(read) = read.and_then(|read| self.version_of(key, read.writer)) {
                     pairs.push((read, version));
                     self.updates.push((read, txn));
                 }
@@ -242,16 +243,17 @@ impl<'r> Versions<'r> {
         self.updates.dedup();
     }
 
-    /// Each version that a session meets after the one that it met before.
-    fn in_sessions(&self, session: &[u32], pairs: &mut Vec<(u32, u32)>) {
+    /// Orders the versions of each key as each session observed them.
+    fn order_by_sessions(&self, session: &[u32], pairs: &mut Vec<(u32, u32)>) {
         let mut txns: Vec<u32> = (0..).take(self.registers.len()).collect();
-        txns.retain(|&txn| self.registers.happened[txn as usize]);
+        txns.retain(|&txn| self.registers.committed[txn as usize]);
         txns.sort_by_key(|&txn| session[txn as usize]);
-        let mut met = vec![(NEVER, NEVER); self.registers.key_count()];
+        let mut last_observed = vec![(NEVER, NEVER); self.registers.key_count()];
         for txn in txns {
             let session = session[txn as usize];
-            self.meets(txn, |key, first, last| {
-                let (of, before) = std::mem::replace(&mut met[key as usize], (session, last));
+            self.for_each_access(txn, |key, first, last| {
+                let (of, before) =
+                    std::mem::replace(&mut last_observed[key as usize], (session, last));
                 if of == session && before != first {
                     pairs.push((before, first));
                 }
@@ -262,31 +264,34 @@ impl<'r> Versions<'r> {
         }
     }
 
-    /// Each version that a transaction meets after what others had met that ended before it began,
-    /// but for what others of those had ended before.
-    fn in_real_time(&self, after: &[u32], pairs: &mut Vec<(u32, u32)>) {
-        // By key: transaction, first and last version.
-        let mut meets: Vec<(u32, u32, u32, u32)> = Vec::new();
+    /// Orders each version that a transaction observed after those of its real-time predecessors,
+    /// omitting transitive pairs.
+    fn order_by_real_time(&self, after: &[u32], pairs: &mut Vec<(u32, u32)>) {
+        // Key, transaction, first version and last version.
+        let mut accesses: Vec<(u32, u32, u32, u32)> = Vec::new();
         for txn in (0..).take(self.registers.len()) {
-            if self.registers.happened[txn as usize] {
-                self.meets(txn, |key, first, last| meets.push((key, txn, first, last)));
+            if self.registers.committed[txn as usize] {
+                self.for_each_access(txn, |key, first, last| {
+                    accesses.push((key, txn, first, last))
+                });
             }
         }
-        meets.sort_unstable();
-        for of_key in meets.chunk_by(|a, b| a.0 == b.0) {
-            // Those that nothing is known to come after, each with the first it is before.
+        accesses.sort_unstable();
+        for of_key in accesses.chunk_by(|a, b| a.0 == b.0) {
+            // The frontier of completed transactions: first real-time successor and last version of
+            // each.
             let mut latest: Vec<(u32, u32)> = Vec::new();
             let mut ends: Vec<usize> = (0..of_key.len()).collect();
             ends.sort_by_key(|&at| after[of_key[at].1 as usize]);
             let mut ends = ends.into_iter().peekable();
-            for &(_, txn, first, met_last) in of_key {
+            for &(_, txn, first, last_version) in of_key {
                 while let Some(end) = ends.next_if(|&end| after[of_key[end].1 as usize] <= txn) {
                     let (_, ended, _, last) = of_key[end];
                     latest.retain(|&(before, _)| before > ended);
                     latest.push((after[ended as usize], last));
                 }
-                if first != met_last {
-                    pairs.push((first, met_last));
+                if first != last_version {
+                    pairs.push((first, last_version));
                 }
                 let others = latest.iter().filter(|&&(_, before)| before != first);
                 pairs.extend(others.map(|&(_, before)| (before, first)));
@@ -294,32 +299,32 @@ impl<'r> Versions<'r> {
         }
     }
 
-    /// Makes the order of these pairs, without keys on which it is circular.
-    fn link(&mut self, pairs: &[(u32, u32)]) {
+    /// Builds the version order from `pairs`, omitting keys on which it is cyclic.
+    fn build_order(&mut self, pairs: &[(u32, u32)]) {
         let all = Graph::build(self.len(), |edges| {
             for &(from, to) in pairs {
                 edges.add(from, to, Dep::Ww);
             }
         });
         self.cycles = all.components(Deps::of(&[Dep::Ww])).cyclic();
-        let mut is_circular = vec![false; self.registers.key_count()];
+        let mut is_cyclic = vec![false; self.registers.key_count()];
         for &version in self.cycles.iter().flatten() {
-            is_circular[self.key(version) as usize] = true;
+            is_cyclic[self.key(version) as usize] = true;
         }
-        let kept = |version: u32| !is_circular[self.key(version) as usize];
+        let kept = |version: u32| !is_cyclic[self.key(version) as usize];
         let mut has_earlier = vec![false; self.len()];
-        for edge in all.all() {
+        for edge in all.all_edges() {
             has_earlier[edge.target() as usize] = true;
         }
         let order = Graph::build(self.len(), |edges| {
             for from in (0..).take(self.len()).filter(|&version| kept(version)) {
-                for edge in all.from(from) {
+                for edge in all.edges_from(from) {
                     edges.add(from, edge.target(), Dep::Ww);
                 }
             }
             for (version, &writer) in (0..).zip(&self.writers) {
                 let is_first = !has_earlier[version as usize] && kept(version);
-                if is_first && self.registers.happened[writer as usize] {
+                if is_first && self.registers.committed[writer as usize] {
                     let initial = number(self.writers.len()) + self.key(version);
                     edges.add(initial, version, Dep::Ww);
                 }
@@ -333,33 +338,37 @@ impl<'r> Versions<'r> {
         match self.writer(version) {
             None => version - number(self.writers.len()),
             Some(writer) => {
-                let place = version - self.registers.versions(writer).start;
-                self.registers.writes(writer)[place as usize]
+                let position = version - self.registers.versions(writer).start;
+                self.registers.writes(writer)[position as usize]
             }
         }
     }
 
-    /// The versions whose readers and later writers make a large product, each with its first set.
-    fn products(&self) -> (Vec<(u32, u32)>, usize) {
+    /// The versions that need set vertices, each with its first one, and the number of set
+    /// vertices.
+    fn set_vertices(&self) -> (Vec<(u32, u32)>, usize) {
         let mut first_set = Vec::new();
         let mut count = 0;
         for version in (0..).take(self.len()) {
-            let (before, after) = (self.readers(version).len(), self.order.from(version).len());
-            if sets::are_better(before, after) {
+            let (before, after) = (
+                self.readers(version).len(),
+                self.order.edges_from(version).len(),
+            );
+            if sets::are_worthwhile(before, after) {
                 first_set.push((version, number(self.registers.len() + count)));
-                count += sets::of(after);
+                count += sets::vertex_count(after);
             }
         }
         (first_set, count)
     }
 
-    /// How many vertices the graph of dependencies has, and what is to be added to it.
+    /// Returns the number of set vertices, and a function that adds the ww and rw edges.
     pub(super) fn dependencies(&self) -> (usize, impl Fn(&mut Edges)) {
-        let (first_set, count) = self.products();
+        let (first_set, count) = self.set_vertices();
         (count, move |edges: &mut Edges| {
             let mut large = first_set.iter().peekable();
             for version in (0..).take(self.len()) {
-                let later = self.order.from(version);
+                let later = self.order.edges_from(version);
                 let later = || later.iter().filter_map(|edge| self.writer(edge.target()));
                 if let Some(writer) = self.writer(version).filter(|_| self.has_ww) {
                     later().for_each(|other| edges.add(writer, other, Dep::Ww));
@@ -368,10 +377,10 @@ impl<'r> Versions<'r> {
                     Some(&(_, first)) => {
                         let mut later: Vec<u32> = later().collect();
                         later.sort_unstable();
-                        sets::add(later.iter().copied(), first, edges);
+                        sets::add_set_edges(later.iter().copied(), first, edges);
                         for &reader in self.readers(version) {
                             let own = later.binary_search(&reader).ok();
-                            sets::read(reader, own, later.len(), first, edges);
+                            sets::add_reader_edges(reader, own, later.len(), first, edges);
                         }
                     }
                     None => {
@@ -384,7 +393,6 @@ impl<'r> Versions<'r> {
         })
     }
 
-    /// Bytes that it holds.
     pub(super) fn heap_bytes(&self) -> u64 {
         let numbers = self.writers.capacity() + self.reader_starts.capacity();
         let numbers = numbers + self.readers.capacity() + 2 * self.updates.capacity();

@@ -16,32 +16,35 @@ fn check(history: &History, level: &str) -> Checked {
     verdict::run(checker, &at_level(history, level), &Budget::unlimited())
 }
 
-/// Checks some thousand transactions of a database: a level that it keeps and one that it breaks,
-/// with the anomalies that show it.
-fn is_reported(database: Database, kept: Option<&str>, broken: &str, anomalies: &[&str]) {
-    let made = simulator::history(Load::of(database, 5_000));
-    if let Some(kept) = kept {
-        let found = check(&made, kept);
+/// Checks that a simulated database satisfies the level `satisfied` and violates `violated` with
+/// `anomalies`.
+fn assert_levels(database: Database, satisfied: Option<&str>, violated: &str, anomalies: &[&str]) {
+    let history = simulator::history(Load::of(database, 5_000));
+    if let Some(satisfied) = satisfied {
+        let found = check(&history, satisfied);
         assert_eq!(
             found.verdict,
             Verdict::Valid,
-            "{database:?} {kept} {found:?}"
+            "{database:?} {satisfied} {found:?}"
         );
     }
-    let found = check(&made, broken);
-    assert_eq!(found.verdict, Verdict::Invalid, "{database:?} {broken}");
+    let found = check(&history, violated);
+    assert_eq!(found.verdict, Verdict::Invalid, "{database:?} {violated}");
     for anomaly in anomalies {
         assert!(
             found.counted_of(anomaly, "anomalies").is_some(),
             "{database:?} {anomaly} {found:?}"
         );
     }
-    let told = found.counterexample.expect("a counterexample");
-    assert!((1..=10).contains(&told.rows.len()), "{told:?}");
+    let counterexample = found.counterexample.expect("a counterexample");
+    assert!(
+        (1..=10).contains(&counterexample.rows.len()),
+        "{counterexample:?}"
+    );
 }
 
 #[test]
-fn a_perfect_database_is_valid() {
+fn a_correct_database_is_valid() {
     for (seed, clients) in [(1, 1), (2, 3), (3, 10), (4, 50)] {
         let load = Load::of(Database::StrictSerializable, 3_000);
         let found = check(
@@ -59,18 +62,18 @@ fn a_perfect_database_is_valid() {
 
 #[test]
 fn snapshot_isolation_is_not_serializable() {
-    let kept = Some("strong-snapshot-isolation");
-    is_reported(
+    let satisfied = Some("strong-snapshot-isolation");
+    assert_levels(
         Database::SnapshotIsolation,
-        kept,
+        satisfied,
         "serializable",
         &["G2-item"],
     );
 }
 
 #[test]
-fn stale_reads_are_not_strict() {
-    is_reported(
+fn stale_reads_violate_strict_serializability() {
+    assert_levels(
         Database::StaleReads,
         None,
         "strict-serializable",
@@ -80,11 +83,11 @@ fn stale_reads_are_not_strict() {
 
 #[test]
 fn lost_appends_are_not_serializable() {
-    is_reported(Database::LostAppends, None, "serializable", &["G-single"]);
+    assert_levels(Database::LostAppends, None, "serializable", &["G-single"]);
 }
 
 #[test]
-fn uncommitted_reads_are_not_committed() {
+fn dirty_reads_violate_read_committed() {
     let anomalies = [
         "G0",
         "G1a",
@@ -94,7 +97,7 @@ fn uncommitted_reads_are_not_committed() {
         "dirty-update",
         "lost-update",
     ];
-    is_reported(
+    assert_levels(
         Database::ReadUncommitted,
         None,
         "read-committed",
@@ -119,7 +122,7 @@ const LEVELS: [&str; 6] = [
     "strict-serializable",
 ];
 
-fn load() -> impl Strategy<Value = Load> {
+fn any_load() -> impl Strategy<Value = Load> {
     (0usize..5, 5u64..80, 1u64..8, 2u64..9, any::<u64>()).prop_map(
         |(database, txns, clients, appends_per_key, seed)| Load {
             database: ALL[database],
@@ -131,15 +134,15 @@ fn load() -> impl Strategy<Value = Load> {
     )
 }
 
-fn rebuilt(events: Vec<Event>) -> History {
+fn append_history(events: Vec<Event>) -> History {
     build(header("append", Value::Null), events)
 }
 
-fn reports(history: &History, level: &str) -> bool {
+fn is_invalid(history: &History, level: &str) -> bool {
     check(history, level).verdict == Verdict::Invalid
 }
 
-/// Another name for a key or an element.
+/// Renames a key or element by adding a prefix.
 fn renamed(value: &Value, name: &str) -> Value {
     match value {
         Value::Number(number) => json!(format!("{name}{number}")),
@@ -148,7 +151,7 @@ fn renamed(value: &Value, name: &str) -> Value {
     }
 }
 
-fn with_names(mut event: Event) -> Event {
+fn rename_event(mut event: Event) -> Event {
     if let Process::Number(number) = event.process {
         event.process = Process::Number(number * 7 + 3);
     }
@@ -162,38 +165,38 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases().cases / 20, ..cases() })]
 
     #[test]
-    fn names_do_not_matter(load in load()) {
-        let made = simulator::history(load);
-        let other = rebuilt(events(&made).into_iter().map(with_names).collect());
+    fn renaming_does_not_change_the_result(load in any_load()) {
+        let simulated = simulator::history(load);
+        let other = append_history(events(&simulated).into_iter().map(rename_event).collect());
         for level in LEVELS {
-            let (one, two) = (check(&made, level), check(&other, level));
+            let (one, two) = (check(&simulated, level), check(&other, level));
             prop_assert_eq!(one.verdict, two.verdict);
             prop_assert_eq!(one.counts, two.counts);
         }
     }
 
-    /// A transaction of which nobody saw anything, and that was not answered, need not have been.
+    /// An indeterminate transaction whose appends were never read may have aborted.
     #[test]
-    fn an_unanswered_transaction_that_nobody_saw_changes_nothing(load in load(), at in any::<prop::sample::Index>()) {
-        let made = simulator::history(load);
-        let mut more = events(&made);
+    fn unobserved_indeterminate_transaction_does_not_change_the_verdict(load in any_load(), at in any::<prop::sample::Index>()) {
+        let simulated = simulator::history(load);
+        let mut more = events(&simulated);
         let at = at.index(more.len());
         let value = json!([["append", 0, 1_000_000], ["r", 1, null], ["append", 77, 1_000_001]]);
         let event = Event::new(more[at].time, Process::Number(999), Kind::Invoke, "txn", value);
         more.insert(at, event);
         for level in LEVELS {
-            prop_assert_eq!(reports(&made, level), reports(&rebuilt(more.clone()), level), "{}", level);
+            prop_assert_eq!(is_invalid(&simulated, level), is_invalid(&append_history(more.clone()), level), "{}", level);
         }
     }
 
-    /// Less is known of when a transaction took effect that was answered later, or never.
+    /// Delaying a completion only removes real-time constraints.
     #[test]
-    fn later_answers_never_report(load in load(), pick in any::<prop::sample::Index>()) {
-        let made = simulator::history(load);
-        let before = events(&made);
-        let answers: Vec<usize> = (0..before.len()).filter(|&at| before[at].kind == Kind::Ok).collect();
-        prop_assume!(!answers.is_empty());
-        let from = answers[pick.index(answers.len())];
+    fn delayed_completions_add_no_violation(load in any_load(), pick in any::<prop::sample::Index>()) {
+        let simulated = simulator::history(load);
+        let before = events(&simulated);
+        let completions: Vec<usize> = (0..before.len()).filter(|&at| before[at].kind == Kind::Ok).collect();
+        prop_assume!(!completions.is_empty());
+        let from = completions[pick.index(completions.len())];
         let process = before[from].process.clone();
         let rest = before[from + 1..].iter().position(|event| event.process == process);
         let to = rest.map_or(before.len() - 1, |rest| from + rest);
@@ -202,50 +205,50 @@ proptest! {
         moved.time = before[to].time;
         after.insert(to, moved);
         for level in LEVELS {
-            let (was, is) = (reports(&made, level), reports(&rebuilt(after.clone()), level));
+            let (was, is) = (is_invalid(&simulated, level), is_invalid(&append_history(after.clone()), level));
             prop_assert!(was || !is, "{}", level);
         }
     }
 
-    /// The order in real time that is not known reports nobody.
+    /// Uncertain real-time order only removes constraints.
     #[test]
-    fn ties_and_clock_errors_never_report(load in load(), error in 0u64..20) {
-        let made = simulator::history(load);
-        let mut loose = made.clone();
+    fn ties_and_clock_errors_add_no_violation(load in any_load(), error in 0u64..20) {
+        let simulated = simulator::history(load);
+        let mut loose = simulated.clone();
         let params = &mut loose.header.params;
         params.insert("ties".to_owned(), json!("concurrent"));
         params.insert("clock_error_ms".to_owned(), json!(error as f64 / 1e3));
         for level in LEVELS {
-            prop_assert!(reports(&made, level) || !reports(&loose, level), "{}", level);
+            prop_assert!(is_invalid(&simulated, level) || !is_invalid(&loose, level), "{}", level);
         }
     }
 
-    /// A level that is kept is kept by all that it implies.
+    /// A history that satisfies a level satisfies every level that it implies.
     #[test]
-    fn stronger_levels_report_more(load in load()) {
-        let made = simulator::history(load);
-        let verdicts: Vec<bool> = LEVELS[2..].iter().map(|level| reports(&made, level)).collect();
+    fn stronger_levels_reject_more_histories(load in any_load()) {
+        let simulated = simulator::history(load);
+        let verdicts: Vec<bool> = LEVELS[2..].iter().map(|level| is_invalid(&simulated, level)).collect();
         prop_assert!(verdicts.is_sorted(), "{:?}", verdicts);
     }
 
-    /// The same on many threads at once as on one, byte for byte.
+    /// Concurrent checks give a byte-identical result.
     #[test]
-    fn threads_do_not_matter(load in load()) {
-        let made = simulator::history(load);
-        let said = |history: &History| serde_json::to_string(&check(history, "strict-serializable")).expect("JSON");
-        let alone = said(&made);
+    fn concurrent_checks_give_identical_results(load in any_load()) {
+        let simulated = simulator::history(load);
+        let result_json = |history: &History| serde_json::to_string(&check(history, "strict-serializable")).expect("JSON");
+        let alone = result_json(&simulated);
         let at_once: Vec<String> = std::thread::scope(|scope| {
-            let running: Vec<_> = (0..4).map(|_| scope.spawn(|| said(&made))).collect();
+            let running: Vec<_> = (0..4).map(|_| scope.spawn(|| result_json(&simulated))).collect();
             running.into_iter().map(|thread| thread.join().expect("no panic")).collect()
         });
         prop_assert!(at_once.iter().all(|other| *other == alone));
-        prop_assert_eq!(said(&simulator::history(load)), alone);
+        prop_assert_eq!(result_json(&simulator::history(load)), alone);
     }
 }
 
-/// Many read a list whose many last appends nobody read: that is no product of the two.
+/// Many readers and many unobserved appends must not produce a quadratic number of edges.
 #[test]
-fn appends_that_nobody_read_cost_no_product() {
+fn unobserved_appends_need_linearly_many_edges() {
     let count = 20_000u64;
     let mut events = Vec::new();
     let mut push = |kind, value: Value| {
@@ -265,15 +268,15 @@ fn appends_that_nobody_read_cost_no_product() {
         push(Kind::Invoke, json!([["append", "x", element]]));
         push(Kind::Ok, json!([["append", "x", element]]));
     }
-    let made = rebuilt(events);
-    let found = check(&made, "strict-serializable");
+    let simulated = append_history(events);
+    let found = check(&simulated, "strict-serializable");
     assert!(
         found
             .counted("dependencies")
             .is_some_and(|edges| edges < 20 * count)
     );
     assert_eq!(found.verdict, Verdict::Invalid);
-    // Each updated the same version of y, and the sessions of x are in order.
+    // All transactions on y updated the same version; those on x are in session order.
     assert_eq!(found.counted_of("lost-update", "anomalies"), Some(1));
     assert_eq!(found.counted_of("G2-item", "anomalies"), Some(1));
 }

@@ -7,7 +7,7 @@ use verdict::Verdict;
 
 use crate::events;
 use crate::made::{build, cases, may_come_later};
-use crate::oracles::appends::{at_level, history_of, made};
+use crate::oracles::appends::{at_level, history_of, txn_specs};
 use crate::oracles::check;
 
 const LEVELS: [&str; 8] = [
@@ -21,7 +21,7 @@ const LEVELS: [&str; 8] = [
     "strict-serializable",
 ];
 
-fn level() -> impl Strategy<Value = &'static str> {
+fn any_level() -> impl Strategy<Value = &'static str> {
     prop::sample::select(&LEVELS[..])
 }
 
@@ -29,12 +29,12 @@ fn verdict(history: &History, level: &str) -> Verdict {
     check("append", &at_level(history, level)).verdict
 }
 
-fn with(history: &History, events: Vec<Event>) -> History {
+fn with_events(history: &History, events: Vec<Event>) -> History {
     build(history.header.clone(), events)
 }
 
-/// A transaction with every micro-operation changed; nothing of one whose answer has no value.
-fn changed(value: &Value, change: impl Fn(&Value) -> Option<Value>) -> Value {
+/// Applies `change` to each micro-operation of a transaction; other values are unchanged.
+fn map_mops(value: &Value, change: impl Fn(&Value) -> Option<Value>) -> Value {
     match value {
         Value::Array(mops) => mops.iter().filter_map(change).collect(),
         other => other.clone(),
@@ -44,9 +44,9 @@ fn changed(value: &Value, change: impl Fn(&Value) -> Option<Value>) -> Value {
 proptest! {
     #![proptest_config(cases())]
 
-    /// Names of processes, keys and elements mean nothing.
+    /// Renaming processes, keys and elements does not change the verdict.
     #[test]
-    fn names_mean_nothing(input in made(), level in level()) {
+    fn renaming_does_not_change_the_verdict(input in txn_specs(), level in any_level()) {
         fn renamed(element: &Value) -> Value {
             match element {
                 Value::Number(number) => json!(format!("v{}", 200 - number.as_i64().unwrap_or(0))),
@@ -64,33 +64,32 @@ proptest! {
             if let Process::Number(number) = event.process {
                 event.process = Process::Name(format!("p{}", 31 - number));
             }
-            event.value = changed(&event.value, mop);
+            event.value = map_mops(&event.value, mop);
         }
-        let others = with(&history, others);
+        let others = with_events(&history, others);
         prop_assert_eq!(verdict(&history, level), verdict(&others, level));
     }
 
-    /// Without a transaction that was not answered less can be explained; one that failed explains
-    /// nothing where nobody read of it.
+    /// A history that is valid without an indeterminate transaction is also valid with it.
     #[test]
-    fn what_was_not_answered_can_only_explain(
-        input in made(),
-        level in level(),
+    fn indeterminate_transaction_adds_no_violation(
+        input in txn_specs(),
+        level in any_level(),
         pick in any::<prop::sample::Index>(),
     ) {
         let history = history_of(&input);
-        let unsure = history.ops().filter(|op| op.outcome() == history::Outcome::Info);
-        let unsure: Vec<usize> = unsure.map(|op| op.invoke.index()).collect();
-        if unsure.is_empty() || history.ops().count() == 1 {
+        let indeterminate = history.ops().filter(|op| op.outcome() == history::Outcome::Info);
+        let indeterminate: Vec<usize> = indeterminate.map(|op| op.invoke.index()).collect();
+        if indeterminate.is_empty() || history.ops().count() == 1 {
             return Ok(());
         }
-        let gone = history.event(unsure[pick.index(unsure.len())]);
-        let partner = gone.partner().map(|partner| partner.index());
-        let is_left = |at: usize| at != gone.index() && Some(at) != partner;
-        // Its process goes on as another, as it did after no answer.
-        let (process, place) = (gone.process().to_string(), gone.index());
+        let removed = history.event(indeterminate[pick.index(indeterminate.len())]);
+        let partner = removed.partner().map(|partner| partner.index());
+        let is_left = |at: usize| at != removed.index() && Some(at) != partner;
+        // The process continues as a new session, as it did after the `info`.
+        let (process, index) = (removed.process().to_string(), removed.index());
         let mut left = events(&history);
-        for event in &mut left[place + 1..] {
+        for event in &mut left[index + 1..] {
             if event.process.to_string() == process {
                 event.process = Process::Name("another".to_owned());
             }
@@ -100,56 +99,55 @@ proptest! {
             at += 1;
             is_left(at - 1)
         });
-        if verdict(&with(&history, left), level) == Verdict::Valid {
+        if verdict(&with_events(&history, left), level) == Verdict::Valid {
             prop_assert_eq!(verdict(&history, level), Verdict::Valid);
         }
     }
 
-    /// What is strictly serializable when a transaction is over early is so when it is over later.
+    /// Delaying a completion preserves strict serializability.
     #[test]
-    fn a_transaction_may_take_longer(input in made(), pick in any::<prop::sample::Index>()) {
+    fn delayed_completion_preserves_strict_serializability(input in txn_specs(), pick in any::<prop::sample::Index>()) {
         let history = history_of(&input);
         let mut all = events(&history);
-        let places = may_come_later(&all);
-        if places.is_empty() || verdict(&history, "strict-serializable") != Verdict::Valid {
+        let indices = may_come_later(&all);
+        if indices.is_empty() || verdict(&history, "strict-serializable") != Verdict::Valid {
             return Ok(());
         }
-        let at = places[pick.index(places.len())];
+        let at = indices[pick.index(indices.len())];
         all.swap(at, at + 1);
         let early = all[at + 1].time;
         all[at + 1].time = all[at].time;
         all[at].time = early;
-        prop_assert_eq!(verdict(&with(&history, all), "strict-serializable"), Verdict::Valid);
+        prop_assert_eq!(verdict(&with_events(&history, all), "strict-serializable"), Verdict::Valid);
     }
 
-    /// What is of a level is so on each of its keys. Where every transaction is on one key, nothing
-    /// ties them, not even real time (Herlihy and Wing 1990): then it is of the level if each key
-    /// is.
+    /// A valid history is valid on each key. If every transaction accesses one key, the converse
+    /// holds too, even with real-time order (locality; Herlihy and Wing 1990).
     #[test]
-    fn keys_can_be_told_apart(input in made(), level in level(), is_apart in any::<bool>()) {
+    fn verdict_is_local_to_keys(input in txn_specs(), level in any_level(), is_single_key in any::<bool>()) {
         let mut history = history_of(&input);
         let on_key = |value: &Value, key: &Value| {
-            changed(value, |mop| (mop[1] == *key).then(|| mop.clone()))
+            map_mops(value, |mop| (mop[1] == *key).then(|| mop.clone()))
         };
-        if is_apart {
+        if is_single_key {
             let mut all = events(&history);
             for event in &mut all {
                 event.value = on_key(&event.value, &event.value[0][1]);
             }
-            history = with(&history, all);
+            history = with_events(&history, all);
         }
-        let is_kept = |key: u64| {
+        let is_valid_on = |key: u64| {
             let mut all = events(&history);
             for event in &mut all {
                 event.value = on_key(&event.value, &json!(key));
             }
-            verdict(&with(&history, all), level) == Verdict::Valid
+            verdict(&with_events(&history, all), level) == Verdict::Valid
         };
-        let all_kept = (0..2).all(is_kept);
+        let all_valid = (0..2).all(is_valid_on);
         if verdict(&history, level) == Verdict::Valid {
-            prop_assert!(all_kept);
-        } else if is_apart {
-            prop_assert!(!all_kept);
+            prop_assert!(all_valid);
+        } else if is_single_key {
+            prop_assert!(!all_valid);
         }
     }
 }

@@ -12,13 +12,13 @@ use verdict::{Budget, Checked};
 
 use crate::find;
 
-/// What the checker of this name says.
+/// Runs the named checker without a budget.
 pub fn check(name: &str, history: &History) -> Checked {
     let checker = find(name).expect("a checker of this name");
     checker.check(history, &Budget::unlimited())
 }
 
-/// Where an operation was answered, in the order of the history; `usize::MAX` if never.
-fn answered(op: Op<'_>) -> usize {
+/// The index of an operation's completion; `usize::MAX` if it has none.
+fn completion_index(op: Op<'_>) -> usize {
     op.completion.map_or(usize::MAX, EventRef::index)
 }

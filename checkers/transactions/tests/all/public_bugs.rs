@@ -4,7 +4,7 @@ use verdict::{Budget, Checked, Verdict};
 
 use crate::{find, script};
 
-fn append(level: &str, text: &str) -> Checked {
+fn check_append(level: &str, text: &str) -> Checked {
     let text = format!("param level \"{level}\"\n{text}");
     let checker = find("append").expect("the checker");
     verdict::run(
@@ -14,9 +14,9 @@ fn append(level: &str, text: &str) -> Checked {
     )
 }
 
-/// elle#21: what one session did before the other's transaction began is seen by it.
+/// elle#21: a cycle through session order is a violation only if that order applies.
 #[test]
-fn sessions_count_where_the_level_says_so() {
+fn session_order_applies_only_where_required() {
     let text = r#"
         0-1 A txn - [["r","x",null],["append","y",1]] -> [["r","x",[1]],["append","y",1]]
         0-1 B txn - [["r","y",null]] -> [["r","y",[1]]]
@@ -28,21 +28,21 @@ fn sessions_count_where_the_level_says_so() {
         ("strong-session-serializable", Verdict::Invalid),
         ("strict-serializable", Verdict::Invalid),
     ] {
-        assert_eq!(append(level, text).verdict, verdict, "{level}");
+        assert_eq!(check_append(level, text).verdict, verdict, "{level}");
     }
     for level in ["read-committed", "read-atomic", "causal-cerone"] {
         let counting = format!("param session_order \"always\"\n{text}");
         assert_eq!(
-            append(level, &counting).verdict,
+            check_append(level, &counting).verdict,
             Verdict::Invalid,
             "{level}"
         );
     }
 }
 
-/// elle#20, elle-cli#7: where no process is named, each transaction is a session of its own.
+/// elle#20, elle-cli#7: a transaction without a process has its own session.
 #[test]
-fn transactions_may_be_of_no_process() {
+fn transactions_without_a_process_have_separate_sessions() {
     let text = "{:type :invoke, :f :txn, :value [[:append :x 1]]}
         {:type :ok, :f :txn, :value [[:append :x 1]]}
         {:type :invoke, :f :txn, :value [[:r :x nil]]}
@@ -64,41 +64,50 @@ fn transactions_may_be_of_no_process() {
     assert_eq!(verdict("strict-serializable"), Verdict::Invalid);
 }
 
-/// elle-cli#47, with lists: serializable, but not in the order of sessions.
+/// elle-cli#47, with lists: serializable, but not in session order.
 #[test]
-fn a_later_read_of_an_own_session_may_be_of_an_earlier_version() {
+fn serializable_history_may_violate_session_order() {
     let text = r#"
         0-1 P1 txn - [["append","x",1]] -> [["append","x",1]]
         2-3 P2 txn - [["append","x",2]] -> [["append","x",2]]
         4-5 P1 txn - [["r","x",null]] -> [["r","x",[2]]]
         6-7 P2 txn - [["r","x",null]] -> [["r","x",[2,1]]]"#;
-    assert_eq!(append("serializable", text).verdict, Verdict::Valid);
+    assert_eq!(check_append("serializable", text).verdict, Verdict::Valid);
     for level in ["strong-session-serializable", "strict-serializable"] {
-        assert_eq!(append(level, text).verdict, Verdict::Invalid, "{level}");
+        assert_eq!(
+            check_append(level, text).verdict,
+            Verdict::Invalid,
+            "{level}"
+        );
     }
 }
 
-/// elle#8, with lists: what nobody appended cannot be read.
+/// elle#8, with lists: a read of an element that no transaction appended.
 #[test]
-fn a_read_of_what_nobody_appended_is_reported() {
+fn garbage_read_is_reported() {
     let text = r#"
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["r","x",null]] -> [["r","x",[1,2]]]"#;
-    assert_eq!(append("read-committed", text).verdict, Verdict::Invalid);
-    let found = append("strict-serializable", text);
-    let told = found.counterexample.expect("a counterexample");
+    assert_eq!(
+        check_append("read-committed", text).verdict,
+        Verdict::Invalid
+    );
+    let found = check_append("strict-serializable", text);
+    let counterexample = found.counterexample.expect("a counterexample");
     assert!(
-        told.summary.contains("which no transaction appended"),
+        counterexample
+            .summary
+            .contains("which no transaction appended"),
         "{}",
-        told.summary
+        counterexample.summary
     );
 }
 
-/// maelstrom#57: an answer that leaves micro-operations out is no answer.
+/// maelstrom#57: a completion that omits micro-operations is malformed.
 #[test]
-fn an_answer_without_all_micro_operations_is_refused() {
+fn completion_with_missing_micro_operations_is_rejected() {
     let text = r#"0-1 A txn - [["r","a",null],["append","b",1]] -> [["r","a",null]]"#;
-    match append("strict-serializable", text).verdict {
+    match check_append("strict-serializable", text).verdict {
         Verdict::Unknown(verdict::Reason::Coverage(text)) => {
             assert!(text.contains("event 0"), "{text}");
         }
@@ -106,18 +115,24 @@ fn an_answer_without_all_micro_operations_is_refused() {
     }
 }
 
-/// yugabyte/jepsen#53: a transaction reads its own appends in the order in which it made them.
+/// yugabyte/jepsen#53: a transaction reads its own appends in program order.
 #[test]
-fn own_appends_are_read_in_their_order() {
+fn own_appends_are_read_in_program_order() {
     let text = r#"0-1 A txn - [["r","x",null],["append","x",1],["append","x",2],["r","x",null]] -> [["r","x",null],["append","x",1],["append","x",2],["r","x",[1,2]]]"#;
-    assert_eq!(append("strict-serializable", text).verdict, Verdict::Valid);
-    let turned = text.replace("[1,2]", "[2,1]");
-    assert_eq!(append("read-atomic", &turned).verdict, Verdict::Invalid);
+    assert_eq!(
+        check_append("strict-serializable", text).verdict,
+        Verdict::Valid
+    );
+    let reversed = text.replace("[1,2]", "[2,1]");
+    assert_eq!(
+        check_append("read-atomic", &reversed).verdict,
+        Verdict::Invalid
+    );
 }
 
-/// dbcop: a transaction may append again after it read what it appended.
+/// dbcop: a transaction may append again after reading its own append.
 #[test]
-fn a_transaction_appends_to_what_it_read_of_itself() {
+fn append_after_reading_own_append_is_valid() {
     let text = r#"
         0-1 A txn - [["append","a",1],["r","a",null],["append","a",2]] -> [["append","a",1],["r","a",[1]],["append","a",2]]
         2-3 B txn - [["r","a",null]] -> [["r","a",[1,2]]]"#;
@@ -130,29 +145,29 @@ fn a_transaction_appends_to_what_it_read_of_itself() {
         "snapshot-isolation",
         "strict-serializable",
     ] {
-        assert_eq!(append(level, text).verdict, Verdict::Valid, "{level}");
+        assert_eq!(check_append(level, text).verdict, Verdict::Valid, "{level}");
     }
 }
 
-/// An element that is appended twice belongs to nobody: both appends are named.
+/// An element that is appended twice has no unique writer; the error names both appends.
 #[test]
 fn elements_must_be_distinct() {
     let text = r#"
         0-1 A txn - [["append","x",1]] -> [["append","x",1]]
         2-3 A txn - [["append","x",1]] -> [["append","x",1]]
         4-5 A txn - [["r","x",null]] -> [["r","x",[1,1]]]"#;
-    match append("strict-serializable", text).verdict {
+    match check_append("strict-serializable", text).verdict {
         Verdict::Unknown(verdict::Reason::Coverage(text)) => {
             assert!(text.contains("events 0 and 2"), "{text}");
         }
         other => panic!("expected unknown, got {other:?}"),
     }
-    // Appended once and there twice is another matter.
+    // An element that is appended once and read twice is an anomaly.
     let once = text.replace(
         "[[\"append\",\"x\",1]] -> [[\"append\",\"x\",1]]\n        4",
         "[] -> []\n        4",
     );
-    let found = append("read-uncommitted", &once);
+    let found = check_append("read-uncommitted", &once);
     assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(found.counted_of("duplicate-elements", "anomalies"), Some(1));
 }

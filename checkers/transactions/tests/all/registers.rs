@@ -31,70 +31,72 @@ const SNAPSHOTS: [&str; 5] = [
     "strong-snapshot-isolation",
 ];
 
-/// Checks some thousand transactions of a database: levels that it keeps, and levels that it
-/// breaks.
-fn is_checked(database: Database, kept: &[&str], broken: &[&str]) {
+/// Checks that a simulated database satisfies the levels in `satisfied` but none in `violated`.
+fn assert_levels(database: Database, satisfied: &[&str], violated: &[&str]) {
     for (seed, clients) in [(1, 2), (2, 10), (3, 30)] {
         let load = Load {
             seed,
             clients,
             ..Load::of(database, 20_000)
         };
-        let made = simulator::registers(load);
-        for level in kept {
-            let found = check(&made, level);
+        let simulated = simulator::registers(load);
+        for level in satisfied {
+            let found = check(&simulated, level);
             assert_eq!(found.verdict, Verdict::Valid, "{load:?} {level} {found:?}");
         }
-        for level in broken {
-            let found = check(&made, level);
+        for level in violated {
+            let found = check(&simulated, level);
             assert_eq!(
                 found.verdict,
                 Verdict::Invalid,
                 "{load:?} {level} {found:?}"
             );
-            let told = found.counterexample.expect("a counterexample");
-            assert!((1..=10).contains(&told.rows.len()), "{told:?}");
+            let counterexample = found.counterexample.expect("a counterexample");
+            assert!(
+                (1..=10).contains(&counterexample.rows.len()),
+                "{counterexample:?}"
+            );
         }
     }
 }
 
 #[test]
-fn a_perfect_database_is_valid() {
-    is_checked(Database::StrictSerializable, &SERIALIZABLE, &[]);
-    is_checked(Database::StrictSerializable, &SNAPSHOTS, &[]);
+fn a_correct_database_is_valid() {
+    assert_levels(Database::StrictSerializable, &SERIALIZABLE, &[]);
+    assert_levels(Database::StrictSerializable, &SNAPSHOTS, &[]);
 }
 
 #[test]
 fn snapshot_isolation_is_not_serializable() {
-    is_checked(Database::SnapshotIsolation, &SNAPSHOTS, &SERIALIZABLE);
+    assert_levels(Database::SnapshotIsolation, &SNAPSHOTS, &SERIALIZABLE);
 }
 
-/// What only reads may do so as of an earlier moment, if that is all that is asked.
+/// Read-only transactions may read an old snapshot unless real-time order applies.
 #[test]
-fn stale_reads_are_not_strict() {
-    let broken = ["strict-serializable", "strong-snapshot-isolation"];
-    is_checked(Database::StaleReads, &["read-uncommitted"], &broken);
+fn stale_reads_violate_strict_serializability() {
+    let violated = ["strict-serializable", "strong-snapshot-isolation"];
+    assert_levels(Database::StaleReads, &["read-uncommitted"], &violated);
 }
 
-/// A write that nobody ever reads may have been before the others, but for real time.
+/// An unobserved write can be ordered before the others unless real-time order applies.
 #[test]
-fn lost_writes_are_not_strict() {
-    let broken = ["strict-serializable", "strong-snapshot-isolation"];
-    is_checked(Database::LostAppends, &[], &broken);
+fn lost_writes_violate_strict_serializability() {
+    let violated = ["strict-serializable", "strong-snapshot-isolation"];
+    assert_levels(Database::LostAppends, &[], &violated);
 }
 
 #[test]
-fn uncommitted_reads_are_not_committed() {
-    is_checked(
+fn dirty_reads_violate_read_committed() {
+    assert_levels(
         Database::ReadUncommitted,
         &["read-uncommitted"],
         &["read-committed"],
     );
 }
 
-/// Two that see two writes in different orders, where only reads say which versions were first.
+/// Two readers see the writes in different orders, and only the reads reveal the version order.
 #[test]
-fn what_has_no_order_is_told_in_steps() {
+fn missing_order_is_explained_step_by_step() {
     let text = r#"
         0-9 A txn - [["w","x",1],["w","y",1]] -> [["w","x",1],["w","y",1]]
         0-9 B txn - [["w","x",2]] -> [["w","x",2]]
@@ -108,10 +110,18 @@ fn what_has_no_order_is_told_in_steps() {
         ("strict-serializable", "no-serial-order"),
     ] {
         let found = check(&script::history("wr", text), level);
-        let told = found.counterexample.expect("a counterexample");
-        let circle = "each would have to be before the next: T1 < T2 < T3 < T4 < T1";
-        assert_eq!(told.summary, format!("{anomaly}: {circle}"), "{level}");
-        let notes: Vec<&str> = told.rows.iter().map(|row| row.note.as_str()).collect();
+        let counterexample = found.counterexample.expect("a counterexample");
+        let cycle = "each would have to be before the next: T1 < T2 < T3 < T4 < T1";
+        assert_eq!(
+            counterexample.summary,
+            format!("{anomaly}: {cycle}"),
+            "{level}"
+        );
+        let notes: Vec<&str> = counterexample
+            .rows
+            .iter()
+            .map(|row| row.note.as_str())
+            .collect();
         let steps = [
             "T5 (A) wrote y = 1, which T1 read, so T5 < T1; it wrote x = 1, which T3 read, so T5 < T3",
             "T4 (B) wrote x = 2, which T1 read, so T4 < T1",
@@ -127,18 +137,18 @@ fn what_has_no_order_is_told_in_steps() {
     assert_eq!(causal.verdict, Verdict::Valid);
 }
 
-/// What is not decided within the budget is unknown, and how far an order got is said.
+/// An exhausted budget gives `unknown`, and the reason states the progress of the search.
 #[test]
-fn a_budget_ends_the_search_for_an_order() {
+fn exhausted_budget_stops_the_order_search() {
     let load = Load {
         clients: 50,
         ..Load::of(Database::StrictSerializable, 20_000)
     };
-    let made = simulator::registers(load);
+    let simulated = simulator::registers(load);
     let checker = find("wr").expect("the checker");
     let checked = |steps| {
         let budget = Budget::new(steps, Budget::DEFAULT_BYTES);
-        verdict::run(checker, &made, &budget).verdict
+        verdict::run(checker, &simulated, &budget).verdict
     };
     let needed = (1..)
         .map(|times| times * 20_000)
@@ -156,9 +166,9 @@ fn a_budget_ends_the_search_for_an_order() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: cases().cases / 20, ..cases() })]
 
-    /// Of small runs too each level is decided, and stronger ones report more.
+    /// Every level is decided on small histories too, and stronger levels reject more of them.
     #[test]
-    fn stronger_levels_report_more(
+    fn stronger_levels_reject_more_histories(
         database in 0usize..5,
         txns in 5u64..200,
         clients in 1u64..20,
@@ -172,9 +182,9 @@ proptest! {
             Database::StaleReads,
             Database::LostAppends,
         ][database];
-        let made = simulator::registers(Load { database, txns, clients, appends_per_key, seed });
+        let simulated = simulator::registers(Load { database, txns, clients, appends_per_key, seed });
         for levels in [&SERIALIZABLE[1..], &SNAPSHOTS[1..], &["snapshot-isolation", "serializable"][..]] {
-            let verdicts = levels.iter().map(|level| check(&made, level).verdict);
+            let verdicts = levels.iter().map(|level| check(&simulated, level).verdict);
             let verdicts: Vec<Verdict> = verdicts.collect();
             let is_decided = |verdict: &Verdict| !matches!(verdict, Verdict::Unknown(_));
             prop_assert!(verdicts.iter().all(is_decided), "{:?}", verdicts);

@@ -1,4 +1,5 @@
-//! `append` against all pairs, all cycles and all orders of up to six transactions.
+//! Compares `append` with an oracle that enumerates all dependencies, cycles and serial orders of
+//! up to six transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use history::{History, Outcome};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{answered, check};
+use super::{check, completion_index};
 use crate::made::{Answer, Step, cases, header, history};
 
 /// A micro-operation: an append of an element, or a read of a list.
@@ -38,7 +39,7 @@ pub(super) fn txns(history: &History) -> Vec<Txn> {
         Txn {
             process: op.process_id(),
             begin: op.invoke.index(),
-            end: answered(op),
+            end: completion_index(op),
             outcome: op.outcome(),
             mops: value
                 .as_array()
@@ -51,7 +52,7 @@ pub(super) fn txns(history: &History) -> Vec<Txn> {
     history.ops().map(txn).collect()
 }
 
-/// What is known of the lists of a history.
+/// The longest read of each list, and the writer of each element.
 pub(super) struct Lists<'t> {
     txns: &'t [Txn],
     longest: BTreeMap<u64, Vec<u64>>,
@@ -84,7 +85,6 @@ impl<'t> Lists<'t> {
         lists
     }
 
-    /// Who appended an element.
     pub(super) fn writer(&self, key: u64, element: u64) -> Option<usize> {
         self.writers.get(&(key, element)).copied()
     }
@@ -93,18 +93,19 @@ impl<'t> Lists<'t> {
         self.longest.get(&key).map_or(&[], Vec::as_slice)
     }
 
-    /// Who appended each element of the longest read for the first time, if that happened.
+    /// The writer and element of each version in the longest read, without duplicates and aborted
+    /// appends.
     fn versions(&self, key: u64) -> Vec<(usize, u64)> {
         let list = self.longest(key);
-        let happened = |(at, element): (usize, &u64)| {
+        let committed = |(at, element): (usize, &u64)| {
             let writer = *self.writers.get(&(key, *element))?;
             let is_first = !list[..at].contains(element);
             (is_first && self.txns[writer].outcome != Outcome::Fail).then_some((writer, *element))
         };
-        list.iter().enumerate().filter_map(happened).collect()
+        list.iter().enumerate().filter_map(committed).collect()
     }
 
-    pub(super) fn happened(&self, txn: usize) -> bool {
+    pub(super) fn committed(&self, txn: usize) -> bool {
         match self.txns[txn].outcome {
             Outcome::Ok => true,
             Outcome::Fail => false,
@@ -135,8 +136,12 @@ impl<'t> Lists<'t> {
         appends.collect()
     }
 
-    /// What a transaction read, without what it appended itself in the end.
-    pub(super) fn of_others<'l>(&self, txn: usize, (key, list): (u64, &'l [u64])) -> &'l [u64] {
+    /// A list that `txn` read, without its own trailing appends.
+    pub(super) fn external_prefix<'l>(
+        &self,
+        txn: usize,
+        (key, list): (u64, &'l [u64]),
+    ) -> &'l [u64] {
         let is_own = |element: &u64| self.writers.get(&(key, *element)) == Some(&txn);
         let count = list
             .iter()
@@ -146,14 +151,14 @@ impl<'t> Lists<'t> {
         &list[..list.len() - count]
     }
 
-    /// Whether `b` appended the element after one of `a`, by definition.
+    /// Whether `b` appended an element directly after one of `a`.
     fn ww(&self, a: usize, b: usize) -> bool {
         self.appends(b).into_iter().any(|(key, element)| {
             let versions = self.versions(key);
-            let place = versions.iter().position(|&(_, other)| other == element);
-            let is_garbled = place.is_none() && self.longest(key).contains(&element);
-            let place = place.unwrap_or(versions.len());
-            !is_garbled && place > 0 && versions[place - 1].0 == a
+            let position = versions.iter().position(|&(_, other)| other == element);
+            let is_garbled = position.is_none() && self.longest(key).contains(&element);
+            let position = position.unwrap_or(versions.len());
+            !is_garbled && position > 0 && versions[position - 1].0 == a
         })
     }
 
@@ -191,9 +196,10 @@ impl<'t> Lists<'t> {
         })
     }
 
-    /// What makes `a` come before `b`, one letter each: of ww, wr and rw the first that does.
-    fn before(&self, a: usize, b: usize) -> Vec<char> {
-        if a == b || !self.happened(a) || !self.happened(b) {
+    /// The edges from `a` to `b` as letters: the first of ww (`w`), wr (`r`) and rw (`a`) that
+    /// holds, then session (`s`) and real-time (`t`) order.
+    fn edge_kinds(&self, a: usize, b: usize) -> Vec<char> {
+        if a == b || !self.committed(a) || !self.committed(b) {
             return Vec::new();
         }
         let (first, second) = (&self.txns[a], &self.txns[b]);
@@ -214,7 +220,7 @@ impl<'t> Lists<'t> {
         found
     }
 
-    /// After an unanswered transaction a process is a new session.
+    /// A process starts a new session after an indeterminate transaction.
     fn no_info_between(&self, a: usize, b: usize) -> bool {
         let process = self.txns[a].process;
         let between = self.txns[a..b].iter();
@@ -224,11 +230,11 @@ impl<'t> Lists<'t> {
     }
 }
 
-/// For each base of an anomaly: the weakest order that it needs, and its shortest cycle.
+/// For each anomaly kind: the weakest order that it depends on, and its shortest cycle's length.
 pub(super) type Anomalies = BTreeMap<&'static str, (u32, usize)>;
 
-/// The class of a cycle.
-fn class(steps: &[char]) -> (&'static str, u32) {
+/// The anomaly kind of a cycle, and the order that it depends on.
+fn classify_cycle(steps: &[char]) -> (&'static str, u32) {
     let count = |letter| steps.iter().filter(|&&step| step == letter).count();
     let needs = match (count('t'), count('s')) {
         (0, 0) => 0,
@@ -247,8 +253,8 @@ fn class(steps: &[char]) -> (&'static str, u32) {
     (base, needs)
 }
 
-/// All simple cycles, each begun at its first transaction.
-fn cycles(
+/// Enumerates the simple cycles that extend `path`, each starting at its lowest transaction.
+fn enumerate_cycles(
     before: &[Vec<Vec<char>>],
     path: &mut Vec<usize>,
     steps: &mut Vec<char>,
@@ -259,13 +265,13 @@ fn cycles(
         for &step in &before[last][next] {
             steps.push(step);
             if next == first {
-                let (base, needs) = class(steps);
+                let (base, needs) = classify_cycle(steps);
                 let new = (needs, steps.len());
                 let least = found.entry(base).or_insert(new);
                 *least = new.min(*least);
             } else if !path.contains(&next) {
                 path.push(next);
-                cycles(before, path, steps, found);
+                enumerate_cycles(before, path, steps, found);
                 path.pop();
             }
             steps.pop();
@@ -275,17 +281,17 @@ fn cycles(
 
 pub(super) fn all_cycles(lists: &Lists<'_>) -> Anomalies {
     let count = lists.txns.len();
-    let row = |a| (0..count).map(|b| lists.before(a, b)).collect();
+    let row = |a| (0..count).map(|b| lists.edge_kinds(a, b)).collect();
     let before: Vec<Vec<Vec<char>>> = (0..count).map(row).collect();
     let mut found = Anomalies::new();
     for first in 0..count {
-        cycles(&before, &mut vec![first], &mut Vec::new(), &mut found);
+        enumerate_cycles(&before, &mut vec![first], &mut Vec::new(), &mut found);
     }
     found
 }
 
-/// What reads and transactions show by themselves.
-pub(super) fn by_themselves(lists: &Lists<'_>) -> BTreeSet<&'static str> {
+/// Finds the anomalies that need no dependency graph.
+pub(super) fn non_cycle_anomalies(lists: &Lists<'_>) -> BTreeSet<&'static str> {
     let mut found = BTreeSet::new();
     let mut updates: BTreeMap<(u64, Vec<u64>), BTreeSet<usize>> = BTreeMap::new();
     for (at, txn) in lists.txns.iter().enumerate() {
@@ -293,21 +299,20 @@ pub(super) fn by_themselves(lists: &Lists<'_>) -> BTreeSet<&'static str> {
             continue;
         }
         let mut known: BTreeMap<u64, (Option<Vec<u64>>, Vec<u64>)> = BTreeMap::new();
-        for (place, mop) in txn.mops.iter().enumerate() {
+        for (position, mop) in txn.mops.iter().enumerate() {
             match mop {
                 Mop::Append(key, element) => known.entry(*key).or_default().1.push(*element),
                 Mop::Read(key, list) => {
-                    reads_show(lists, at, place, (*key, list), &mut found);
+                    check_read(lists, at, position, (*key, list), &mut found);
                     let own = lists
                         .appends(at)
                         .into_iter()
                         .filter(|(other, _)| other == key);
                     let own: BTreeSet<u64> = own.map(|(_, element)| element).collect();
-                    let others = lists.of_others(at, (*key, list));
-                    // One that has its own element amid others, before it appended it, did the
-                    // rest.
+                    let others = lists.external_prefix(at, (*key, list));
+                    // An own element amid others counts only if it is read before the first append.
                     let appends = |mop: &Mop| matches!(mop, Mop::Append(other, _) if other == key);
-                    let is_first = !txn.mops[..place].iter().any(appends);
+                    let is_first = !txn.mops[..position].iter().any(appends);
                     if !own.is_empty()
                         && (is_first || others.iter().all(|element| !own.contains(element)))
                         && lists.longest(*key).starts_with(list)
@@ -353,11 +358,11 @@ pub(super) fn by_themselves(lists: &Lists<'_>) -> BTreeSet<&'static str> {
         for txn in 0..lists.txns.len() {
             let own = lists.appends(txn);
             let own = own.into_iter().filter(|(other, _)| other == key);
-            let places: Vec<usize> = own
+            let positions: Vec<usize> = own
                 .map(|(_, element)| list.iter().position(|&other| other == element))
-                .map(|place| place.unwrap_or(usize::MAX))
+                .map(|position| position.unwrap_or(usize::MAX))
                 .collect();
-            if !places.is_sorted() {
+            if !positions.is_sorted() {
                 found.insert("incompatible-order");
             }
         }
@@ -371,10 +376,10 @@ pub(super) fn by_themselves(lists: &Lists<'_>) -> BTreeSet<&'static str> {
     found
 }
 
-fn reads_show(
+fn check_read(
     lists: &Lists<'_>,
     txn: usize,
-    place: usize,
+    position: usize,
     (key, list): (u64, &[u64]),
     found: &mut BTreeSet<&'static str>,
 ) {
@@ -409,7 +414,7 @@ fn reads_show(
     if writer != txn && own.last() != Some(last) && lists.txns[writer].outcome != Outcome::Fail {
         found.insert("G1b");
     }
-    let later = &lists.txns[txn].mops[place..];
+    let later = &lists.txns[txn].mops[position..];
     let is_later = later
         .iter()
         .any(|mop| matches!(mop, Mop::Append(k, e) if (k, e) == (&key, last)));
@@ -418,9 +423,9 @@ fn reads_show(
     }
 }
 
-/// What the checker says there is: the base of each anomaly with the order that it needs, and the
-/// length of its cycle, if it is one.
-fn said(history: &History) -> Anomalies {
+/// The anomalies that the checker reports, each with its order and cycle length (0 for a non-cycle
+/// anomaly).
+fn reported_anomalies(history: &History) -> Anomalies {
     const BASES: [&str; 14] = [
         "G0",
         "G1c",
@@ -438,9 +443,12 @@ fn said(history: &History) -> Anomalies {
         "garbage-read",
     ];
     let found = check("append", history);
-    let summary = found.counterexample.iter().map(|told| &told.summary);
-    let told: Vec<&String> = summary.chain(&found.notes).collect();
-    let mut said = Anomalies::new();
+    let summary = found
+        .counterexample
+        .iter()
+        .map(|messages| &messages.summary);
+    let messages: Vec<&String> = summary.chain(&found.notes).collect();
+    let mut reported = Anomalies::new();
     for count in &found.counts {
         let Some(name) = count.of.as_deref().filter(|_| count.name == "anomalies") else {
             continue;
@@ -455,14 +463,14 @@ fn said(history: &History) -> Anomalies {
             .into_iter()
             .find(|known| *known == base)
             .expect("a known anomaly");
-        let text = told
+        let text = messages
             .iter()
             .find_map(|text| text.strip_prefix(&format!("{name}: ")));
-        let text = text.expect("each anomaly is told");
+        let text = text.expect("each anomaly is explained");
         let length = text
             .strip_prefix("a cycle of ")
             .and_then(|rest| rest.split(' ').next());
-        said.insert(
+        reported.insert(
             base,
             (
                 needs,
@@ -470,19 +478,19 @@ fn said(history: &History) -> Anomalies {
             ),
         );
     }
-    said
+    reported
 }
 
-/// Whether the transactions that happened, and some that may have, can be put in one order in
-/// which each reads what those before it appended.
-fn has_order(txns: &[Txn], sessions: bool, realtime: bool) -> bool {
-    let happens: Vec<usize> = (0..txns.len())
+/// Whether some serial order of the committed transactions, and any indeterminate ones, explains
+/// all reads.
+fn has_serial_order(txns: &[Txn], sessions: bool, realtime: bool) -> bool {
+    let candidates: Vec<usize> = (0..txns.len())
         .filter(|&at| txns[at].outcome != Outcome::Fail)
         .collect();
     let mut done = vec![false; txns.len()];
-    serial(
+    extend_serial_order(
         txns,
-        &happens,
+        &candidates,
         sessions,
         realtime,
         &mut done,
@@ -500,15 +508,15 @@ pub(super) fn precedes(txns: &[Txn], a: usize, b: usize, sessions: bool, realtim
     first.outcome == Outcome::Ok && (sessions && is_session || realtime && first.end < second.begin)
 }
 
-fn serial(
+fn extend_serial_order(
     txns: &[Txn],
-    happens: &[usize],
+    candidates: &[usize],
     sessions: bool,
     realtime: bool,
     done: &mut Vec<bool>,
     state: &mut State,
 ) -> bool {
-    let left: Vec<usize> = happens.iter().copied().filter(|&at| !done[at]).collect();
+    let left: Vec<usize> = candidates.iter().copied().filter(|&at| !done[at]).collect();
     if left.iter().all(|&at| txns[at].outcome == Outcome::Info) {
         return true;
     }
@@ -520,15 +528,15 @@ fn serial(
         }
         let before = state.clone();
         done[at] = true;
-        let fits =
-            apply(&txns[at], state) && serial(txns, happens, sessions, realtime, done, state);
+        let fits = apply(&txns[at], state)
+            && extend_serial_order(txns, candidates, sessions, realtime, done, state);
         done[at] = false;
         *state = before;
         fits
     })
 }
 
-/// Does what a transaction does; false if it cannot have read what it read.
+/// Applies a transaction to `state`. Returns false if one of its reads does not match.
 pub(super) fn apply(txn: &Txn, state: &mut State) -> bool {
     txn.mops.iter().all(|mop| match mop {
         Mop::Append(key, element) => {
@@ -541,10 +549,11 @@ pub(super) fn apply(txn: &Txn, state: &mut State) -> bool {
     })
 }
 
-/// How a transaction is made: process, gap, length, micro-operations, outcome, luck of its reads.
-pub(crate) type Made = (u64, u64, u64, Vec<(u64, bool, u64)>, u32);
+/// A generated transaction: process, gap, duration, micro-operations (key, is a read, random roll)
+/// and outcome.
+pub(crate) type TxnSpec = (u64, u64, u64, Vec<(u64, bool, u64)>, u32);
 
-pub(crate) fn made() -> impl Strategy<Value = (Vec<Made>, u32, bool)> {
+pub(crate) fn txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
     let mop = (0u64..2, any::<bool>(), 0u64..100);
     let txn = (
         0u64..3,
@@ -556,49 +565,50 @@ pub(crate) fn made() -> impl Strategy<Value = (Vec<Made>, u32, bool)> {
     (prop::collection::vec(txn, 1..6), 0u32..100, any::<bool>())
 }
 
-/// Transactions whose reads are of a moment that is right, or a little wrong, as luck will have it.
-pub(crate) fn history_of((made, disorder, read_all): &(Vec<Made>, u32, bool)) -> History {
+/// Builds a history in which each read is correct or, at random, slightly wrong.
+pub(crate) fn history_of((specs, disorder, read_all): &(Vec<TxnSpec>, u32, bool)) -> History {
     let mut state: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let mut next = 0;
     let mut steps = Vec::new();
-    for (process, gap, length, mops, outcome) in made {
-        let mut asked = Vec::new();
-        let mut answer = Vec::new();
+    for (process, gap, length, mops, outcome) in specs {
+        let mut invoked = Vec::new();
+        let mut completed = Vec::new();
         let snapshot = state.clone();
-        for (key, reads, luck) in mops {
+        for (key, reads, roll) in mops {
             let list = state.entry(*key).or_default();
             if *reads {
-                asked.push(json!(["r", key, null]));
+                invoked.push(json!(["r", key, null]));
                 let mut seen = list.clone();
-                let wrong = luck * 100 / 100 < u64::from(*disorder);
-                match luck % 7 {
+                let wrong = roll * 100 / 100 < u64::from(*disorder);
+                match roll % 7 {
                     _ if !wrong => {}
                     0 | 1 => seen.truncate(seen.len().saturating_sub(1)),
                     2 => seen = snapshot.get(key).cloned().unwrap_or_default(),
                     3 => seen.truncate(seen.len() / 2),
                     4 => seen.push(next + 1),
-                    5 if luck % 2 == 0 => seen.reverse(),
+                    5 if roll % 2 == 0 => seen.reverse(),
                     5 => seen.extend(seen.first().copied()),
                     _ => seen.push(99),
                 }
-                answer.push(json!(["r", key, seen]));
+                completed.push(json!(["r", key, seen]));
             } else {
                 next += 1;
-                asked.push(json!(["append", key, next]));
-                answer.push(json!(["append", key, next]));
-                // A failed one leaves nothing behind, or should; an unanswered one may.
-                let leaves = match outcome {
-                    0 => luck % 5 == 0,
-                    1 => luck % 2 == 0,
-                    _ => luck % 20 > 0,
+                invoked.push(json!(["append", key, next]));
+                completed.push(json!(["append", key, next]));
+                // An aborted append rarely takes effect; an indeterminate one does half of the
+                // time.
+                let takes_effect = match outcome {
+                    0 => roll % 5 == 0,
+                    1 => roll % 2 == 0,
+                    _ => roll % 20 > 0,
                 };
-                if leaves {
-                    let at = list.len().saturating_sub(usize::from(luck % 17 == 0));
+                if takes_effect {
+                    let at = list.len().saturating_sub(usize::from(roll % 17 == 0));
                     list.insert(at, next);
                 }
             }
         }
-        let asked = Value::from(asked);
+        let invoked = Value::from(invoked);
         let step = Step {
             process: *process,
             gap: *gap,
@@ -606,20 +616,20 @@ pub(crate) fn history_of((made, disorder, read_all): &(Vec<Made>, u32, bool)) ->
             f: "txn",
             key: None,
             node: None,
-            input: asked,
+            input: invoked,
             answer: match outcome {
                 0 => Answer::Fail(None),
                 1 => Answer::Info,
-                _ => Answer::Ok(Value::from(answer)),
+                _ => Answer::Ok(Value::from(completed)),
             },
         };
         steps.push(step);
     }
     if *read_all {
-        let (mut asked, mut answer) = (Vec::new(), Vec::new());
+        let (mut invoked, mut completed) = (Vec::new(), Vec::new());
         for (key, list) in &state {
-            asked.push(json!(["r", key, null]));
-            answer.push(json!(["r", key, list]));
+            invoked.push(json!(["r", key, null]));
+            completed.push(json!(["r", key, list]));
         }
         steps.push(Step {
             process: 9,
@@ -628,8 +638,8 @@ pub(crate) fn history_of((made, disorder, read_all): &(Vec<Made>, u32, bool)) ->
             f: "txn",
             key: None,
             node: None,
-            input: Value::from(asked),
-            answer: Answer::Ok(Value::from(answer)),
+            input: Value::from(invoked),
+            answer: Answer::Ok(Value::from(completed)),
         });
     }
     history(header("append", Value::Null), &steps)
@@ -644,8 +654,8 @@ pub(crate) fn at_level(history: &History, level: &str) -> History {
     other
 }
 
-/// The events, one a line.
-pub(super) fn shown(history: &History) -> String {
+/// Formats the events, one per line.
+pub(super) fn events_text(history: &History) -> String {
     let line = |event: history::EventRef<'_>| {
         let (kind, value) = (event.kind(), event.value().to_json());
         format!("\n{} {kind:?} {value}", event.process())
@@ -657,27 +667,27 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn anomalies_are_those_of_the_definitions(input in made()) {
+    fn anomalies_match_the_definitions(input in txn_specs()) {
         let history = history_of(&input);
         let txns = txns(&history);
         let lists = Lists::of(&txns);
         let mut expected = all_cycles(&lists);
-        expected.extend(by_themselves(&lists).into_iter().map(|base| (base, (0, 0))));
-        let mut said = said(&history);
-        // A closed walk that is no cycle may hide a longer cycle, but never without a worse one.
+        expected.extend(non_cycle_anomalies(&lists).into_iter().map(|base| (base, (0, 0))));
+        let mut reported = reported_anomalies(&history);
+        // A non-simple closed walk may hide a longer cycle, but only if a worse anomaly exists.
         if let Some(&(needs, length)) = expected.get("G-nonadjacent")
-            && said.get("G-nonadjacent").is_none_or(|&found| found > (needs, length))
+            && reported.get("G-nonadjacent").is_none_or(|&found| found > (needs, length))
         {
-            let worse = ["G0", "G1c", "G-single"].into_iter().filter_map(|base| said.get(base));
-            prop_assert!(worse.clone().any(|&(other, _)| other <= needs), "{:?} {:?}", expected, said);
+            let worse = ["G0", "G1c", "G-single"].into_iter().filter_map(|base| reported.get(base));
+            prop_assert!(worse.clone().any(|&(other, _)| other <= needs), "{:?} {:?}", expected, reported);
             expected.remove("G-nonadjacent");
-            said.remove("G-nonadjacent");
+            reported.remove("G-nonadjacent");
         }
-        prop_assert_eq!(expected, said, "{}", shown(&history));
+        prop_assert_eq!(expected, reported, "{}", events_text(&history));
     }
 
     #[test]
-    fn serializability_is_that_there_is_an_order(input in made()) {
+    fn serializable_iff_a_serial_order_exists(input in txn_specs()) {
         let history = history_of(&input);
         let txns = txns(&history);
         for (level, sessions, realtime) in [
@@ -687,7 +697,7 @@ proptest! {
         ] {
             let found = check("append", &at_level(&history, level));
             let reported = found.verdict == verdict::Verdict::Invalid;
-            prop_assert_eq!(reported, !has_order(&txns, sessions, realtime), "{} {:?} {}", level, found, shown(&history));
+            prop_assert_eq!(reported, !has_serial_order(&txns, sessions, realtime), "{} {:?} {}", level, found, events_text(&history));
         }
     }
 }

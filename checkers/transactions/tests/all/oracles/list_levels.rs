@@ -8,8 +8,8 @@ use serde_json::json;
 use verdict::Verdict;
 
 use super::appends::{
-    Lists, Made, Mop, Txn, all_cycles, at_level, by_themselves, history_of, made, precedes, shown,
-    txns,
+    Lists, Mop, Txn, TxnSpec, all_cycles, at_level, events_text, history_of, non_cycle_anomalies,
+    precedes, txn_specs, txns,
 };
 use super::check;
 use crate::made::cases;
@@ -38,10 +38,10 @@ const LEVELS: [&str; 21] = [
     "strict-serializable",
 ];
 
-/// Which orders count beside that of commits: of sessions, and of real time.
+/// Whether session order and real-time order apply.
 type Orders = (bool, bool);
 
-/// Those that count at a level.
+/// The orders that apply at a level.
 fn orders_of(level: &str, sessions: bool) -> Orders {
     let is_strict = ["strong-snapshot-isolation", "strict-serializable"].contains(&level);
     (
@@ -50,35 +50,35 @@ fn orders_of(level: &str, sessions: bool) -> Orders {
     )
 }
 
-/// An external read: where in its transaction, which list, and who appended the last element.
+/// An external read: its index in the transaction, its key, and the writer of its last element.
 struct Read {
-    place: usize,
+    position: usize,
     key: u64,
     writer: Option<usize>,
 }
 
-/// A history with an order of the commits of what happened.
+/// A history with a commit order of its committed transactions.
 struct Ordered<'a> {
     txns: &'a [Txn],
     lists: &'a Lists<'a>,
     reads: &'a [Vec<Read>],
     orders: Orders,
     order: &'a [usize],
-    /// The place of each in the order.
-    place: Vec<usize>,
+    /// The position of each transaction in `order`.
+    position: Vec<usize>,
 }
 
-fn external(txns: &[Txn], lists: &Lists<'_>, txn: usize) -> Vec<Read> {
+fn external_reads(txns: &[Txn], lists: &Lists<'_>, txn: usize) -> Vec<Read> {
     let mut found = Vec::new();
     if txns[txn].outcome != Outcome::Ok {
         return found;
     }
-    for (place, mop) in txns[txn].mops.iter().enumerate() {
+    for (position, mop) in txns[txn].mops.iter().enumerate() {
         if let Mop::Read(key, list) = mop {
-            let last = lists.of_others(txn, (*key, list)).last();
+            let last = lists.external_prefix(txn, (*key, list)).last();
             let writer = last.and_then(|element| lists.writer(*key, *element));
             found.push(Read {
-                place,
+                position,
                 key: *key,
                 writer,
             });
@@ -87,19 +87,19 @@ fn external(txns: &[Txn], lists: &Lists<'_>, txn: usize) -> Vec<Read> {
     found
 }
 
-/// All orders of what happened that agree with lists, reads, and the orders that count.
-fn orders(
+/// All commit orders consistent with the version order, the reads, and session or real-time order.
+fn commit_orders(
     lists: &Lists<'_>,
     reads: &[Vec<Read>],
     txns: &[Txn],
     (sessions, realtime): Orders,
 ) -> Vec<Vec<usize>> {
-    let happened: Vec<usize> = (0..txns.len()).filter(|&at| lists.happened(at)).collect();
+    let committed: Vec<usize> = (0..txns.len()).filter(|&at| lists.committed(at)).collect();
     let first = |a: usize, b: usize| {
         let by_list = lists.appends(b).into_iter().any(|(key, element)| {
             let longest = lists.longest(key);
-            let place = longest.iter().position(|&other| other == element);
-            let before = &longest[..place.unwrap_or(longest.len())];
+            let position = longest.iter().position(|&other| other == element);
+            let before = &longest[..position.unwrap_or(longest.len())];
             let of_a = |other: &u64| lists.writer(key, *other) == Some(a);
             before.iter().any(of_a)
         });
@@ -108,21 +108,21 @@ fn orders(
     };
     let mut found = Vec::new();
     let mut order = Vec::new();
-    go_on(&happened, &first, &mut order, &mut found);
+    extend_orders(&committed, &first, &mut order, &mut found);
     found
 }
 
-fn go_on(
-    happened: &[usize],
+fn extend_orders(
+    committed: &[usize],
     first: &impl Fn(usize, usize) -> bool,
     order: &mut Vec<usize>,
     found: &mut Vec<Vec<usize>>,
 ) {
-    if order.len() == happened.len() {
+    if order.len() == committed.len() {
         found.push(order.clone());
         return;
     }
-    let left: Vec<usize> = happened
+    let left: Vec<usize> = committed
         .iter()
         .copied()
         .filter(|at| !order.contains(at))
@@ -130,7 +130,7 @@ fn go_on(
     for &at in &left {
         if left.iter().all(|&other| other == at || !first(other, at)) {
             order.push(at);
-            go_on(happened, first, order, found);
+            extend_orders(committed, first, order, found);
             order.pop();
         }
     }
@@ -144,27 +144,27 @@ impl Ordered<'_> {
             .any(|&(other, _)| other == key)
     }
 
-    /// Who wrote a key of a read after what was read, without the reader.
-    fn missed(&self, txn: usize, read: &Read) -> Vec<usize> {
+    /// The transactions, other than `txn`, that wrote a version later than the one that `read` saw.
+    fn later_writers(&self, txn: usize, read: &Read) -> Vec<usize> {
         let is_later = |&other: &usize| {
             let later = read
                 .writer
-                .is_none_or(|writer| self.place[other] > self.place[writer]);
+                .is_none_or(|writer| self.position[other] > self.position[writer]);
             other != txn && Some(other) != read.writer && self.writes(other, read.key) && later
         };
         self.order.iter().copied().filter(is_later).collect()
     }
 
-    /// Those before a transaction in the orders that count.
-    fn earlier(&self, txn: usize) -> Vec<usize> {
+    /// The session and real-time predecessors of a transaction, where those orders apply.
+    fn predecessors(&self, txn: usize) -> Vec<usize> {
         let (sessions, realtime) = self.orders;
-        let earlier =
+        let predecessors =
             |&other: &usize| other != txn && precedes(self.txns, other, txn, sessions, realtime);
-        self.order.iter().copied().filter(earlier).collect()
+        self.order.iter().copied().filter(predecessors).collect()
     }
 
-    /// All from which steps lead to one of these, and these.
-    fn back(&self, from: Vec<usize>, step: impl Fn(usize, usize) -> bool) -> BTreeSet<usize> {
+    /// The transactions in `from`, and all that reach one of them through `step`.
+    fn ancestors(&self, from: Vec<usize>, step: impl Fn(usize, usize) -> bool) -> BTreeSet<usize> {
         let mut seen: BTreeSet<usize> = from.iter().copied().collect();
         let mut open = from;
         while let Some(txn) = open.pop() {
@@ -183,11 +183,11 @@ impl Ordered<'_> {
 
     fn overwrites(&self, a: usize, b: usize) -> bool {
         let both = |&(key, _): &(u64, u64)| self.writes(a, key);
-        self.place[a] < self.place[b] && self.lists.appends(b).iter().any(both)
+        self.position[a] < self.position[b] && self.lists.appends(b).iter().any(both)
     }
 
     fn is_earlier(&self, a: usize, b: usize) -> bool {
-        self.earlier(b).contains(&a)
+        self.predecessors(b).contains(&a)
     }
 
     fn depends(&self, a: usize, b: usize) -> bool {
@@ -197,16 +197,16 @@ impl Ordered<'_> {
     fn anti_depends(&self, a: usize, b: usize) -> bool {
         self.reads[a]
             .iter()
-            .any(|read| self.missed(a, read).contains(&b))
+            .any(|read| self.later_writers(a, read).contains(&b))
     }
 
-    /// No transaction reads a key without what it sees of it.
-    fn keeps(&self, sees: impl Fn(usize, &Read) -> BTreeSet<usize>) -> bool {
+    /// Whether no read misses a write of a transaction that is visible to it.
+    fn respects_visibility(&self, sees: impl Fn(usize, &Read) -> BTreeSet<usize>) -> bool {
         self.order.iter().all(|&txn| {
             self.reads[txn].iter().all(|read| {
                 let seen = sees(txn, read);
                 !self
-                    .missed(txn, read)
+                    .later_writers(txn, read)
                     .iter()
                     .any(|other| seen.contains(other))
             })
@@ -214,69 +214,74 @@ impl Ordered<'_> {
     }
 
     fn monotonic_atomic_view(&self) -> bool {
-        self.keeps(|txn, read| {
+        self.respects_visibility(|txn, read| {
             let before = self.reads[txn]
                 .iter()
-                .filter(|other| other.place < read.place);
+                .filter(|other| other.position < read.position);
             before.filter_map(|other| other.writer).collect()
         })
     }
 
     fn read_atomic(&self) -> bool {
-        self.keeps(|txn, _| {
+        self.respects_visibility(|txn, _| {
             let read = self.reads[txn].iter().filter_map(|other| other.writer);
-            read.chain(self.earlier(txn)).collect()
+            read.chain(self.predecessors(txn)).collect()
         })
     }
 
     fn causal(&self) -> bool {
         let step = |a, b| self.reads_from(a, b) || self.is_earlier(a, b);
-        self.keeps(|txn, _| self.back(vec![txn], step))
+        self.respects_visibility(|txn, _| self.ancestors(vec![txn], step))
     }
 
     fn monotonic_view(&self) -> bool {
         let depends = |a, b| self.depends(a, b);
-        self.keeps(|txn, read| {
-            let mut from = self.earlier(txn);
-            for (place, mop) in self.txns[txn].mops[..read.place].iter().enumerate() {
+        self.respects_visibility(|txn, read| {
+            let mut from = self.predecessors(txn);
+            for (position, mop) in self.txns[txn].mops[..read.position].iter().enumerate() {
                 match mop {
                     Mop::Read(..) => {
-                        let same = self.reads[txn].iter().filter(|other| other.place == place);
+                        let same = self.reads[txn]
+                            .iter()
+                            .filter(|other| other.position == position);
                         from.extend(same.filter_map(|other| other.writer));
                     }
                     Mop::Append(key, _) => {
                         let others = self.order.iter().copied();
                         let before = |&other: &usize| {
-                            self.place[other] < self.place[txn] && self.writes(other, *key)
+                            self.position[other] < self.position[txn] && self.writes(other, *key)
                         };
                         from.extend(others.filter(before));
                     }
                 }
             }
-            self.back(from, depends)
+            self.ancestors(from, depends)
         })
     }
 
-    /// Where a snapshot may be in which a read sees what it does: after so many commits.
+    /// The snapshots, as numbers of commits, that explain a read.
     fn snapshots(&self, txn: usize, read: &Read) -> std::ops::RangeInclusive<usize> {
-        let least = read.writer.map_or(0, |writer| self.place[writer] + 1);
-        let missed = self.missed(txn, read);
-        let most = missed.iter().map(|&other| self.place[other]).min();
-        least..=most.unwrap_or(usize::MAX).min(self.place[txn])
+        let least = read.writer.map_or(0, |writer| self.position[writer] + 1);
+        let later_writers = self.later_writers(txn, read);
+        let most = later_writers
+            .iter()
+            .map(|&other| self.position[other])
+            .min();
+        least..=most.unwrap_or(usize::MAX).min(self.position[txn])
     }
 
-    fn least(&self, txn: usize) -> usize {
-        let earlier = self.earlier(txn);
-        earlier
+    fn earliest_snapshot(&self, txn: usize) -> usize {
+        let predecessors = self.predecessors(txn);
+        predecessors
             .iter()
-            .map(|&other| self.place[other] + 1)
+            .map(|&other| self.position[other] + 1)
             .max()
             .unwrap_or(0)
     }
 
-    fn snapshot_reads(&self) -> bool {
+    fn monotonic_snapshot_read(&self) -> bool {
         self.order.iter().all(|&txn| {
-            let mut at = self.least(txn);
+            let mut at = self.earliest_snapshot(txn);
             self.reads[txn].iter().all(|read| {
                 let range = self.snapshots(txn, read);
                 at = at.max(*range.start());
@@ -285,10 +290,14 @@ impl Ordered<'_> {
         })
     }
 
-    /// One snapshot each, after so many commits at least.
-    fn one_snapshot(&self, after: impl Fn(usize) -> usize) -> bool {
+    /// Whether each transaction has one snapshot, of at least `after(txn)` commits, that explains
+    /// its reads.
+    fn has_single_snapshots(&self, after: impl Fn(usize) -> usize) -> bool {
         self.order.iter().all(|&txn| {
-            let (mut least, mut most) = (self.least(txn).max(after(txn)), self.place[txn]);
+            let (mut least, mut most) = (
+                self.earliest_snapshot(txn).max(after(txn)),
+                self.position[txn],
+            );
             for read in &self.reads[txn] {
                 let range = self.snapshots(txn, read);
                 (least, most) = (least.max(*range.start()), most.min(*range.end()));
@@ -298,39 +307,39 @@ impl Ordered<'_> {
     }
 
     fn prefix(&self) -> bool {
-        self.one_snapshot(|_| 0)
+        self.has_single_snapshots(|_| 0)
     }
 
     fn snapshot_isolation(&self) -> bool {
-        self.one_snapshot(|txn| {
+        self.has_single_snapshots(|txn| {
             let before = self
                 .order
                 .iter()
                 .filter(|&&other| self.overwrites(other, txn));
             before
-                .map(|&other| self.place[other] + 1)
+                .map(|&other| self.position[other] + 1)
                 .max()
                 .unwrap_or(0)
         })
     }
 
-    /// Nobody writes over what he did not read after he read something older.
-    fn keeps_updates(&self) -> bool {
+    /// Whether no transaction overwrites a version newer than the one it read.
+    fn has_no_lost_update(&self) -> bool {
         self.order.iter().all(|&txn| {
             let updated = self.reads[txn]
                 .iter()
                 .filter(|read| self.writes(txn, read.key));
-            let mut missed = updated.flat_map(|read| self.missed(txn, read));
-            !missed.any(|other| self.place[other] < self.place[txn])
+            let mut later_writers = updated.flat_map(|read| self.later_writers(txn, read));
+            !later_writers.any(|other| self.position[other] < self.position[txn])
         })
     }
 
     fn consistent_view(&self) -> bool {
         let depends = |a, b| self.depends(a, b);
-        self.keeps(|txn, _| self.back(vec![txn], depends))
+        self.respects_visibility(|txn, _| self.ancestors(vec![txn], depends))
     }
 
-    /// Whether some transactions depend on each other in a circle.
+    /// Whether the relation `by` has a cycle among these transactions.
     fn has_cycle(&self, among: &[usize], by: impl Fn(usize, usize) -> bool) -> bool {
         let mut left = among.to_vec();
         while let Some(at) = left
@@ -368,14 +377,14 @@ impl Ordered<'_> {
         match level {
             "read-committed" | "strong-session-read-committed" => true,
             "monotonic-view" => self.monotonic_view(),
-            "monotonic-snapshot-read" => self.snapshot_reads(),
+            "monotonic-snapshot-read" => self.monotonic_snapshot_read(),
             "monotonic-atomic-view" => self.monotonic_atomic_view(),
-            "cursor-stability" => self.keeps_updates(),
+            "cursor-stability" => self.has_no_lost_update(),
             "consistent-view" | "forward-consistent-view" => self.consistent_view(),
             "update-serializable" => self.update_serializable() && self.consistent_view(),
             "read-atomic" => self.read_atomic(),
             "causal-cerone" => self.causal(),
-            "ROLA" => self.read_atomic() && self.keeps_updates(),
+            "ROLA" => self.read_atomic() && self.has_no_lost_update(),
             "parallel-snapshot-isolation" => self.consistent_view(),
             "prefix" => self.prefix(),
             _ if level.ends_with("snapshot-isolation") => self.snapshot_isolation(),
@@ -384,7 +393,7 @@ impl Ordered<'_> {
     }
 }
 
-/// Levels that allow that a transaction contradicts itself.
+/// Levels that allow internal inconsistencies.
 const INTERNALLY_INCONSISTENT: [&str; 10] = [
     "read-committed",
     "monotonic-view",
@@ -398,8 +407,8 @@ const INTERNALLY_INCONSISTENT: [&str; 10] = [
     "strong-session-read-committed",
 ];
 
-/// Transactions over more lists, of which most is never read.
-fn spread() -> impl Strategy<Value = (Vec<Made>, u32, bool)> {
+/// Generates transactions over more keys, so that most appends are unobserved.
+fn sparse_txn_specs() -> impl Strategy<Value = (Vec<TxnSpec>, u32, bool)> {
     let mop = (0u64..4, any::<bool>(), 0u64..100);
     let txn = (
         0u64..4,
@@ -412,8 +421,8 @@ fn spread() -> impl Strategy<Value = (Vec<Made>, u32, bool)> {
     (prop::collection::vec(txn, 3..7), 0u32..100, rarely)
 }
 
-/// All orders of the commits of a history in which something could have been read as it was.
-fn all_orders(
+/// All candidate commit orders; empty if the history is not even read committed.
+fn candidate_commit_orders(
     lists: &Lists<'_>,
     reads: &[Vec<Read>],
     txns: &[Txn],
@@ -426,13 +435,13 @@ fn all_orders(
     };
     let cycles = all_cycles(lists);
     let is_cycle = |base: &str| cycles.get(base).is_some_and(|&(least, _)| least <= needs);
-    let by_reads = by_themselves(lists);
+    let by_reads = non_cycle_anomalies(lists);
     let allowed = ["internal", "lost-update"];
     let is_uncommitted = by_reads.iter().any(|base| !allowed.contains(base));
     if is_uncommitted || is_cycle("G0") || is_cycle("G1c") {
         return Vec::new();
     }
-    let all = orders(lists, reads, txns, counted);
+    let all = commit_orders(lists, reads, txns, counted);
     assert!(!all.is_empty(), "without a cycle there is an order");
     all
 }
@@ -441,8 +450,8 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn levels_are_those_of_the_axioms(
-        input in prop_oneof![made(), spread()],
+    fn verdicts_match_the_axioms(
+        input in prop_oneof![txn_specs(), sparse_txn_specs()],
         sessions in any::<bool>(),
     ) {
         let mut history = history_of(&input);
@@ -450,25 +459,25 @@ proptest! {
         history.header.params.insert("session_order".to_owned(), json!(order));
         let txns = txns(&history);
         let lists = Lists::of(&txns);
-        let contradicts = by_themselves(&lists).contains("internal");
-        let reads: Vec<Vec<Read>> = (0..txns.len()).map(|txn| external(&txns, &lists, txn)).collect();
+        let contradicts = non_cycle_anomalies(&lists).contains("internal");
+        let reads: Vec<Vec<Read>> = (0..txns.len()).map(|txn| external_reads(&txns, &lists, txn)).collect();
         let mut known: BTreeMap<Orders, Vec<Vec<usize>>> = BTreeMap::new();
         for level in LEVELS {
             let orders = orders_of(level, sessions);
-            let all = known.entry(orders).or_insert_with(|| all_orders(&lists, &reads, &txns, orders));
+            let all = known.entry(orders).or_insert_with(|| candidate_commit_orders(&lists, &reads, &txns, orders));
             let holds = |order: &Vec<usize>| {
-                let mut place = vec![usize::MAX; txns.len()];
+                let mut position = vec![usize::MAX; txns.len()];
                 for (at, &txn) in order.iter().enumerate() {
-                    place[txn] = at;
+                    position[txn] = at;
                 }
-                let ordered = Ordered { txns: &txns, lists: &lists, reads: &reads, orders, order, place };
+                let ordered = Ordered { txns: &txns, lists: &lists, reads: &reads, orders, order, position };
                 ordered.holds(level)
             };
             let may_contradict = INTERNALLY_INCONSISTENT.contains(&level);
             let expected = (may_contradict || !contradicts) && all.iter().any(holds);
             let found = check("append", &at_level(&history, level));
             let verdict = if expected { Verdict::Valid } else { Verdict::Invalid };
-            prop_assert_eq!(&found.verdict, &verdict, "{} {:?} {}", level, found, shown(&history));
+            prop_assert_eq!(&found.verdict, &verdict, "{} {:?} {}", level, found, events_text(&history));
         }
     }
 }

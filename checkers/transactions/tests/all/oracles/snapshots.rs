@@ -1,4 +1,5 @@
-//! `append` at the levels of snapshot isolation against all orders of commits and all snapshots.
+//! Compares `append` at the snapshot isolation levels with an oracle that tries all commit orders
+//! and snapshots.
 //!
 //! A history satisfies the level if, in some commit order, each transaction reads a prefix of that
 //! order plus its own appends, and no transaction between its snapshot and its commit appends to a
@@ -11,11 +12,13 @@ use history::Outcome;
 use proptest::prelude::*;
 use verdict::Verdict;
 
-use super::appends::{Lists, Mop, Txn, apply, at_level, history_of, made, precedes, shown, txns};
+use super::appends::{
+    Lists, Mop, Txn, apply, at_level, events_text, history_of, precedes, txn_specs, txns,
+};
 use super::check;
 use crate::made::cases;
 
-/// Which orders count.
+/// The orders that a snapshot must respect.
 #[derive(Clone, Copy)]
 struct Orders {
     sessions: bool,
@@ -27,16 +30,16 @@ fn appends_to(txn: &Txn, key: u64) -> bool {
     txn.mops.iter().any(appends)
 }
 
-/// Whether two transactions append to one list.
-fn collide(a: &Txn, b: &Txn) -> bool {
+/// Whether two transactions append to the same list.
+fn writes_conflict(a: &Txn, b: &Txn) -> bool {
     a.mops.iter().any(|mop| match mop {
         Mop::Append(key, _) => appends_to(b, *key),
         Mop::Read(..) => false,
     })
 }
 
-/// Whether a transaction can have read what it read after these had committed.
-fn reads_from(txns: &[Txn], committed: &[usize], txn: usize) -> bool {
+/// Whether the state after the transactions `committed` explains the reads of `txn`.
+fn snapshot_explains_reads(txns: &[Txn], committed: &[usize], txn: usize) -> bool {
     let mut state = BTreeMap::new();
     for &before in committed {
         for mop in &txns[before].mops {
@@ -48,7 +51,7 @@ fn reads_from(txns: &[Txn], committed: &[usize], txn: usize) -> bool {
     apply(&txns[txn], &mut state)
 }
 
-fn has_order(txns: &[Txn], committed: &mut Vec<usize>, orders: Orders) -> bool {
+fn has_snapshot_order(txns: &[Txn], committed: &mut Vec<usize>, orders: Orders) -> bool {
     let left = |at: &usize| txns[*at].outcome != Outcome::Fail && !committed.contains(at);
     let left: Vec<usize> = (0..txns.len()).filter(left).collect();
     if left.iter().all(|&at| txns[at].outcome == Outcome::Info) {
@@ -67,14 +70,14 @@ fn has_order(txns: &[Txn], committed: &mut Vec<usize>, orders: Orders) -> bool {
             let (seen, concurrent) = committed.split_at(snapshot);
             !concurrent
                 .iter()
-                .any(|&other| collide(&txns[other], &txns[txn]))
-                && reads_from(txns, seen, txn)
+                .any(|&other| writes_conflict(&txns[other], &txns[txn]))
+                && snapshot_explains_reads(txns, seen, txn)
         });
         if !possible {
             return false;
         }
         committed.push(txn);
-        let found = has_order(txns, committed, orders);
+        let found = has_snapshot_order(txns, committed, orders);
         committed.pop();
         found
     })
@@ -84,12 +87,12 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn snapshot_isolation_is_that_there_are_snapshots(input in made()) {
+    fn snapshot_isolated_iff_snapshots_exist(input in txn_specs()) {
         let history = history_of(&input);
         let txns = txns(&history);
         let lists = Lists::of(&txns);
-        // Which of two appends that nobody read was first is not known, and not guessed.
-        let is_known = (0..txns.len()).filter(|&txn| lists.happened(txn)).all(|txn| {
+        // The order of unobserved appends is unknown, and the checker must not guess it.
+        let is_known = (0..txns.len()).filter(|&txn| lists.committed(txn)).all(|txn| {
             let appends = lists.appends(txn);
             appends.into_iter().all(|(key, element)| lists.longest(key).contains(&element))
         });
@@ -100,9 +103,9 @@ proptest! {
         ] {
             let found = check("append", &at_level(&history, level));
             let reported = found.verdict == Verdict::Invalid;
-            let possible = has_order(&txns, &mut Vec::new(), Orders { sessions, realtime });
-            prop_assert!(!(reported && possible), "{} {:?} {}", level, found, shown(&history));
-            prop_assert!(reported || possible || !is_known, "{} {:?} {}", level, found, shown(&history));
+            let possible = has_snapshot_order(&txns, &mut Vec::new(), Orders { sessions, realtime });
+            prop_assert!(!(reported && possible), "{} {:?} {}", level, found, events_text(&history));
+            prop_assert!(reported || possible || !is_known, "{} {:?} {}", level, found, events_text(&history));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `wr` against all orders of up to six transactions, by the axioms of each level.
+//! Compares `wr` with an oracle that tests all orders of up to six transactions against the axioms
+//! of each level.
 //!
 //! If a value was written twice, every assignment of reads to writes is tried.
 
@@ -9,15 +10,15 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use verdict::Verdict;
 
-use super::appends::shown;
-use super::{answered, check};
+use super::appends::events_text;
+use super::{check, completion_index};
 use crate::made::{Answer, Step, cases, header, history};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Mop {
     is_read: bool,
     key: u64,
-    /// 0 is null, the value before the first write.
+    /// 0 encodes null, the initial value.
     value: u64,
 }
 
@@ -41,7 +42,7 @@ fn txns(history: &History) -> Vec<Txn> {
         Txn {
             process: op.process_id(),
             begin: op.invoke.index(),
-            end: answered(op),
+            end: completion_index(op),
             outcome: op.outcome(),
             mops: mops.iter().map(mop).collect(),
         }
@@ -50,8 +51,8 @@ fn txns(history: &History) -> Vec<Txn> {
 }
 
 impl Txn {
-    /// What a read should say by what the transaction did before with the key.
-    fn own(&self, at: usize) -> Option<Mop> {
+    /// The previous micro-operation on the same key, whose value a read must repeat.
+    fn previous_on_key(&self, at: usize) -> Option<Mop> {
         let mut before = self.mops[..at].iter();
         before.rfind(|mop| mop.key == self.mops[at].key).copied()
     }
@@ -62,28 +63,26 @@ impl Txn {
         last.map(|mop| mop.value)
     }
 
-    /// The places of reads that need an explanation by others, or by what comes later.
-    fn open_reads(&self) -> Vec<usize> {
+    /// The indices of the reads that the transaction's own preceding write does not explain.
+    fn unexplained_reads(&self) -> Vec<usize> {
         let is_ok = self.outcome == Outcome::Ok;
         let reads = (0..self.mops.len()).filter(|&at| is_ok && self.mops[at].is_read);
         let explained = |at: usize| {
-            self.own(at)
+            self.previous_on_key(at)
                 .is_some_and(|own| !own.is_read && own.value == self.mops[at].value)
         };
         reads.filter(|&at| !explained(at)).collect()
     }
 }
 
-/// Who wrote what was read: for each transaction, the reads by their places; `None` is the value
-/// before the first write.
+/// For each transaction, a map from the index of a read to its writer; `None` is the initial value.
 type Sources = Vec<BTreeMap<usize, Option<usize>>>;
 
-/// All ways to say who wrote what was read; none if a read cannot be explained. Writers that
-/// failed wrote nothing.
+/// All assignments of reads to non-aborted writers; empty if some read has no writer.
 fn all_sources(txns: &[Txn]) -> Vec<Sources> {
     let mut all = vec![vec![BTreeMap::new(); txns.len()]];
     for (reader, txn) in txns.iter().enumerate() {
-        for at in txn.open_reads() {
+        for at in txn.unexplained_reads() {
             let read = txn.mops[at];
             let mut writers: Vec<Option<usize>> = Vec::new();
             if read.value == 0 {
@@ -112,7 +111,7 @@ fn all_sources(txns: &[Txn]) -> Vec<Sources> {
     all
 }
 
-/// One way to read a history.
+/// A history with one assignment of reads to writers, and the orders that apply.
 struct Case<'t> {
     txns: &'t [Txn],
     sources: &'t Sources,
@@ -121,7 +120,7 @@ struct Case<'t> {
 }
 
 impl Case<'_> {
-    fn happened(&self, txn: usize) -> bool {
+    fn committed(&self, txn: usize) -> bool {
         let mut read = self.sources.iter().enumerate();
         match self.txns[txn].outcome {
             Outcome::Ok => true,
@@ -132,9 +131,9 @@ impl Case<'_> {
         }
     }
 
-    fn members(&self) -> Vec<usize> {
+    fn committed_txns(&self) -> Vec<usize> {
         (0..self.txns.len())
-            .filter(|&txn| self.happened(txn))
+            .filter(|&txn| self.committed(txn))
             .collect()
     }
 
@@ -146,14 +145,14 @@ impl Case<'_> {
         a < b && process == self.txns[b].process && between.all(|txn| txn.outcome != Outcome::Info)
     }
 
-    /// Whether the orders that count put one before the other.
-    fn ordered(&self, a: usize, b: usize) -> bool {
+    /// Whether session or real-time order, where it applies, puts `a` before `b`.
+    fn must_precede(&self, a: usize, b: usize) -> bool {
         let ended = self.txns[a].outcome == Outcome::Ok && self.txns[a].end < self.txns[b].begin;
         self.sessions && self.in_session(a, b) || self.realtime && ended
     }
 
-    /// Reads of others in order: place, key, writer.
-    fn external(&self, txn: usize) -> Vec<(usize, u64, Option<usize>)> {
+    /// The external reads of a transaction, in order: index, key and writer.
+    fn external_reads(&self, txn: usize) -> Vec<(usize, u64, Option<usize>)> {
         let reads = self.sources[txn].iter();
         let others = reads.filter(|(_, writer)| **writer != Some(txn));
         others
@@ -161,9 +160,9 @@ impl Case<'_> {
             .collect()
     }
 
-    /// Reads of what was not the last write, and of what its own transaction writes later.
-    fn is_clean(&self) -> bool {
-        self.members().into_iter().all(|reader| {
+    /// Whether the history has no intermediate reads and no future reads.
+    fn has_no_intermediate_or_future_reads(&self) -> bool {
+        self.committed_txns().into_iter().all(|reader| {
             self.sources[reader].iter().all(|(&at, &writer)| {
                 let mop = self.txns[reader].mops[at];
                 match writer {
@@ -180,7 +179,7 @@ impl Case<'_> {
     }
 
     fn is_internal_consistent(&self) -> bool {
-        self.members()
+        self.committed_txns()
             .into_iter()
             .filter(|&txn| self.txns[txn].outcome == Outcome::Ok)
             .all(|txn| {
@@ -188,23 +187,23 @@ impl Case<'_> {
                 (0..txn.mops.len())
                     .filter(|&at| txn.mops[at].is_read)
                     .all(|at| {
-                        txn.own(at)
+                        txn.previous_on_key(at)
                             .is_none_or(|own| own.value == txn.mops[at].value)
                     })
             })
     }
 
-    /// Who is before whom by reads and sessions, over any number of steps.
-    fn past(&self) -> BTreeSet<(usize, usize)> {
-        let members = self.members();
-        let mut past = BTreeSet::new();
+    /// The causal order: the transitive closure of read dependencies and session order.
+    fn causal_order(&self) -> BTreeSet<(usize, usize)> {
+        let members = self.committed_txns();
+        let mut causal_order = BTreeSet::new();
         for &b in &members {
-            past.extend(
-                self.external(b)
+            causal_order.extend(
+                self.external_reads(b)
                     .iter()
                     .filter_map(|&(_, _, writer)| Some((writer?, b))),
             );
-            past.extend(
+            causal_order.extend(
                 members
                     .iter()
                     .filter(|&&a| self.sessions && self.in_session(a, b))
@@ -214,28 +213,28 @@ impl Case<'_> {
         for &by in &members {
             for &a in &members {
                 for &b in &members {
-                    if past.contains(&(a, by)) && past.contains(&(by, b)) {
-                        past.insert((a, b));
+                    if causal_order.contains(&(a, by)) && causal_order.contains(&(by, b)) {
+                        causal_order.insert((a, b));
                     }
                 }
             }
         }
-        past
+        causal_order
     }
 
-    /// Whether some order of the transactions, which keeps reads and orders, is good.
-    fn some_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
-        let members = self.members();
-        permutations(
+    /// Whether `good` accepts some order that respects read dependencies and the applicable orders.
+    fn any_order(&self, good: impl Fn(&[usize]) -> bool) -> bool {
+        let members = self.committed_txns();
+        any_permutation(
             &members,
             &mut Vec::new(),
             &|order, next| {
                 let is_before = |other: usize| order.contains(&other);
                 members
                     .iter()
-                    .all(|&other| !self.ordered(other, next) || is_before(other))
+                    .all(|&other| !self.must_precede(other, next) || is_before(other))
                     && self
-                        .external(next)
+                        .external_reads(next)
                         .iter()
                         .all(|&(_, _, writer)| writer.is_none_or(is_before))
             },
@@ -243,47 +242,55 @@ impl Case<'_> {
         )
     }
 
-    /// Whether in this order nothing is seen of a key that is later than what was read.
-    fn keeps(&self, order: &[usize], sees: impl Fn(usize, usize, usize) -> bool) -> bool {
-        let place = |txn: usize| order.iter().position(|&other| other == txn);
+    /// Whether, in this order, no read misses a later write that is visible to it.
+    fn respects_visibility(
+        &self,
+        order: &[usize],
+        sees: impl Fn(usize, usize, usize) -> bool,
+    ) -> bool {
+        let position = |txn: usize| order.iter().position(|&other| other == txn);
         order.iter().all(|&reader| {
-            self.external(reader).iter().all(|&(at, key, writer)| {
-                order.iter().all(|&other| {
-                    Some(other) == writer
-                        || other == reader
-                        || self.txns[other].last_write(key).is_none()
-                        || !sees(other, reader, at)
-                        || writer.is_some_and(|writer| place(other) < place(writer))
+            self.external_reads(reader)
+                .iter()
+                .all(|&(at, key, writer)| {
+                    order.iter().all(|&other| {
+                        Some(other) == writer
+                            || other == reader
+                            || self.txns[other].last_write(key).is_none()
+                            || !sees(other, reader, at)
+                            || writer.is_some_and(|writer| position(other) < position(writer))
+                    })
                 })
-            })
         })
     }
 
-    fn is_of(&self, level: Level) -> bool {
+    fn satisfies(&self, level: Level) -> bool {
         let read_of = |other: usize, reader: usize, before: usize| {
-            self.external(reader)
+            self.external_reads(reader)
                 .iter()
                 .any(|&(at, _, writer)| at < before && writer == Some(other))
         };
         match level {
             Level::Uncommitted => true,
-            _ if !self.is_clean() => false,
-            Level::Committed => self.some_order(|_| true),
-            Level::AtomicView => self.some_order(|order| self.keeps(order, read_of)),
+            _ if !self.has_no_intermediate_or_future_reads() => false,
+            Level::Committed => self.any_order(|_| true),
+            Level::AtomicView => self.any_order(|order| self.respects_visibility(order, read_of)),
             _ if !self.is_internal_consistent() => false,
-            Level::Atomic => self.some_order(|order| {
-                self.keeps(order, |other, reader, _| {
+            Level::Atomic => self.any_order(|order| {
+                self.respects_visibility(order, |other, reader, _| {
                     read_of(other, reader, usize::MAX)
                         || self.sessions && self.in_session(other, reader)
                 })
             }),
             Level::Causal => {
-                let past = self.past();
-                self.some_order(|order| {
-                    self.keeps(order, |other, reader, _| past.contains(&(other, reader)))
+                let causal_order = self.causal_order();
+                self.any_order(|order| {
+                    self.respects_visibility(order, |other, reader, _| {
+                        causal_order.contains(&(other, reader))
+                    })
                 })
             }
-            Level::Serializable => self.some_order(|order| self.is_serial(order)),
+            Level::Serializable => self.any_order(|order| self.is_serial(order)),
             Level::Prefix => self.has_snapshots(false, &mut Vec::new()),
             Level::Snapshot => self.has_snapshots(true, &mut Vec::new()),
         }
@@ -292,7 +299,7 @@ impl Case<'_> {
     fn is_serial(&self, order: &[usize]) -> bool {
         let mut state: BTreeMap<u64, usize> = BTreeMap::new();
         order.iter().all(|&txn| {
-            let reads = self.external(txn);
+            let reads = self.external_reads(txn);
             let current = reads
                 .iter()
                 .all(|&(_, key, writer)| state.get(&key).copied() == writer);
@@ -302,11 +309,11 @@ impl Case<'_> {
         })
     }
 
-    /// Whether transactions can begin and commit in some order such that each reads what had been
-    /// committed when it began, and, where that counts, no two that write a key overlap. Each is
-    /// twice in `events`.
+    /// Whether some interleaving of begins and commits lets each transaction read the state at its
+    /// begin. With `apart`, writers of one key must not overlap. `events` lists each transaction
+    /// twice.
     fn has_snapshots(&self, apart: bool, events: &mut Vec<usize>) -> bool {
-        let members = self.members();
+        let members = self.committed_txns();
         if events.len() == 2 * members.len() {
             return true;
         }
@@ -317,9 +324,9 @@ impl Case<'_> {
                 0 => {
                     let orders = members
                         .iter()
-                        .all(|&other| !self.ordered(other, txn) || times(events, other) == 2);
+                        .all(|&other| !self.must_precede(other, txn) || times(events, other) == 2);
                     orders
-                        && self.external(txn).iter().all(|&(_, key, writer)| {
+                        && self.external_reads(txn).iter().all(|&(_, key, writer)| {
                             let commits =
                                 (0..events.len()).filter(|&at| events[..at].contains(&events[at]));
                             let mut writes = commits
@@ -353,7 +360,7 @@ impl Case<'_> {
     }
 }
 
-fn permutations(
+fn any_permutation(
     members: &[usize],
     order: &mut Vec<usize>,
     may: &impl Fn(&[usize], usize) -> bool,
@@ -367,7 +374,7 @@ fn permutations(
             return false;
         }
         order.push(next);
-        let found = permutations(members, order, may, good);
+        let found = any_permutation(members, order, may, good);
         order.pop();
         found
     })
@@ -385,7 +392,7 @@ enum Level {
     Serializable,
 }
 
-/// Levels by name: what they are, and whether sessions and real time count.
+/// Each level's name, its oracle, and whether session order and real-time order apply.
 const LEVELS: [(&str, Level, bool, bool); 18] = [
     ("read-uncommitted", Level::Uncommitted, false, false),
     ("read-committed", Level::Committed, false, false),
@@ -427,9 +434,8 @@ const LEVELS: [(&str, Level, bool, bool); 18] = [
     ("strict-serializable", Level::Serializable, true, true),
 ];
 
-/// Levels of which it is not always known whether a history is of them, and the weakest level above
-/// them that is decided.
-const OTHERS: [(&str, Level); 7] = [
+/// Levels that the checker cannot always decide, each with the weakest stronger level that it can.
+const UNDECIDED_LEVELS: [(&str, Level); 7] = [
     ("monotonic-view", Level::Snapshot),
     ("cursor-stability", Level::Snapshot),
     ("consistent-view", Level::Snapshot),
@@ -439,7 +445,7 @@ const OTHERS: [(&str, Level); 7] = [
     ("repeatable-read", Level::Serializable),
 ];
 
-/// All interleavings of no more transactions than this are tried.
+/// The largest number of transactions for which all interleavings are tried.
 const INTERLEAVED_MAX: usize = 4;
 
 fn at_level(history: &History, level: &str) -> History {
@@ -456,10 +462,10 @@ fn at_level(history: &History, level: &str) -> History {
     other
 }
 
-type MadeMop = (u64, bool, u32);
-type MadeTxn = (u64, u64, u64, u32, Vec<MadeMop>);
+type MopSpec = (u64, bool, u32);
+type TxnSpec = (u64, u64, u64, u32, Vec<MopSpec>);
 
-fn made(txns: usize) -> impl Strategy<Value = Vec<MadeTxn>> {
+fn txn_specs(txns: usize) -> impl Strategy<Value = Vec<TxnSpec>> {
     let mop = (0u64..3, any::<bool>(), 0u32..24);
     let txn = (
         0u64..3,
@@ -471,22 +477,21 @@ fn made(txns: usize) -> impl Strategy<Value = Vec<MadeTxn>> {
     prop::collection::vec(txn, 1..=txns)
 }
 
-/// A register map that does what it is asked, or something else at times; of every key the values
-/// it ever had are kept.
-fn history_of(made: &[MadeTxn], values: u64) -> History {
+/// Builds a history of a register store that sometimes returns stale, future or garbage values.
+fn history_of(specs: &[TxnSpec], values: u64) -> History {
     let mut written: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     let mut next = 0;
     let mut steps = Vec::new();
-    for (process, gap, length, outcome, mops) in made {
-        let (mut asked, mut answer) = (Vec::new(), Vec::new());
-        for &(key, is_read, luck) in mops {
+    for (process, gap, length, outcome, mops) in specs {
+        let (mut invoked, mut completed) = (Vec::new(), Vec::new());
+        for &(key, is_read, roll) in mops {
             let all = written.entry(key).or_default();
             if is_read {
-                let back = match luck {
+                let back = match roll {
                     0..16 => 0,
-                    luck => luck as usize - 15,
+                    roll => roll as usize - 15,
                 };
-                let seen = match luck {
+                let seen = match roll {
                     23 => Some(99),
                     22 => Some(next + 1),
                     _ => all
@@ -494,14 +499,14 @@ fn history_of(made: &[MadeTxn], values: u64) -> History {
                         .checked_sub(1 + back % (all.len() + 1))
                         .map(|at| all[at]),
                 };
-                asked.push(json!(["r", key, null]));
-                answer.push(json!(["r", key, seen]));
+                invoked.push(json!(["r", key, null]));
+                completed.push(json!(["r", key, seen]));
             } else {
                 next += 1;
                 let value = (next - 1) % values + 1;
-                asked.push(json!(["w", key, value]));
-                answer.push(json!(["w", key, value]));
-                all.insert(all.len() - (luck as usize / 20).min(all.len()), value);
+                invoked.push(json!(["w", key, value]));
+                completed.push(json!(["w", key, value]));
+                all.insert(all.len() - (roll as usize / 20).min(all.len()), value);
             }
         }
         steps.push(Step {
@@ -511,19 +516,19 @@ fn history_of(made: &[MadeTxn], values: u64) -> History {
             f: "txn",
             key: None,
             node: None,
-            input: Value::from(asked),
+            input: Value::from(invoked),
             answer: match outcome {
                 0 => Answer::Fail(None),
                 1 => Answer::Info,
-                _ => Answer::Ok(Value::from(answer)),
+                _ => Answer::Ok(Value::from(completed)),
             },
         });
     }
     history(header("wr", Value::Null), &steps)
 }
 
-/// What the levels say of a history, against the checker.
-fn compare(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
+/// Compares the checker with the oracle at every level.
+fn compare_with_oracle(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
     let txns = txns(history);
     let all = all_sources(&txns);
     if all.len() > 64 {
@@ -541,16 +546,16 @@ fn compare(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
             realtime,
         };
         let expected =
-            level == Level::Uncommitted || all.iter().any(|sources| case(sources).is_of(level));
+            level == Level::Uncommitted || all.iter().any(|sources| case(sources).satisfies(level));
         let found = check("wr", &at_level(history, name));
         let fits = match found.verdict {
             Verdict::Valid => expected,
             Verdict::Invalid => !expected,
             Verdict::Unknown(_) => !is_unique,
         };
-        prop_assert!(fits, "{name} {expected} {found:?} {}", shown(history));
+        prop_assert!(fits, "{name} {expected} {found:?} {}", events_text(history));
     }
-    for (name, above) in OTHERS {
+    for (name, above) in UNDECIDED_LEVELS {
         if above == Level::Snapshot && txns.len() > INTERLEAVED_MAX {
             continue;
         }
@@ -561,17 +566,17 @@ fn compare(history: &History, is_unique: bool) -> Result<(), TestCaseError> {
             realtime: false,
         };
         let found = check("wr", &at_level(history, name));
-        let is_above = all.iter().any(|sources| case(sources).is_of(above));
+        let is_above = all.iter().any(|sources| case(sources).satisfies(above));
         let fits = match found.verdict {
             Verdict::Valid => is_above,
             Verdict::Invalid => !is_above,
-            // Without predicates, what repeats its reads is serializable.
+            // Without predicates, an internally consistent repeatable-read history is serializable.
             Verdict::Unknown(_) if name == "repeatable-read" && is_unique => !all
                 .iter()
                 .all(|sources| case(sources).is_internal_consistent()),
             Verdict::Unknown(_) => true,
         };
-        prop_assert!(fits, "{name} {found:?} {}", shown(history));
+        prop_assert!(fits, "{name} {found:?} {}", events_text(history));
     }
     Ok(())
 }
@@ -580,12 +585,12 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn levels_are_those_of_the_axioms(input in made(5)) {
-        compare(&history_of(&input, u64::MAX), true)?;
+    fn verdicts_match_the_axioms(input in txn_specs(5)) {
+        compare_with_oracle(&history_of(&input, u64::MAX), true)?;
     }
 
     #[test]
-    fn values_that_were_written_twice_are_never_guessed(input in made(4)) {
-        compare(&history_of(&input, 3), false)?;
+    fn values_that_were_written_twice_are_never_guessed(input in txn_specs(4)) {
+        compare_with_oracle(&history_of(&input, 3), false)?;
     }
 }

@@ -16,8 +16,8 @@ use crate::event::Kind;
 use crate::history::{History, NONE};
 
 impl History {
-    /// The same events, every answer put off until after all that was asked for no later than so
-    /// long after it, but not beyond what its process did next. Times stay as they were recorded.
+    /// A copy in which each completion is moved after all invocations up to `by_ns` later, but not
+    /// past the next event of its process. Timestamps are unchanged.
     pub fn answered_late(&self, by_ns: u64) -> History {
         let mut next = vec![usize::MAX; self.len()];
         let mut last = vec![usize::MAX; self.process_count()];
@@ -25,47 +25,47 @@ impl History {
             let process = self.processes.get(at) as usize;
             *next = std::mem::replace(&mut last[process], at);
         }
-        self.put_off(by_ns, |answer| next[answer])
+        self.delay_completions(by_ns, |completion| next[completion])
     }
 
-    /// As [`History::answered_late`], by the clocks alone: an answer may come after what its
-    /// process did next.
+    /// Like [`History::answered_late`], but a completion may move past the next event of its
+    /// process.
     pub fn answered_late_by_clocks(&self, by_ns: u64) -> History {
-        self.put_off(by_ns, |_| usize::MAX)
+        self.delay_completions(by_ns, |_| usize::MAX)
     }
 
-    /// Puts off each answer, but not beyond the event that `limit` names.
-    fn put_off(&self, by_ns: u64, limit: impl Fn(usize) -> usize) -> History {
-        let is_answer = |at: usize| self.kinds[at] != Kind::Invoke && self.partners[at] != NONE;
-        // Each answer after the event before which it now comes.
-        let mut answers: Vec<(usize, usize)> = Vec::new();
+    /// Delays each completion by `by_ns`, but not past the event index that `limit` returns for it.
+    fn delay_completions(&self, by_ns: u64, limit: impl Fn(usize) -> usize) -> History {
+        let is_completion = |at: usize| self.kinds[at] != Kind::Invoke && self.partners[at] != NONE;
+        // For each completion: the index of the event that it will precede, and its own index.
+        let mut completions: Vec<(usize, usize)> = Vec::new();
         let mut after = 0;
-        for at in (0..self.len()).filter(|&at| is_answer(at)) {
+        for at in (0..self.len()).filter(|&at| is_completion(at)) {
             let end = self.times.get(at).saturating_add(by_ns);
             while after < self.len() && self.times.get(after) <= end {
                 after += 1;
             }
-            answers.push((after.min(limit(at)), at));
+            completions.push((after.min(limit(at)), at));
         }
-        answers.sort_unstable();
-        let mut answers = answers.into_iter().peekable();
+        completions.sort_unstable();
+        let mut completions = completions.into_iter().peekable();
         let mut order = Vec::with_capacity(self.len());
         for at in 0..=self.len() {
-            while let Some((_, answer)) = answers.next_if(|&(before, _)| before <= at) {
-                order.push(answer);
+            while let Some((_, completion)) = completions.next_if(|&(before, _)| before <= at) {
+                order.push(completion);
             }
-            if at < self.len() && !is_answer(at) {
+            if at < self.len() && !is_completion(at) {
                 order.push(at);
             }
         }
-        self.in_order(&order)
+        self.permuted(&order)
     }
 
-    /// The same events in another order.
-    fn in_order(&self, order: &[usize]) -> History {
-        let mut place = vec![NONE; order.len()];
+    /// A copy with the events permuted into `order`.
+    fn permuted(&self, order: &[usize]) -> History {
+        let mut new_index = vec![NONE; order.len()];
         for (at, &event) in (0..).zip(order) {
-            place[event] = at;
+            new_index[event] = at;
         }
         let narrow = |column: &Narrow| {
             let mut sorted = Narrow::default();
@@ -81,7 +81,7 @@ impl History {
         };
         let partner = |&at: &usize| match self.partners[at] {
             NONE => NONE,
-            partner => place[partner as usize],
+            partner => new_index[partner as usize],
         };
         let recorded = |&at: &usize| self.event(at).recorded() as u32;
         History {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_come_after_what_was_asked_for_meanwhile() {
+    fn completions_move_after_nearby_invocations() {
         let history: History = [
             event(0, 1, Kind::Invoke),
             event(10, 1, Kind::Ok),

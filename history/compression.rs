@@ -9,21 +9,21 @@ use flate2::read::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
-/// The bytes that a frame of zstd begins with.
+/// The magic number of a zstd frame.
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 
-/// Compresses a text, so that [`read_path`](crate::read_path) and `zstd` can read it.
+/// Compresses data with zstd; [`read_path`](crate::read_path) reads the result.
 pub fn pack(text: &[u8]) -> Vec<u8> {
     ruzstd::encoding::compress_to_vec(text, ruzstd::encoding::CompressionLevel::Fastest)
 }
 
-/// What a file says, unpacked if it was compressed.
+/// Reads a file, and decompresses it if it is zstd or gzip.
 ///
 /// # Errors
-/// What the system said, or that it is damaged.
+/// If the file cannot be read or is corrupt.
 pub fn read_unpacked(path: &std::path::Path) -> io::Result<Vec<u8>> {
     let bytes = std::fs::read(path)?;
-    let Some(unpack) = unpacked(&bytes) else {
+    let Some(unpack) = decompressor(&bytes) else {
         return Ok(bytes);
     };
     let mut text = Vec::new();
@@ -31,38 +31,38 @@ pub fn read_unpacked(path: &std::path::Path) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// The bytes that a member of gzip begins with.
+/// The magic number of a gzip member.
 const GZIP: &[u8] = &[0x1f, 0x8b];
 
 type Input<'r> = Box<dyn Read + 'r>;
 
-/// What makes a text of a compressed one, if it begins as such.
-pub(crate) fn unpacked<'r>(begin: &[u8]) -> Option<fn(Input<'r>) -> Input<'r>> {
+/// The constructor of a decompressor for input that starts with `begin`; `None` if it is not
+/// compressed.
+pub(crate) fn decompressor<'r>(begin: &[u8]) -> Option<fn(Input<'r>) -> Input<'r>> {
     match begin {
-        _ if begin.starts_with(ZSTD) => Some(|packed| Box::new(Unpacked::new(packed))),
+        _ if begin.starts_with(ZSTD) => Some(|packed| Box::new(ZstdReader::new(packed))),
         _ if begin.starts_with(GZIP) => Some(|packed| Box::new(MultiGzDecoder::new(packed))),
         _ => None,
     }
 }
 
-/// What a text says that was compressed by zstd.
-struct Unpacked<R> {
+/// A reader that decompresses concatenated zstd frames.
+struct ZstdReader<R> {
     packed: BufReader<R>,
     decoder: FrameDecoder,
     in_frame: bool,
 }
 
-impl<R: Read> Unpacked<R> {
-    /// Unpacks what begins with [`ZSTD`].
-    fn new(packed: R) -> Unpacked<R> {
-        Unpacked {
+impl<R: Read> ZstdReader<R> {
+    fn new(packed: R) -> ZstdReader<R> {
+        ZstdReader {
             packed: BufReader::new(packed),
             decoder: FrameDecoder::new(),
             in_frame: false,
         }
     }
 
-    /// Goes to the next frame. Returns whether there is one.
+    /// Advances to the next frame, past skippable ones. Returns whether there is one.
     fn next_frame(&mut self) -> io::Result<bool> {
         while !self.packed.fill_buf()?.is_empty() {
             match self.decoder.reset(&mut self.packed) {
@@ -74,26 +74,26 @@ impl<R: Read> Unpacked<R> {
                     let mut skipped = (&mut self.packed).take(u64::from(length));
                     io::copy(&mut skipped, &mut io::sink())?;
                 }
-                Err(error) => return Err(self.failed(error)?),
+                Err(error) => return Err(self.convert_error(error)?),
             }
         }
         Ok(false)
     }
 
-    /// What went wrong: an [`io::ErrorKind::UnexpectedEof`] if the file just ends.
-    fn failed(&mut self, error: FrameDecoderError) -> io::Result<io::Error> {
+    /// Converts a decoder error; [`io::ErrorKind::UnexpectedEof`] if the input is truncated.
+    fn convert_error(&mut self, error: FrameDecoderError) -> io::Result<io::Error> {
         Ok(match self.packed.fill_buf()?.is_empty() {
             true => io::Error::new(io::ErrorKind::UnexpectedEof, error),
             false => io::Error::other(error),
         })
     }
 
-    /// What the frame still has to say; nothing once it is over.
+    /// Reads from the current frame. Returns 0 at its end, after verifying its checksum.
     fn read_frame(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
             let step = BlockDecodingStrategy::UptoBlocks(1);
             if let Err(error) = self.decoder.decode_blocks(&mut self.packed, step) {
-                return Err(self.failed(error)?);
+                return Err(self.convert_error(error)?);
             }
         }
         let count = self.decoder.read(buffer)?;
@@ -105,7 +105,7 @@ impl<R: Read> Unpacked<R> {
     }
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for ZstdReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if buffer.is_empty() {
             return Ok(0);
@@ -132,14 +132,14 @@ mod tests {
 
     fn unpack(packed: &[u8]) -> io::Result<String> {
         let mut text = String::new();
-        Unpacked::new(packed).read_to_string(&mut text)?;
+        ZstdReader::new(packed).read_to_string(&mut text)?;
         Ok(text)
     }
 
     #[test]
-    fn frames_follow_each_other() {
+    fn concatenated_frames_are_decompressed() {
         let mut packed = compress_to_vec(&b"one "[..], CompressionLevel::Fastest);
-        // A frame to be skipped: its magic number, its length, and what is in it.
+        // A skippable frame: magic number, length and content.
         packed.extend([0x50, 0x2a, 0x4d, 0x18, 3, 0, 0, 0, 9, 9, 9]);
         packed.extend(compress_to_vec(&b"two"[..], CompressionLevel::Fastest));
         assert_eq!(unpack(&packed).unwrap(), "one two");
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_byte_does_not_go_unnoticed() {
+    fn flipped_byte_is_detected() {
         let text: String = (0..5000).map(|number| format!("line {number}\n")).collect();
         let packed = compress_to_vec(text.as_bytes(), CompressionLevel::Fastest);
         assert_eq!(unpack(&packed).unwrap(), text);

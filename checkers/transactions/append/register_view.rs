@@ -10,18 +10,18 @@ use crate::registers::{INIT, Read, Registers};
 /// List transactions viewed as register transactions with a known version order.
 pub(super) struct RegisterView {
     pub(super) registers: Registers,
-    /// The place of each version.
-    pub(super) places: Vec<u32>,
+    /// The position of each version in its list.
+    pub(super) positions: Vec<u32>,
 }
 
-/// The place of what nobody read: after all that somebody did.
+/// The position of unobserved appends: after all observed ones.
 const LAST: u32 = u32::MAX;
 
 impl RegisterView {
     pub(super) fn of(txns: &Transactions<'_>, lists: &Lists) -> RegisterView {
-        let happened = (0..).take(txns.len());
-        let happened = happened.map(|txn| lists.happened(txns, txn)).collect();
-        let registers = Registers::known(txns, happened, |txn, reads, writes| {
+        let committed = (0..).take(txns.len());
+        let committed = committed.map(|txn| lists.committed(txns, txn)).collect();
+        let registers = Registers::from_accesses(txns, committed, |txn, reads, writes| {
             for mop in txns.mops(txn) {
                 let key = txns.keys.number(mop.key());
                 let len = match (mop.kind(), mop.value()) {
@@ -33,36 +33,38 @@ impl RegisterView {
                     (_, MopValue::List { len, .. }) => len,
                     _ => 0,
                 };
-                let writer = lists.last(key, lists.of_others(key, len, txn));
+                let writer = lists.last_writer(key, lists.external_len(key, len, txn));
                 let writer = writer.unwrap_or(INIT);
                 reads.push(Read {
                     key,
                     writer,
-                    is_late: false,
+                    follows_own_write: false,
                 });
             }
         });
-        let mut places = vec![LAST; registers.version_count()];
-        let mut put = |txn, key, place| {
+        let mut positions = vec![LAST; registers.version_count()];
+        let mut put = |txn, key, position| {
             if let Some(version) = registers.version(txn, key) {
-                places[version as usize] = place;
+                positions[version as usize] = position;
             }
         };
         for key in (0..).take(lists.len()) {
-            for (place, writer) in (0..).zip(lists.writers(key)) {
-                if let Some(txn) = writer.happened() {
-                    put(txn, key, place);
+            for (position, writer) in (0..).zip(lists.writers(key)) {
+                if let Some(txn) = writer.committed() {
+                    put(txn, key, position);
                 }
             }
         }
-        for &(key, txn) in lists.all_unseen() {
+        for &(key, txn) in lists.all_unobserved() {
             put(txn, key, LAST);
         }
-        RegisterView { registers, places }
+        RegisterView {
+            registers,
+            positions,
+        }
     }
 
-    /// Bytes that it holds.
     pub(super) fn heap_bytes(&self) -> u64 {
-        self.registers.heap_bytes() + 4 * self.places.len() as u64
+        self.registers.heap_bytes() + 4 * self.positions.len() as u64
     }
 }
