@@ -18,10 +18,10 @@ use std::ops::Range;
 use history::{EventRef, History, Outcome};
 use verdict::params::{Param, Takes};
 
-use self::analysis::{Analysis, GroupGap, Measured};
+use self::analysis::{Analysis, GroupGap, Measurements};
 use self::demand::OP_TIMEOUT;
 use self::gaps::{Gap, MAJORITY_CONNECTED};
-use self::writes::{WriteTest, Writes};
+use self::writes::{WriteClassifier, Writes};
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::{View, views};
@@ -187,7 +187,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
 fn find_violations(
     history: &History,
     analysis: &Analysis<'_>,
-    measured: &Measured<'_, '_>,
+    measured: &Measurements<'_, '_>,
     host: &Host,
 ) -> Vec<Counterexample> {
     let (gap, leaderless) = (measured.gap, measured.leaderless);
@@ -219,7 +219,7 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
         .with(Count::ms("longest_gap", words::ms(gap.length)));
     let result = match history.header.rules() {
         1 => result,
-        _ => blind_spots::state(result, &measured, &analysis.gaps),
+        _ => blind_spots::add_to(result, &measured, &analysis.gaps),
     };
     let result = match bound {
         Some(bound) => result.with(Count::ms("gap_bound", words::ms(bound))),
@@ -234,10 +234,10 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
             "longest_leaderless",
             words::ms(measured.leaderless.length),
         ));
-    writes.count_percent(result)
+    writes.count_success_rates(result)
 }
 
-/// What became of the requests that were begun in a gap.
+/// Outcomes of the requests that were invoked in a gap.
 #[derive(Default)]
 struct Requests {
     refused: u64,
@@ -249,7 +249,7 @@ struct Requests {
 impl Requests {
     fn of(history: &History, gap: Gap) -> Requests {
         let mut requests = Requests::default();
-        let test = WriteTest::of(history);
+        let test = WriteClassifier::of(history);
         for op in history.ops() {
             if op.start() < gap.from || op.start() >= gap.to {
                 continue;
@@ -267,8 +267,9 @@ impl Requests {
     }
 }
 
-/// The served writes on both sides of a gap, and the events between them.
-fn around(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
+/// Starts a counterexample with the served writes on both sides of a gap, and returns the range of
+/// events between them.
+fn bounding_writes(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range<usize>) {
     let mut story = Story::default();
     let after = served.partition_point(|event| event.time() <= gap.from);
     let mut range = 0..history.len();
@@ -284,7 +285,7 @@ fn around(history: &History, served: &[EventRef<'_>], gap: Gap) -> (Story, Range
 }
 
 fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexample {
-    let (mut story, range) = around(history, group.served, group.gap);
+    let (mut story, range) = bounding_writes(history, group.served, group.gap);
     story.add_faults(history, range);
     story.finish(format!(
         "One group completed no write: {} was unavailable for {} while it had a quorum (bound {})",
@@ -295,15 +296,15 @@ fn explain_group_gap(history: &History, group: &GroupGap<'_, '_>) -> Counterexam
 }
 
 fn explain_gap(history: &History, writes: &Writes<'_>, gap: Gap, bound: u64) -> Counterexample {
-    let (mut story, range) = around(history, &writes.served, gap);
+    let (mut story, range) = bounding_writes(history, &writes.served, gap);
     let next = writes
-        .asked
-        .partition_point(|asked| asked.time() < gap.from);
-    let tried = writes.asked.get(next).or(writes.asked.last());
-    if let Some(&asked) = tried.filter(|asked| asked.time() <= gap.to) {
+        .invoked
+        .partition_point(|invoked| invoked.time() < gap.from);
+    let attempt = writes.invoked.get(next).or(writes.invoked.last());
+    if let Some(&invoked) = attempt.filter(|invoked| invoked.time() <= gap.to) {
         story.add(
-            asked,
-            format!("{} invokes {}", words::who(asked), asked.f()),
+            invoked,
+            format!("{} invokes {}", words::who(invoked), invoked.f()),
         );
     }
     story.add_faults(history, range);

@@ -10,7 +10,7 @@ use serde_json::Value;
 use verdict::params::{Param, Takes};
 
 use crate::ident::integer;
-use crate::shared::elements::{at, key, place};
+use crate::shared::elements::{at, key, key_index};
 use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
@@ -85,25 +85,25 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             found.tried = true;
             found.transfers += u64::from(op.is_ok());
         }
-        let answer = op.completion.filter(|_| op.is_ok());
-        let Some(answer) = answer.filter(|_| READS.contains(&op.f())) else {
+        let response = op.completion.filter(|_| op.is_ok());
+        let Some(response) = response.filter(|_| READS.contains(&op.f())) else {
             continue;
         };
-        let Some(sheet) = rules.sheet(answer.value()) else {
-            malformed = malformed.or(Some(answer));
+        let Some(summary) = rules.summarize(response.value()) else {
+            malformed = malformed.or(Some(response));
             continue;
         };
         found.reads += 1;
-        let first = at(&mut first_reads, place(op.key_id()));
+        let first = at(&mut first_reads, key_index(op.key_id()));
         let (total, other) = match (rules.total, *first) {
             (Some(total), _) => (total, None),
             (None, Some((total, read))) => (total, Some(read)),
-            (None, None) => (sheet.total, None),
+            (None, None) => (summary.total, None),
         };
-        if first.is_none() && sheet.is_whole() {
-            *first = Some((sheet.total, answer));
+        if first.is_none() && summary.is_complete() {
+            *first = Some((summary.total, response));
         }
-        found.check(answer, &sheet, total, other, rules.accounts.as_ref());
+        found.check(response, &summary, total, other, rules.accounts.as_ref());
     }
     // Other tools record an unanswered read as null.
     let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
@@ -134,25 +134,25 @@ struct Rules<'h> {
     may_be_negative: bool,
 }
 
-/// An account, as a read names it.
+/// How a read identifies an account.
 #[derive(Clone, Copy)]
 enum Account<'h> {
-    /// By its key in a map.
+    /// A key in a map.
     Named(&'h str),
-    /// By its place in a list.
-    At(usize),
+    /// An index in a list.
+    Index(usize),
 }
 
 impl<'h> Account<'h> {
     fn name(self) -> Cow<'h, str> {
         match self {
             Account::Named(name) => Cow::Borrowed(name),
-            Account::At(place) => Cow::Owned(place.to_string()),
+            Account::Index(index) => Cow::Owned(index.to_string()),
         }
     }
 }
 
-/// The balances that a read returned, if it did return such: a map of them, or a list of numbers.
+/// The balances that a read returned; `None` unless it returned a map, or a list of numbers.
 fn balances(read: ValueRef<'_>) -> Option<impl Iterator<Item = (Account<'_>, ValueRef<'_>)>> {
     let map = read.as_map();
     let is_balance = |item: ValueRef<'_>| item.is_null() || integer(item).is_some();
@@ -163,20 +163,20 @@ fn balances(read: ValueRef<'_>) -> Option<impl Iterator<Item = (Account<'_>, Val
     let is_any = map.is_some() || list.is_some();
     let named = map.into_iter().flatten();
     let named = named.map(|(name, balance)| (Account::Named(name), balance));
-    let placed = list.into_iter().flatten().enumerate();
-    let placed = placed.map(|(place, balance)| (Account::At(place), balance));
-    is_any.then(|| named.chain(placed))
+    let indexed = list.into_iter().flatten().enumerate();
+    let indexed = indexed.map(|(index, balance)| (Account::Index(index), balance));
+    is_any.then(|| named.chain(indexed))
 }
 
-/// Whether a read has the balance of an account.
-fn has(read: ValueRef<'_>, account: &str) -> bool {
+/// Whether a read includes this account.
+fn has_account(read: ValueRef<'_>, account: &str) -> bool {
     let mut all = balances(read).into_iter().flatten();
     all.any(|(known, _)| known.name() == account)
 }
 
-/// What a read says, summed up.
+/// The total and the anomalous balances of one read.
 #[derive(Default)]
-struct Sheet<'h> {
+struct BalanceSummary<'h> {
     total: i128,
     negative: Option<(Account<'h>, ValueRef<'h>)>,
     nil: Option<(Account<'h>, ValueRef<'h>)>,
@@ -184,9 +184,9 @@ struct Sheet<'h> {
     missing: u64,
 }
 
-impl Sheet<'_> {
-    /// Whether its total means something.
-    fn is_whole(&self) -> bool {
+impl BalanceSummary<'_> {
+    /// Whether the read has an integer balance for exactly the expected accounts.
+    fn is_complete(&self) -> bool {
         self.nil.is_none() && self.unexpected.is_none() && self.missing == 0
     }
 }
@@ -202,41 +202,41 @@ impl<'h> Rules<'h> {
         }
     }
 
-    /// Sums the balances of a read up; `None` if it has none.
-    fn sheet(&self, read: ValueRef<'h>) -> Option<Sheet<'h>> {
-        let mut sheet = Sheet::default();
+    /// Summarizes the balances of a read; `None` if it has none.
+    fn summarize(&self, read: ValueRef<'h>) -> Option<BalanceSummary<'h>> {
+        let mut summary = BalanceSummary::default();
         let mut known = 0;
         for (account, balance) in balances(read)? {
             match &self.accounts {
                 Some(accounts) if !accounts.contains(&*account.name()) => {
-                    sheet.unexpected.get_or_insert(account);
+                    summary.unexpected.get_or_insert(account);
                 }
                 _ => known += 1,
             }
             match integer(balance) {
                 None => {
-                    sheet.nil.get_or_insert((account, balance));
+                    summary.nil.get_or_insert((account, balance));
                 }
-                Some(balance_is) => {
-                    sheet.total += balance_is;
-                    if balance_is < 0 && !self.may_be_negative {
-                        sheet.negative.get_or_insert((account, balance));
+                Some(amount) => {
+                    summary.total += amount;
+                    if amount < 0 && !self.may_be_negative {
+                        summary.negative.get_or_insert((account, balance));
                     }
                 }
             }
         }
         let all = self.accounts.as_ref().map_or(known, FxHashSet::len);
-        sheet.missing = (all - known) as u64;
-        Some(sheet)
+        summary.missing = (all - known) as u64;
+        Some(summary)
     }
 }
 
 /// A read with invalid balances.
 struct InvalidRead<'h> {
     read: EventRef<'h>,
-    /// What it shows, in words.
-    shows: String,
-    /// The read that it is compared with.
+    /// A description of the anomaly.
+    description: String,
+    /// The earlier read that established the total, with that total.
     other: Option<(EventRef<'h>, i128)>,
 }
 
@@ -258,43 +258,46 @@ impl<'h> Findings<'h> {
     fn check(
         &mut self,
         read: EventRef<'h>,
-        sheet: &Sheet<'h>,
+        summary: &BalanceSummary<'h>,
         total: i128,
         other: Option<EventRef<'h>>,
         accounts: Option<&FxHashSet<&'h str>>,
     ) {
-        let is_off = sheet.nil.is_none() && sheet.total != total;
-        self.wrong_total += u64::from(is_off);
-        self.negative += u64::from(sheet.negative.is_some());
-        self.nil += u64::from(sheet.nil.is_some());
-        self.unexpected += u64::from(sheet.unexpected.is_some());
-        self.missing += u64::from(sheet.missing > 0);
+        let has_wrong_total = summary.nil.is_none() && summary.total != total;
+        self.wrong_total += u64::from(has_wrong_total);
+        self.negative += u64::from(summary.negative.is_some());
+        self.nil += u64::from(summary.nil.is_some());
+        self.unexpected += u64::from(summary.unexpected.is_some());
+        self.missing += u64::from(summary.missing > 0);
         if self.first.is_some() {
             return;
         }
         let mut against = None;
-        let shows = if let Some(account) = sheet.unexpected {
+        let description = if let Some(account) = summary.unexpected {
             format!("unexpected account {}", account.name())
-        } else if sheet.missing > 0 {
+        } else if summary.missing > 0 {
             let all = accounts.map_or(0, FxHashSet::len);
-            missing(read.value(), accounts.into_iter().flatten().copied(), all)
-        } else if let Some((account, balance)) = sheet.nil {
+            describe_missing(read.value(), accounts.into_iter().flatten().copied(), all)
+        } else if let Some((account, balance)) = summary.nil {
             let account = account.name();
             format!("{} as the balance of {account}", words::value(balance))
-        } else if is_off {
+        } else if has_wrong_total {
             against = other.map(|other| (other, total));
-            let total = format!("a total of {} instead of {total}", sheet.total);
+            let total = format!("a total of {} instead of {total}", summary.total);
             let before = other.and_then(|other| balances(other.value()));
             let before = before.into_iter().flatten();
             let before: Vec<Cow<'_, str>> = before.map(|(account, _)| account.name()).collect();
-            match before.iter().all(|name| has(read.value(), name)) {
+            match before.iter().all(|name| has_account(read.value(), name)) {
                 true => total,
                 false => {
                     let names = before.iter().map(|name| &**name);
-                    format!("{total}; {}", missing(read.value(), names, before.len()))
+                    format!(
+                        "{total}; {}",
+                        describe_missing(read.value(), names, before.len())
+                    )
                 }
             }
-        } else if let Some((account, balance)) = sheet.negative {
+        } else if let Some((account, balance)) = summary.negative {
             let account = account.name();
             format!(
                 "account {account} has a balance of {}",
@@ -305,16 +308,20 @@ impl<'h> Findings<'h> {
         };
         self.first = Some(InvalidRead {
             read,
-            shows,
+            description,
             other: against,
         });
     }
 }
 
-/// Which of so many accounts a read does not have, in words.
-fn missing<'n>(read: ValueRef<'_>, accounts: impl Iterator<Item = &'n str>, all: usize) -> String {
+/// Describes which of the `all` expected accounts a read omits.
+fn describe_missing<'n>(
+    read: ValueRef<'_>,
+    accounts: impl Iterator<Item = &'n str>,
+    all: usize,
+) -> String {
     const NAMED_MAX: usize = 5;
-    let mut missing: Vec<&str> = accounts.filter(|name| !has(read, name)).collect();
+    let mut missing: Vec<&str> = accounts.filter(|name| !has_account(read, name)).collect();
     missing.sort_unstable();
     let named = match missing.len() {
         0..=NAMED_MAX => format!(": {}", missing.join(", ")),
@@ -328,7 +335,7 @@ impl InvalidRead<'_> {
     fn explain(&self, history: &History) -> Checked {
         let mut story = Story::default();
         let read = self.read;
-        let asked = read.partner().unwrap_or(read);
+        let invoke = read.partner().unwrap_or(read);
         let who = words::who(read);
         let of = words::of_key(history, key(read).unwrap_or(NONE));
         if let Some((other, total)) = self.other {
@@ -338,9 +345,9 @@ impl InvalidRead<'_> {
                 format!("{of_other} reads balances that add up to {total}"),
             );
         }
-        story.add(asked, format!("{who} invokes a read of all balances{of}"));
+        story.add(invoke, format!("{who} invokes a read of all balances{of}"));
         story.add(read, format!("{who} reads {}", words::value(read.value())));
-        let meanwhile = (asked.index().saturating_sub(1000)..read.index())
+        let meanwhile = (invoke.index().saturating_sub(1000)..read.index())
             .rev()
             .map(|index| history.event(index))
             .filter(|event| event.f() == "transfer" && key(*event) == key(read));
@@ -355,7 +362,10 @@ impl InvalidRead<'_> {
             story.add(event, format!("{} {what}", words::who(event)));
         }
         story.add_faults_within(history);
-        Checked::invalid(story.finish(format!("Wrong balances{of} read by {who}: {}", self.shows)))
+        Checked::invalid(story.finish(format!(
+            "Wrong balances{of} read by {who}: {}",
+            self.description
+        )))
     }
 }
 
@@ -374,7 +384,7 @@ mod tests {
         4-5 A read - null -> {"a":7,"b":3}"#;
 
     #[test]
-    fn a_read_with_another_total_is_reported() {
+    fn a_read_with_a_wrong_total_is_reported() {
         assert_eq!(check(GOOD).verdict, Verdict::Valid);
         let bad = check(&GOOD.replace("\"a\":7", "\"a\":8"));
         assert_eq!(bad.verdict, Verdict::Invalid);
@@ -387,20 +397,20 @@ mod tests {
         assert_eq!(given.counted("wrong_total"), Some(2));
     }
 
-    /// As the older tests of Jepsen have it: the accounts are places of a vector.
+    /// Older Jepsen tests return the balances as a vector indexed by account.
     #[test]
-    fn balances_may_stand_in_a_list() {
+    fn balances_may_be_a_list() {
         let list = GOOD
             .replace(r#"{"a":10,"b":0}"#, "[10,0]")
             .replace(r#"{"a":7,"b":3}"#, "[7,3]");
         assert_eq!(check(&list).verdict, Verdict::Valid);
-        let says = |text: &str| check(text).counterexample.expect("a violation").summary;
+        let summary_of = |text: &str| check(text).counterexample.expect("a violation").summary;
         assert_eq!(
-            says(&list.replace("[7,3]", "[7,1]")),
+            summary_of(&list.replace("[7,3]", "[7,1]")),
             "Wrong balances read by A: a total of 8 instead of 10"
         );
         assert_eq!(
-            says(&list.replace("[7,3]", "[7]")),
+            summary_of(&list.replace("[7,3]", "[7]")),
             "Wrong balances read by A: a total of 7 instead of 10; 1 of 2 accounts is missing: 1"
         );
         let names = check(&list.replace("[7,3]", r#"["a","b"]"#));
@@ -408,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_that_are_not_there_are_named() {
+    fn missing_accounts_are_named() {
         let fewer = check(&GOOD.replace(r#"{"a":7,"b":3}"#, r#"{"b":3}"#));
         assert_eq!(
             fewer.counterexample.unwrap().summary,
@@ -417,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_balances_are_reported() {
+    fn negative_and_null_balances_are_reported() {
         let negative = GOOD.replace("\"a\":7,\"b\":3", "\"a\":-1,\"b\":11");
         assert_eq!(check(&negative).counted("negative"), Some(1));
         let allowed = check(&format!("param negative_balances true\n{negative}"));
@@ -428,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_are_held_against_those_that_there_are() {
+    fn reads_are_compared_with_the_declared_accounts() {
         let named = format!("param accounts [\"a\",\"b\"]\n{GOOD}");
         assert_eq!(check(&named).verdict, Verdict::Valid);
         let more = check(&named.replace("\"b\":3", "\"b\":1,\"c\":2"));

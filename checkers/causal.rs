@@ -86,14 +86,14 @@ fn check(history: &History, budget: &Budget) -> Checked {
     };
     let mut orders = 0;
     let result = if let Some(read) = &registers.unwritten {
-        sessions::unwritten(history, &registers, read)
+        sessions::explain_unwritten_read(history, &registers, read)
     } else if registers.is_empty() {
         return Checked::unknown(Reason::NotApplicable(
             "no register was read or written".to_owned(),
         ));
     } else {
         let of = Sessions::of(&registers);
-        match causality::explore(&registers, &of, level, budget) {
+        match causality::causal_order(&registers, &of, level, budget) {
             Err(limit) => Checked::unknown(Reason::exhausted(
                 limit,
                 format!(
@@ -104,8 +104,8 @@ fn check(history: &History, budget: &Budget) -> Checked {
             )),
             Ok(found) => {
                 orders = found.missed;
-                match (&found.broken, registers.why_ambiguous(history)) {
-                    (Some(broken), _) => causality::explain(history, &registers, &of, broken),
+                match (&found.violation, registers.ambiguity(history)) {
+                    (Some(violation), _) => causality::explain(history, &registers, &of, violation),
                     (None, Some(why)) => Checked::unknown(Reason::Coverage(why)),
                     (None, None) => Checked::valid(),
                 }
@@ -116,7 +116,9 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(&CAUSAL, history, budget))
+    Vec::from_iter(sessions::check_without_unwritten_reads(
+        &CAUSAL, history, budget,
+    ))
 }
 
 #[cfg(test)]
@@ -128,8 +130,8 @@ mod tests {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    /// A question, its answer, and a third who sees the answer first.
-    const TWIN: &str = r#"
+    /// B writes a reply after reading A's write, and C reads the reply first.
+    const VALID: &str = r#"
         0-1 A write q 1 -> 1
         2-3 B read q null -> 1
         4-5 B write a 2 -> 2
@@ -138,15 +140,15 @@ mod tests {
 
     #[test]
     fn an_effect_without_its_cause_is_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
-        let mutant = check(&TWIN.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        let mutant = check(&VALID.replace("8-9 C read q null -> 1", "8-9 C read q null -> null"));
         assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "C read null of key q, the initial value, although the write of 1 was in its causal past"
         );
-        assert_eq!(told.rows.len(), 5);
+        assert_eq!(counterexample.rows.len(), 5);
     }
 
     #[test]
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn causes_that_go_in_a_circle_are_reported() {
+    fn a_causal_cycle_is_reported() {
         let text = r#"
             0-9 A read x null -> 1
             0-9 B read y null -> 2
@@ -233,8 +235,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_twice_leaves_it_open() {
-        let text = TWIN
+    fn a_value_written_twice_makes_the_verdict_unknown() {
+        let text = VALID
             .replace("write a 2 -> 2", "write q 1 -> 1")
             .replace("read a null -> 2", "read a null -> null");
         assert!(matches!(

@@ -68,26 +68,26 @@ fn check(history: &History, budget: &Budget) -> Checked {
     let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
     let uncertain = params::FAILS.word(header) == "uncertain";
     let written = WriteIndex::of(history, uncertain);
-    let mut seen = ReadScan::new(&written);
+    let mut scan = ReadScan::new(&written);
     let reads = history.ops().filter(|op| names.contains(&op.f()));
     for op in reads {
         let Some(list) = op.output().filter(|output| output.as_list().is_some()) else {
             continue;
         };
         if let Err(limit) = budget.spend(1 + list.as_list().map_or(0, |items| items.len() as u64)) {
-            let text = format!("{} reads checked", seen.reads);
+            let text = format!("{} reads checked", scan.reads);
             return Checked::unknown(Reason::exhausted(limit, text));
         }
-        seen.read(op, list);
+        scan.check_read(op, list);
     }
-    if seen.reads == 0 || written.values.is_empty() {
+    if scan.reads == 0 || written.values.is_empty() {
         return Checked::unknown(Reason::NotApplicable(
             "no read returned a list of written values".to_owned(),
         ));
     }
-    let result = match seen.first {
+    let result = match scan.first {
         None => Checked::valid(),
-        Some(broken) => explain(history, &broken),
+        Some(reversal) => explain(history, &reversal),
     };
     let acknowledged = written
         .values
@@ -97,24 +97,24 @@ fn check(history: &History, budget: &Budget) -> Checked {
     result
         .count("writes", written.values.len() as u64)
         .count("acknowledged", acknowledged as u64)
-        .count("reads", seen.reads)
-        .count("values_read", seen.values)
-        .count("unwritten", seen.unwritten)
-        .count("reversed", seen.reversed)
+        .count("reads", scan.reads)
+        .count("values_read", scan.values)
+        .count("unwritten", scan.unwritten)
+        .count("reversed", scan.reversed)
 }
 
-/// A value, with the first request to write it and the first acknowledgement.
-struct Value<'h> {
+/// A written value, with its first invocation and its first acknowledgement.
+struct WrittenValue<'h> {
     begin: u64,
-    asked: EventRef<'h>,
+    invoke: EventRef<'h>,
     end: Option<(u64, EventRef<'h>)>,
 }
 
-/// All values, and for each key those that were acknowledged.
+/// All written values, indexed by key and value.
 struct WriteIndex<'h> {
-    values: Vec<Value<'h>>,
+    values: Vec<WrittenValue<'h>>,
     of: FxHashMap<(u32, Ident), u32>,
-    /// In the order of their acknowledgements.
+    /// The acknowledgement time and index of each acknowledged value, by key and sorted by time.
     acknowledged: FxHashMap<u32, Vec<(u64, u32)>>,
 }
 
@@ -137,9 +137,9 @@ impl<'h> WriteIndex<'h> {
                 .entry((key, Ident::of(op.input())))
                 .or_insert(next);
             if at == next {
-                written.values.push(Value {
+                written.values.push(WrittenValue {
                     begin: ties.begin(op.invoke),
-                    asked: op.invoke,
+                    invoke: op.invoke,
                     end: None,
                 });
             }
@@ -163,19 +163,20 @@ impl<'h> WriteIndex<'h> {
     }
 }
 
-/// A read that returned a value without one that was there before.
+/// A read that returned a value but omitted one that was acknowledged before that value's write
+/// began.
 struct Reversal<'h> {
     read: EventRef<'h>,
-    /// Where the missing value and the one that was read were asked to be written.
-    asked: [EventRef<'h>; 2],
-    answered: EventRef<'h>,
+    /// The write invocations of the missing value and of the returned value.
+    invoke: [EventRef<'h>; 2],
+    acknowledgement: EventRef<'h>,
 }
 
 /// Checks reads one at a time, keeping the counts and the first reversal.
 struct ReadScan<'w, 'h> {
     written: &'w WriteIndex<'h>,
-    /// By value, the last read that returned it.
-    by: Vec<u64>,
+    /// For each value, the number of the last read that returned it.
+    last_read: Vec<u64>,
     reads: u64,
     values: u64,
     unwritten: u64,
@@ -187,7 +188,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
     fn new(written: &'w WriteIndex<'h>) -> ReadScan<'w, 'h> {
         ReadScan {
             written,
-            by: vec![0; written.values.len()],
+            last_read: vec![0; written.values.len()],
             reads: 0,
             values: 0,
             unwritten: 0,
@@ -196,7 +197,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
         }
     }
 
-    fn read(&mut self, op: Op<'h>, list: ValueRef<'h>) {
+    fn check_read(&mut self, op: Op<'h>, list: ValueRef<'h>) {
         self.reads += 1;
         let key = op.key_id().unwrap_or(NONE);
         let mut latest: Option<u32> = None;
@@ -207,7 +208,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
                 self.unwritten += 1;
                 continue;
             };
-            if std::mem::replace(&mut self.by[at as usize], self.reads) == self.reads {
+            if std::mem::replace(&mut self.last_read[at as usize], self.reads) == self.reads {
                 continue;
             }
             let value = &self.written.values[at as usize];
@@ -231,36 +232,36 @@ impl<'w, 'h> ReadScan<'w, 'h> {
         self.reversed += 1;
         let missing = before
             .iter()
-            .find(|&&(_, at)| self.by[at as usize] != self.reads);
+            .find(|&&(_, at)| self.last_read[at as usize] != self.reads);
         if let (Some(&(_, missing)), None, Some(read)) = (missing, &self.first, op.completion) {
             let value = |at: u32| &self.written.values[at as usize];
-            if let Some((_, answered)) = value(missing).end {
+            if let Some((_, acknowledgement)) = value(missing).end {
                 self.first = Some(Reversal {
                     read,
-                    asked: [value(missing).asked, value(latest).asked],
-                    answered,
+                    invoke: [value(missing).invoke, value(latest).invoke],
+                    acknowledgement,
                 });
             }
         }
     }
 }
 
-fn explain(history: &History, broken: &Reversal<'_>) -> Checked {
+fn explain(history: &History, reversal: &Reversal<'_>) -> Checked {
     let mut story = Story::default();
-    let [missing, seen] = broken.asked;
-    let (reader, writer) = (words::who(broken.read), words::who(seen));
+    let [missing, seen] = reversal.invoke;
+    let (reader, writer) = (words::who(reversal.read), words::who(seen));
     let (first, second) = (words::value(missing.value()), words::value(seen.value()));
     story.add(
         missing,
         format!("{} invokes a write of {first}", words::who(missing)),
     );
     story.add(
-        broken.answered,
+        reversal.acknowledgement,
         format!("the write of {first} is acknowledged"),
     );
     story.add(seen, format!("{writer} invokes a write of {second}"));
     story.add(
-        broken.read,
+        reversal.read,
         format!("{reader} reads {second} but not {first}"),
     );
     story.add_faults_within(history);
@@ -279,28 +280,31 @@ mod tests {
         CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())
     }
 
-    const TWIN: &str = r#"
+    const VALID: &str = r#"
         0-1 A write - 1 -> 1
         2-3 B write - 2 -> 2
         2-5 C read - null -> [1,2]"#;
 
     #[test]
     fn a_later_value_without_an_earlier_one_is_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
-        assert_eq!(check(&TWIN.replace("[1,2]", "[1]")).verdict, Verdict::Valid);
-        let mutant = check(&TWIN.replace("[1,2]", "[2]"));
-        assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
         assert_eq!(
-            told.summary,
+            check(&VALID.replace("[1,2]", "[1]")).verdict,
+            Verdict::Valid
+        );
+        let mutant = check(&VALID.replace("[1,2]", "[2]"));
+        assert_eq!(mutant.verdict, Verdict::Invalid);
+        let counterexample = mutant.counterexample.unwrap();
+        assert_eq!(
+            counterexample.summary,
             "C read 2 but not 1, whose write was acknowledged before that of 2 began"
         );
-        assert_eq!(told.rows.len(), 4);
+        assert_eq!(counterexample.rows.len(), 4);
     }
 
     #[test]
-    fn what_was_not_acknowledged_or_is_tied_excuses() {
-        let mutant = TWIN.replace("[1,2]", "[2]");
+    fn an_unacknowledged_or_concurrent_write_may_be_missing() {
+        let mutant = VALID.replace("[1,2]", "[2]");
         assert_eq!(
             check(&mutant.replace("0-1 A write - 1 -> 1", "0-1 A write - 1 -> info x")).verdict,
             Verdict::Valid

@@ -63,7 +63,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .and_then(serde_json::Value::as_bool);
     let mut keys: Vec<u32> = Vec::new();
     let mut last: FxHashMap<u32, Vec<(&str, Op<'_>)>> = FxHashMap::default();
-    let mut place: FxHashMap<(u32, &str), usize> = FxHashMap::default();
+    let mut index_by_node: FxHashMap<(u32, &str), usize> = FxHashMap::default();
     let mut nodes: Vec<&str> = Vec::new();
     for &read in &reads {
         let (key, node) = (read.key_id().unwrap_or(NONE), read.node().unwrap_or(""));
@@ -72,7 +72,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             keys.push(key);
         }
         let next = of_key.len();
-        let at = *place.entry((key, node)).or_insert(next);
+        let at = *index_by_node.entry((key, node)).or_insert(next);
         if at == next {
             of_key.push((node, read));
             nodes.push(node);
@@ -84,7 +84,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     nodes.dedup();
     let diverged: Vec<(Op<'_>, Op<'_>)> = keys
         .iter()
-        .filter_map(|key| clash(&last[key], ordered == Some(true)))
+        .filter_map(|key| first_divergence(&last[key], ordered == Some(true)))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
         host::unless_nodes_lagged(history, explain(history, a, b))
@@ -92,7 +92,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         Checked::unknown(Reason::NotApplicable("there is no final read".to_owned()))
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
         Checked::unknown(Reason::NotApplicable("there is only one node".to_owned()))
-    } else if let Some(missing) = unread(history, &nodes) {
+    } else if let Some(missing) = describe_missing_reads(history, &nodes) {
         Checked::unknown(Reason::Coverage(missing))
     } else {
         Checked::valid()
@@ -101,15 +101,15 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("final_reads", reads.len() as u64)
         .count(
             "answers",
-            reads.iter().filter(|read| says_something(**read)).count() as u64,
+            reads.iter().filter(|read| is_non_empty(**read)).count() as u64,
         )
         .count("nodes", nodes.len() as u64)
         .count("keys", keys.len() as u64)
         .count("diverged", diverged.len() as u64)
 }
 
-/// Whether there is anything in what a read returned.
-fn says_something(read: Op<'_>) -> bool {
+/// Whether a read returned something other than null or an empty list.
+fn is_non_empty(read: Op<'_>) -> bool {
     read.output().is_some_and(|value| {
         let is_empty = value
             .as_list()
@@ -118,8 +118,8 @@ fn says_something(read: Op<'_>) -> bool {
     })
 }
 
-/// What is missing for a comparison, in words.
-fn unread(history: &History, nodes: &[&str]) -> Option<String> {
+/// Explains which final reads are missing for a comparison, if any.
+fn describe_missing_reads(history: &History, nodes: &[&str]) -> Option<String> {
     let last_read = history
         .ops_of(&["final-read"])
         .next_back()
@@ -130,7 +130,7 @@ fn unread(history: &History, nodes: &[&str]) -> Option<String> {
     });
     let membership = Membership::of(history);
     let stays_down = |node: &str| {
-        faults.iter().any(|fault| fault.may_end(node))
+        faults.iter().any(|fault| fault.may_kill(node))
             || !membership.at(last_read).contains(&node)
             || is_down_on_damaged_data(history, node)
     };
@@ -163,13 +163,13 @@ fn is_down_on_damaged_data(history: &History, node: &str) -> bool {
         })
 }
 
-/// The first two nodes whose answers differ.
-fn clash<'h>(reads: &[(&str, Op<'h>)], ordered: bool) -> Option<(Op<'h>, Op<'h>)> {
+/// The first two reads that differ.
+fn first_divergence<'h>(reads: &[(&str, Op<'h>)], ordered: bool) -> Option<(Op<'h>, Op<'h>)> {
     let (_, first) = *reads.first()?;
-    let expected = content(first, ordered);
+    let expected = comparable_content(first, ordered);
     reads[1..]
         .iter()
-        .find(|(_, read)| content(*read, ordered) != expected)
+        .find(|(_, read)| comparable_content(*read, ordered) != expected)
         .map(|&(_, read)| (first, read))
 }
 
@@ -179,10 +179,10 @@ enum Content {
     Items(Vec<Ident>),
 }
 
-fn content(read: Op<'_>, ordered: bool) -> Content {
-    let answer = read.output();
-    match answer.and_then(ValueRef::as_list) {
-        None => Content::Single(answer.map(Ident::of)),
+fn comparable_content(read: Op<'_>, ordered: bool) -> Content {
+    let output = read.output();
+    match output.and_then(ValueRef::as_list) {
+        None => Content::Single(output.map(Ident::of)),
         Some(items) => {
             let mut items: Vec<Ident> = items.map(Ident::of).collect();
             if !ordered {
@@ -193,10 +193,10 @@ fn content(read: Op<'_>, ordered: bool) -> Content {
     }
 }
 
-/// What two answers do not have in common, in words.
-fn difference(a: Op<'_>, b: Op<'_>) -> String {
+/// Describes how the results of two reads differ.
+fn describe_difference(a: Op<'_>, b: Op<'_>) -> String {
     let name = |op: Op<'_>| op.node().unwrap_or("a node").to_owned();
-    let whole = |op: Op<'_>| op.output().map_or_else(String::new, words::value);
+    let full_result = |op: Op<'_>| op.output().map_or_else(String::new, words::value);
     let lists = (
         a.output().and_then(ValueRef::as_list),
         b.output().and_then(ValueRef::as_list),
@@ -221,9 +221,9 @@ fn difference(a: Op<'_>, b: Op<'_>) -> String {
     format!(
         "{} returned {}, {} returned {}",
         name(a),
-        whole(a),
+        full_result(a),
         name(b),
-        whole(b)
+        full_result(b)
     )
 }
 
@@ -232,11 +232,11 @@ fn explain(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
     let mut end = 0;
     for read in [a, b] {
         let event = read.completion.unwrap_or(read.invoke);
-        let answer = read.output().map_or_else(String::new, words::value);
+        let output = read.output().map_or_else(String::new, words::value);
         story.add(
             event,
             format!(
-                "the final read of {} returns {answer}",
+                "the final read of {} returns {output}",
                 read.node().unwrap_or("a node")
             ),
         );
@@ -244,7 +244,10 @@ fn explain(history: &History, a: Op<'_>, b: Op<'_>) -> Checked {
     }
     story.add_faults(history, 0..end);
     let of = words::of_key(history, a.key_id().unwrap_or(NONE));
-    Checked::invalid(story.finish(format!("Final reads{of} differ: {}", difference(a, b))))
+    Checked::invalid(story.finish(format!(
+        "Final reads{of} differ: {}",
+        describe_difference(a, b)
+    )))
 }
 
 #[cfg(test)]
@@ -262,7 +265,7 @@ mod tests {
         4-5 R final-read - null -> [2,1] @n2"#;
 
     #[test]
-    fn a_node_that_could_not_run_may_lag_behind() {
+    fn a_starved_node_may_lag_behind() {
         let differ = AGREE.replace("[2,1]", "[2,2]");
         let host = |until: u64| {
             format!(
@@ -329,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_not_read_leaves_it_open() {
+    fn an_unread_node_makes_the_verdict_unknown() {
         let found = check(&format!("nodes n1 n2 n3\n{AGREE}"));
         assert_eq!(
             found.verdict,

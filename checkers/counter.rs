@@ -14,7 +14,7 @@ use verdict::params::{self, Param, Takes};
 
 use self::subset_sum::is_reachable;
 use crate::ident::integer;
-use crate::shared::elements::{at, key, place};
+use crate::shared::elements::{at, key, key_index};
 use crate::shared::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
@@ -84,7 +84,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     ties::check(history, budget, |history| check_counters(history, budget))
 }
 
-/// Checks by the order of events.
+/// Checks all reads, taking the order of events as real-time order.
 fn check_counters(history: &History, budget: &Budget) -> Checked {
     if history.ops_of(&["add"]).next().is_none() {
         return Checked::unknown(Reason::NotApplicable("nothing was added".to_owned()));
@@ -122,7 +122,7 @@ fn may_lag(history: &History) -> bool {
     LAGGING_READS.word(&history.header) == "allowed"
 }
 
-/// Sums of additions: of all that are positive, and of all that are negative.
+/// The sums of the positive and of the negative additions.
 #[derive(Debug, Clone, Copy, Default)]
 struct Sums {
     up: i128,
@@ -136,12 +136,12 @@ impl Sums {
     }
 }
 
-/// A counter as it stands at some event.
+/// The additions to one counter up to some event.
 #[derive(Debug, Clone, Default)]
 struct State {
-    /// What may have been added: everything asked for that did not certainly fail.
-    asked: Sums,
-    /// What was acknowledged.
+    /// The additions that may have taken effect: all invoked ones that did not definitely fail.
+    invoked: Sums,
+    /// The acknowledged additions.
     certain: Sums,
     /// How many additions of each magnitude were requested, and how many are unacknowledged.
     requested: BTreeMap<u128, u64>,
@@ -152,7 +152,7 @@ struct State {
 
 impl State {
     fn request(&mut self, by: i128) {
-        self.asked.add(by);
+        self.invoked.add(by);
         if by != 0 {
             *self.requested.entry(by.unsigned_abs()).or_default() += 1;
             *self.pending.entry(by.unsigned_abs()).or_default() += 1;
@@ -172,7 +172,7 @@ impl State {
     }
 
     /// Whether a read is possible that must include the first `required` acknowledged additions.
-    fn allows(
+    fn allows_read(
         &self,
         read: &BoundedRead<'_>,
         required: usize,
@@ -230,7 +230,7 @@ struct Findings<'h> {
     exhausted: Option<Exhausted>,
 }
 
-/// How much an addition adds: one where it does not say.
+/// The amount of an addition; null means 1.
 fn amount(value: ValueRef<'_>) -> Option<i128> {
     if value.is_null() {
         return Some(1);
@@ -250,11 +250,11 @@ impl<'h> Findings<'h> {
         let nil_is_unknown = params::NIL_READS.word(header) == "unknown";
         let may_lag = may_lag(history);
         let mut states: Vec<State> = Vec::new();
-        // What was certain when each of the open reads began.
+        // The acknowledged additions at the invocation of each pending read.
         let mut before: FxHashMap<usize, (Sums, usize)> = FxHashMap::default();
         let mut found = Findings::default();
         for event in history.events() {
-            let state = place(key(event));
+            let state = key_index(key(event));
             match (event.f(), event.kind()) {
                 ("add", Kind::Invoke)
                     if !(fail_is_certain && event.op().outcome() == Outcome::Fail) =>
@@ -263,8 +263,8 @@ impl<'h> Findings<'h> {
                     at(&mut states, state).request(by);
                 }
                 ("add", Kind::Ok) => {
-                    let asked = event.partner().unwrap_or(event);
-                    let by = amount(asked.value()).ok_or_else(|| not_a_number(asked))?;
+                    let invoked = event.partner().unwrap_or(event);
+                    let by = amount(invoked.value()).ok_or_else(|| not_a_number(invoked))?;
                     at(&mut states, state).acknowledge(by);
                     found.additions += 1;
                 }
@@ -274,8 +274,8 @@ impl<'h> Findings<'h> {
                 }
                 (f, Kind::Ok) if READS.contains(&f) => {
                     found.has_final_read |= f == FINAL_READ;
-                    let asked = event.partner().map_or(0, |asked| asked.index());
-                    let (certain, required) = before.remove(&asked).unwrap_or_default();
+                    let invoked = event.partner().map_or(0, |invoked| invoked.index());
+                    let (certain, required) = before.remove(&invoked).unwrap_or_default();
                     let value = match event.value() {
                         value if value.is_null() && nil_is_unknown => continue,
                         value if value.is_null() => Some(initial),
@@ -283,16 +283,16 @@ impl<'h> Findings<'h> {
                     };
                     let value = value.ok_or_else(|| not_a_number(event))?;
                     let state = at(&mut states, state);
-                    let asked = state.asked;
+                    let invoked = state.invoked;
                     let read = BoundedRead {
                         read: event,
                         value,
-                        low: initial + certain.up + asked.down,
-                        high: initial + asked.up + certain.down,
+                        low: initial + certain.up + invoked.down,
+                        high: initial + invoked.up + certain.down,
                     };
                     let is_possible = found
                         .exhausted
-                        .map_or_else(|| state.allows(&read, required, budget), Err);
+                        .map_or_else(|| state.allows_read(&read, required, budget), Err);
                     found.check(read, is_possible);
                 }
                 _ => {}
@@ -335,15 +335,20 @@ impl BoundedRead<'_> {
             high,
         } = *self;
         let who = words::who(read);
-        let asked = read.partner().unwrap_or(read);
+        let invoked = read.partner().unwrap_or(read);
         let of = words::of_key(history, key(read).unwrap_or(NONE));
-        story.add(asked, format!("{who} invokes a read{of}"));
+        story.add(invoked, format!("{who} invokes a read{of}"));
         story.add(read, format!("{who} reads {value}"));
         let is_add = |event: &EventRef<'_>| event.f() == "add" && key(*event) == key(read);
         let is_low = value < low;
-        // The last addition that sets the bound, and the last ones that failed and set none.
+        // Show the last addition that sets the violated bound, and the last failed additions.
         let adds = |until: usize| (0..until).map(|index| history.event(index)).filter(is_add);
-        let bound = adds(if is_low { asked.index() } else { read.index() }).rfind(|event| {
+        let bound = adds(if is_low {
+            invoked.index()
+        } else {
+            read.index()
+        })
+        .rfind(|event| {
             if is_low {
                 event.kind() == Kind::Ok
             } else {
@@ -417,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_the_number_before_all_additions() {
+    fn a_null_read_counts_as_the_initial_value() {
         let text = "0-1 A read - null -> null\n2-3 A add - 1 -> 1";
         assert_eq!(check(text).verdict, Verdict::Valid);
         let late = format!("{text}\n4-5 A read - null -> null");

@@ -17,8 +17,8 @@ use crate::shared::property::Property;
 use crate::shared::spans::{Spans, join};
 use crate::{Budget, Checked, Count, Declaration, Evidence, Example, Functions, Metric, Reason};
 
-/// A function that was asked for so often, and never happened, is not tested.
-const IN_VAIN_MIN: u64 = 20;
+/// A function that never succeeded in this many attempts counts as untested.
+const FAILED_ATTEMPTS_MIN: u64 = 20;
 
 pub(crate) static COVERAGE: Property = Property {
     name: "coverage",
@@ -111,15 +111,15 @@ pub(crate) static COVERAGE: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    let seen = Tally::of(history);
-    let missing = seen.missing(history);
-    let result = if missing.is_empty() {
+    let tally = Tally::of(history);
+    let shortfalls = tally.shortfalls(history);
+    let result = if shortfalls.is_empty() {
         Checked::valid()
     } else {
-        Checked::unknown(Reason::Coverage(missing.join("; ")))
+        Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
-    let result = seen.count(result, handovers(history));
-    let result = restarts(history).fold(result, Checked::blind_spot);
+    let result = tally.count(result, handovers(history));
+    let result = describe_restarts(history).fold(result, Checked::blind_spot);
     let sends_nothing =
         Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty());
     if !sends_nothing || history.ops().next().is_some() {
@@ -146,17 +146,17 @@ impl Phases {
 
 /// Counts of the operations, faults and leader changes in a history.
 struct Tally<'h> {
-    /// Operations that happened, by function in order of first use.
+    /// Successful operations by function, in order of first use.
     by_function: Vec<(&'h str, Phases)>,
-    /// How often each function was asked for, where it never happened.
-    in_vain: BTreeMap<&'h str, u64>,
+    /// The number of attempts of each function that never succeeded.
+    failed_attempts: BTreeMap<&'h str, u64>,
     fail: u64,
     info: u64,
     values_read: u64,
-    /// Reads that returned null, and operations that should have left something to read.
+    /// The numbers of reads that returned null, and of successful writes.
     nil_reads: u64,
     changes: u64,
-    landed: FxHashSet<&'h str>,
+    verified_faults: FxHashSet<&'h str>,
     faults_landed: u64,
     faults_unverified: u64,
     leader_changes: u64,
@@ -165,10 +165,10 @@ struct Tally<'h> {
 impl<'h> Tally<'h> {
     fn of(history: &'h History) -> Tally<'h> {
         let faults = faults(history);
-        let (landed, unverified): (Vec<&Fault<'_>>, Vec<&Fault<'_>>) =
-            faults.iter().partition(|fault| held(fault));
-        let hurt = join(
-            landed
+        let (verified_faults, unverified): (Vec<&Fault<'_>>, Vec<&Fault<'_>>) =
+            faults.iter().partition(|fault| stayed_in_effect(fault));
+        let fault_spans = join(
+            verified_faults
                 .iter()
                 .map(|fault| match fault.degrades() {
                     // A rolling restart or a membership change is over before it is verified.
@@ -177,27 +177,30 @@ impl<'h> Tally<'h> {
                 })
                 .collect(),
         );
-        let mut seen = Tally {
+        let mut tally = Tally {
             by_function: Vec::new(),
-            in_vain: BTreeMap::new(),
+            failed_attempts: BTreeMap::new(),
             fail: 0,
             info: 0,
             values_read: 0,
             nil_reads: 0,
             changes: 0,
-            landed: landed.iter().map(|fault| fault.begin.f()).collect(),
-            faults_landed: landed.len() as u64,
+            verified_faults: verified_faults
+                .iter()
+                .map(|fault| fault.begin.f())
+                .collect(),
+            faults_landed: verified_faults.len() as u64,
             faults_unverified: unverified.len() as u64,
             leader_changes: Leaders::per_group(history)
                 .iter()
                 .flat_map(|group| group.changes())
                 .count() as u64,
         };
-        seen.operations(history, &hurt);
-        seen
+        tally.count_operations(history, &fault_spans);
+        tally
     }
 
-    fn operations(&mut self, history: &'h History, hurt: &Spans) {
+    fn count_operations(&mut self, history: &'h History, fault_spans: &Spans) {
         let more_reads = history.header.params.get("reads").and_then(Value::as_array);
         let is_read = |f: &str| {
             history.header.meaning(f) == Meaning::Read
@@ -206,7 +209,7 @@ impl<'h> Tally<'h> {
         };
         let are_reads: Vec<bool> = history.functions().map(is_read).collect();
         let meanings = history.meanings();
-        let mut place: FxHashMap<&str, usize> = FxHashMap::default();
+        let mut index_by_function: FxHashMap<&str, usize> = FxHashMap::default();
         let mut values: FxHashSet<Ident> = FxHashSet::default();
         let mut was_refused = vec![false; history.process_count()];
         for op in history.ops() {
@@ -214,20 +217,20 @@ impl<'h> Tally<'h> {
             let is_deposed = std::mem::replace(previous, op.outcome() == Outcome::Fail);
             // The unlock of a deposed holder is meant to fail.
             let is_unlock = is_deposed && meanings[op.invoke.f_id() as usize] == Meaning::Release;
-            *self.in_vain.entry(op.f()).or_default() +=
+            *self.failed_attempts.entry(op.f()).or_default() +=
                 u64::from(!is_unlock || history.header.rules() < 2);
             match op.outcome() {
                 Outcome::Fail => self.fail += 1,
                 Outcome::Info => self.info += 1,
                 Outcome::Ok => {
                     let next = self.by_function.len();
-                    let at = *place.entry(op.f()).or_insert(next);
+                    let at = *index_by_function.entry(op.f()).or_insert(next);
                     if at == next {
                         self.by_function.push((op.f(), Phases::default()));
                     }
                     let answered = op.completion.map_or(0, EventRef::time);
                     let phases = &mut self.by_function[at].1;
-                    *phase(phases, hurt, answered) += 1;
+                    *phase_counter(phases, fault_spans, answered) += 1;
                     let function = op.invoke.f_id() as usize;
                     self.changes += u64::from(matches!(
                         meanings[function],
@@ -244,24 +247,25 @@ impl<'h> Tally<'h> {
             }
         }
         self.values_read = values.len() as u64;
-        self.in_vain.retain(|f, _| !place.contains_key(f));
+        self.failed_attempts
+            .retain(|f, _| !index_by_function.contains_key(f));
     }
 
     fn sum(&self, of: impl Fn(Phases) -> u64) -> u64 {
         self.by_function.iter().map(|&(_, phases)| of(phases)).sum()
     }
 
-    fn happened(&self, f: &str) -> u64 {
+    fn successes(&self, f: &str) -> u64 {
         let mut functions = self.by_function.iter();
         functions
             .find(|(name, _)| *name == f)
             .map_or(0, |(_, phases)| phases.total())
     }
 
-    /// What the header requires and the history lacks, in words.
-    fn missing(&self, history: &History) -> Vec<String> {
+    /// Describes each coverage requirement that the history does not meet.
+    fn shortfalls(&self, history: &History) -> Vec<String> {
         let header = &history.header;
-        let mut missing = Vec::new();
+        let mut shortfalls = Vec::new();
         let limits = [
             ("min_ok", 1, self.sum(Phases::total), "operations succeeded"),
             (
@@ -286,19 +290,19 @@ impl<'h> Tally<'h> {
         for (param, default, number, what) in limits {
             let min = header.param_u64(param).unwrap_or(default);
             if number < min {
-                missing.push(format!("{number} {what}, {min} are required"));
+                shortfalls.push(format!("{number} {what}, {min} are required"));
             }
         }
         if self.values_read == 0 && self.nil_reads > 0 && self.changes > 0 {
-            missing.push(format!(
+            shortfalls.push(format!(
                 "all {} reads returned null, although {} writes succeeded: check how the client \
                  parses responses",
                 self.nil_reads, self.changes
             ));
         }
-        for (f, &times) in &self.in_vain {
-            if times >= IN_VAIN_MIN {
-                missing.push(format!(
+        for (f, &times) in &self.failed_attempts {
+            if times >= FAILED_ATTEMPTS_MIN {
+                shortfalls.push(format!(
                     "`{f}` never succeeded in {times} attempts: check the client's implementation \
                      of it"
                 ));
@@ -309,13 +313,13 @@ impl<'h> Tally<'h> {
             let observed = || {
                 history
                     .events()
-                    .any(|event| stands_alone(event) && event.f() == name)
+                    .any(|event| is_standalone_event(event) && event.f() == name)
             };
-            if self.happened(name) == 0 && !self.landed.contains(name) && !observed() {
-                missing.push(format!("`{name}` is required but never occurred"));
+            if self.successes(name) == 0 && !self.verified_faults.contains(name) && !observed() {
+                shortfalls.push(format!("`{name}` is required but never occurred"));
             }
         }
-        missing
+        shortfalls
     }
 
     fn count(&self, result: Checked, handovers: u64) -> Checked {
@@ -331,7 +335,7 @@ impl<'h> Tally<'h> {
             .count("faults_unverified", self.faults_unverified)
             .count("leader_changes", self.leader_changes)
             .count("handovers", handovers)
-            .count("final_reads", self.happened("final-read"));
+            .count("final_reads", self.successes("final-read"));
         let mut functions = self.by_function.clone();
         functions.sort_unstable_by_key(|&(name, _)| name);
         for (f, phases) in functions {
@@ -344,7 +348,7 @@ impl<'h> Tally<'h> {
     }
 }
 
-/// How often a lock was granted to a different client thread than the time before.
+/// How often a lock was granted to a different client thread than its previous holder.
 pub fn handovers(history: &History) -> u64 {
     let (meanings, threads) = (history.meanings(), history.header.param_u64("threads"));
     let grants = history.events().filter(|event| {
@@ -365,27 +369,26 @@ pub fn handovers(history: &History) -> u64 {
     changes.count() as u64
 }
 
-/// Whether a fault was verified when it began, and still in place before it was healed.
-fn held(fault: &Fault<'_>) -> bool {
+/// Whether a fault was verified when it began, and still in effect before it was healed.
+fn stayed_in_effect(fault: &Fault<'_>) -> bool {
     let at_the_end = fault
         .end
         .and_then(|end| end.value().get("verified")?.as_bool());
     fault.verified && at_the_end != Some(false)
 }
 
-/// An observation, something that a client said unasked, or a deed of the nemesis that has no
-/// beginning and end.
-fn stands_alone(event: EventRef<'_>) -> bool {
+/// Whether an event is an observation, an unsolicited client report, or a one-off nemesis action.
+fn is_standalone_event(event: EventRef<'_>) -> bool {
     let value = event.value();
-    let is_deed = event.is_nemesis()
+    let is_action = event.is_nemesis()
         && value.get("phase").is_none()
         && value.get("verified").and_then(ValueRef::as_bool) != Some(false);
-    event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_deed)
+    event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_action)
 }
 
-fn phase<'a>(phases: &'a mut Phases, hurt: &Spans, time: u64) -> &'a mut u64 {
-    let begun = hurt.partition_point(|span| span.0 <= time);
-    match begun.checked_sub(1).map(|at| hurt[at]) {
+fn phase_counter<'a>(phases: &'a mut Phases, fault_spans: &Spans, time: u64) -> &'a mut u64 {
+    let begun = fault_spans.partition_point(|span| span.0 <= time);
+    match begun.checked_sub(1).map(|at| fault_spans[at]) {
         None => &mut phases.before,
         Some((_, end)) if time <= end => &mut phases.during,
         Some(_) => &mut phases.after,
@@ -393,7 +396,7 @@ fn phase<'a>(phases: &'a mut Phases, hurt: &Spans, time: u64) -> &'a mut u64 {
 }
 
 /// One sentence for each server that did not recover from a fault by itself.
-fn restarts(history: &History) -> impl Iterator<Item = String> {
+fn describe_restarts(history: &History) -> impl Iterator<Item = String> {
     let ends = history.faults().into_iter().filter_map(|fault| fault.end);
     ends.flat_map(|end| {
         let nodes = end.value().get("unready").and_then(ValueRef::as_list);
@@ -428,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_counted() {
+    fn operations_and_faults_are_counted() {
         let found = check("");
         assert_eq!(found.verdict, Verdict::Valid);
         assert_eq!(found.counted_of("read", "ok_during_faults"), Some(2));
@@ -475,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_of_nothing_say_nothing() {
+    fn only_null_reads_make_the_verdict_unknown() {
         let text = "0-1 A write x 1 -> 1\n2-3 A read x null -> 2";
         let check = |text: &str| {
             let history = script::history("register", text);
@@ -517,8 +520,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_required_and_missing_is_named() {
-        for (params, missing) in [
+    fn unmet_requirements_are_named() {
+        for (params, shortfalls) in [
             ("param min_ok 5", "4 operations succeeded, 5 are required"),
             (
                 "param min_ok_during_faults 3",
@@ -543,7 +546,7 @@ mod tests {
         ] {
             assert_eq!(
                 check(params).verdict,
-                Verdict::Unknown(Reason::Coverage(missing.to_owned()))
+                Verdict::Unknown(Reason::Coverage(shortfalls.to_owned()))
             );
         }
         assert_eq!(

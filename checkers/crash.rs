@@ -6,7 +6,7 @@ use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::exits::{Cause, causes, describe, text, unexplained};
+use crate::shared::exits::{Cause, causes, describe, text_field, unexplained};
 use crate::shared::host;
 use crate::shared::property::Property;
 use crate::words::{self, Story};
@@ -64,18 +64,18 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let observed = || history.events().filter(|event| event.is_observer());
     let watched: FxHashSet<(&str, &str)> = observed()
         .filter(|event| event.f() == "start")
-        .map(|event| (event.node().unwrap_or("?"), text(event, "service")))
+        .map(|event| (event.node().unwrap_or("?"), text_field(event, "service")))
         .collect();
     let exits = observed().filter(|event| event.f() == "exit").count();
     let (causes, unexplained) = (causes(history), unexplained(history));
     let (by_host, crashes): (Vec<EventRef<'_>>, Vec<EventRef<'_>>) = unexplained
         .iter()
-        .filter(|&&exit| is_judged(exit))
-        .partition(|&&exit| host::why_ended(history, exit).is_some());
+        .filter(|&&exit| is_under_test(exit))
+        .partition(|&&exit| host::exit_cause(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
         Checked::invalid(explain(history, first))
     } else if let Some(&first) = by_host.first() {
-        let why = host::why_ended(history, first).unwrap_or_default();
+        let why = host::exit_cause(history, first).unwrap_or_default();
         Checked::unknown(Reason::Host(format!("{}: {why}", describe(first))))
     } else if let Some((exit, _)) = causes
         .iter()
@@ -91,7 +91,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else {
         Checked::valid()
     };
-    excused(history, &causes)
+    describe_excused_exits(history, &causes)
         .into_iter()
         .fold(result, Checked::blind_spot)
         .count("watched", watched.len() as u64)
@@ -105,14 +105,14 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let mut services = FxHashSet::default();
     unexplained(history)
         .into_iter()
-        .filter(|&exit| is_judged(exit) && host::why_ended(history, exit).is_none())
-        .filter(|&exit| services.insert((text(exit, "service"), text(exit, "how"))))
+        .filter(|&exit| is_under_test(exit) && host::exit_cause(history, exit).is_none())
+        .filter(|&exit| services.insert((text_field(exit, "service"), text_field(exit, "how"))))
         .map(|exit| explain(history, exit))
         .collect()
 }
 
-/// One sentence for each kind of exit that no fault brought about, but that is no violation.
-fn excused(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
+/// Describes each kind of exit that no fault caused directly, but that is excused.
+fn describe_excused_exits(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<String> {
     if history.header.rules() < 2 {
         return Vec::new();
     }
@@ -124,14 +124,14 @@ fn excused(history: &History, causes: &[(EventRef<'_>, Cause<'_>)]) -> Vec<Strin
     let allowed = history
         .events()
         .filter(|event| event.is_observer() && event.f() == "expected-exit")
-        .filter(|&exit| text(exit, "how") != "exit status 0")
+        .filter(|&exit| text_field(exit, "how") != "exit status 0")
         .map(|exit| (exit, "`restart`".to_owned()));
     let mut kinds: BTreeMap<_, (u64, u64)> = BTreeMap::new();
     for (exit, excuse) in by_faults.chain(allowed) {
         let kind = (
             exit.node().unwrap_or("a node"),
-            text(exit, "service"),
-            text(exit, "how"),
+            text_field(exit, "service"),
+            text_field(exit, "how"),
             excuse,
         );
         kinds.entry(kind).or_insert((0, exit.time())).0 += 1;
@@ -167,15 +167,16 @@ fn is_client(exit: EventRef<'_>) -> bool {
     })
 }
 
-/// Clients are under test only if the user listed the assertions.
-fn is_judged(exit: EventRef<'_>) -> bool {
+/// Whether an exit can be a violation: clients are under test only if the user listed the
+/// assertions.
+fn is_under_test(exit: EventRef<'_>) -> bool {
     let asserts_all = exit.history().header.params.get("asserts_all");
     asserts_all != Some(&Value::Bool(true)) || !is_client(exit)
 }
 
 fn explain(history: &History, exit: EventRef<'_>) -> Counterexample {
     let mut story = Story::default();
-    let (service, how) = (text(exit, "service"), text(exit, "how"));
+    let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     story.add(exit, format!("{service} on {node} exits: {how}"));
     story.add_faults(history, 0..exit.index());
@@ -214,9 +215,9 @@ mod tests {
         );
     }
 
-    /// What a fault does counts, not its name.
+    /// A fault's declared effect counts, not its name.
     #[test]
-    fn a_fault_says_how_programs_exit() {
+    fn a_fault_explains_only_its_declared_exits() {
         let restart = GOOD.replace("kill", "restart-gracefully");
         assert_eq!(check(&restart).verdict, Verdict::Invalid);
         let ends = restart.replace(
@@ -228,8 +229,8 @@ mod tests {
         assert_eq!(check(&exits).verdict, Verdict::Valid);
     }
 
-    /// The result if `db` exits at a time, with a fault on it from 1 s to 3 s.
-    fn exit_under(begin: &str, end: &str, at_ms: u64, how: &str) -> Checked {
+    /// Checks a history in which `db` exits at `at_ms`, with a fault on its node from 1 s to 3 s.
+    fn check_exit_with_fault(begin: &str, end: &str, at_ms: u64, how: &str) -> Checked {
         check(&format!(
             r#"0 observer start - {{"service":"db"}} @n1
             1000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"degraded",{begin}}}
@@ -242,13 +243,19 @@ mod tests {
     fn only_disk_errors_excuse_a_crash_signal() {
         let (any, errors) = (r#""exits":["any"]"#, r#""exits":["any","crash"]"#);
         assert_eq!(
-            exit_under(any, "", 2000, "exit status 1").verdict,
+            check_exit_with_fault(any, "", 2000, "exit status 1").verdict,
             Verdict::Valid
         );
         for how in ["signal 11", "signal 6", "exit status 139"] {
-            assert_eq!(exit_under(any, "", 2000, how).verdict, Verdict::Invalid);
-            assert_eq!(exit_under(errors, "", 3100, how).verdict, Verdict::Invalid);
-            let excused = exit_under(errors, "", 2000, how);
+            assert_eq!(
+                check_exit_with_fault(any, "", 2000, how).verdict,
+                Verdict::Invalid
+            );
+            assert_eq!(
+                check_exit_with_fault(errors, "", 3100, how).verdict,
+                Verdict::Invalid
+            );
+            let excused = check_exit_with_fault(errors, "", 2000, how);
             assert_eq!(excused.verdict, Verdict::Valid);
             assert_eq!(
                 excused.blind_spots().collect::<Vec<_>>(),
@@ -262,7 +269,7 @@ mod tests {
     #[test]
     fn damage_excuses_a_crash_only_while_it_lasts() {
         let damage = r#""exits":["signal 9"],"data":"damaged","damaged_ns":1500000000"#;
-        let verdict = |end, at_ms| exit_under(damage, end, at_ms, "signal 11").verdict;
+        let verdict = |end, at_ms| check_exit_with_fault(damage, end, at_ms, "signal 11").verdict;
         let restored = r#","restored_ns":{"n1":2900000000}"#;
         assert_eq!(verdict(restored, 1200), Verdict::Invalid);
         assert_eq!(verdict(restored, 2000), Verdict::Valid);
@@ -287,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_ends_programs_when_memory_runs_out() {
+    fn an_out_of_memory_kill_is_unknown() {
         let text = r#"
             0 observer start - {"service":"db"} @n1
             700 observer exit - {"service":"db","how":"signal 9"} @n1
@@ -310,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_watched_is_open() {
+    fn unmonitored_services_make_the_verdict_unknown() {
         let unwatched = GOOD.replace("start", "leader");
         assert!(matches!(
             check(&unwatched).verdict,
@@ -319,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_explains_only_its_own_victims() {
+    fn a_fault_explains_only_exits_of_its_targets() {
         let with = |fields: &str| {
             check(&GOOD.replace(r#""begin""#, &format!(r#""begin",{fields}"#))).verdict
         };

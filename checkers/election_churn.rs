@@ -62,10 +62,10 @@ pub(crate) static ELECTION_CHURN: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check(history, |host| check_with(history, host))
+    host::check(history, |host| check_rates(history, host))
 }
 
-fn check_with(history: &History, host: &Host) -> Checked {
+fn check_rates(history: &History, host: &Host) -> Checked {
     let observations = views(history).count() as u64;
     if observations == 0 {
         return Checked::unknown(Reason::NotApplicable(
@@ -73,17 +73,24 @@ fn check_with(history: &History, host: &Host) -> Checked {
         ));
     }
     let groups = Leaders::per_group(history);
-    // Servers that could not run elect anew.
+    // Exclude the elections that a host stall may have caused.
     let rises = worst_group(groups.iter().map(|group| {
-        let rises = group.terms.iter().filter(|rise| !host.may_elect(rise.at));
+        let rises = group
+            .terms
+            .iter()
+            .filter(|rise| !host.may_cause_election(rise.at));
         rises.map(|rise| (rise.at, rise.by, rise.event)).collect()
     }));
     let leaders = worst_group(groups.iter().map(|group| {
-        let changes = group.changes().filter(|led| !host.may_elect(led.from));
-        changes.map(|led| (led.from, 1, led.event)).collect()
+        let changes = group
+            .changes()
+            .filter(|change| !host.may_cause_election(change.from));
+        changes
+            .map(|change| (change.from, 1, change.event))
+            .collect()
     }));
-    let terms = busiest(&rises);
-    let changed = busiest(&leaders);
+    let terms = peak_window(&rises);
+    let changed = peak_window(&leaders);
     let max_terms = history.header.param_u64("max_terms");
     let max_changes = history.header.param_u64("max_leader_changes");
     let result = if let Some(max) = max_terms.filter(|&max| terms.sum > max) {
@@ -105,13 +112,13 @@ fn check_with(history: &History, host: &Host) -> Checked {
         .count("leader_changes_per_minute_max", changed.sum)
 }
 
-/// When something changed, how much that counts, and the answer that shows it.
+/// A term increase or leader change: its time, its weight, and the status response that shows it.
 type Step<'h> = (u64, u64, EventRef<'h>);
 
 /// The steps of the consensus group with the busiest minute.
 fn worst_group<'h>(groups: impl Iterator<Item = Vec<Step<'h>>>) -> Vec<Step<'h>> {
     groups
-        .max_by_key(|steps| busiest(steps).sum)
+        .max_by_key(|steps| peak_window(steps).sum)
         .unwrap_or_default()
 }
 
@@ -121,7 +128,7 @@ fn sum(steps: &[Step<'_>]) -> u64 {
         .fold(0, |sum, &(_, weight, _)| sum.saturating_add(weight))
 }
 
-/// The sixty seconds with the largest sum.
+/// The 60 s window with the largest total weight, as a range of steps.
 #[derive(Default)]
 struct PeakWindow {
     from: usize,
@@ -129,7 +136,7 @@ struct PeakWindow {
     sum: u64,
 }
 
-fn busiest(steps: &[Step<'_>]) -> PeakWindow {
+fn peak_window(steps: &[Step<'_>]) -> PeakWindow {
     let mut found = PeakWindow::default();
     let (mut from, mut sum) = (0, 0u128);
     for (to, &(at, weight, _)) in steps.iter().enumerate() {
@@ -153,17 +160,17 @@ fn busiest(steps: &[Step<'_>]) -> PeakWindow {
 fn explain(
     history: &History,
     steps: &[Step<'_>],
-    busiest: &PeakWindow,
+    window: &PeakWindow,
     what: &str,
     max: u64,
 ) -> Checked {
     let mut story = Story::default();
-    let within = &steps[busiest.from..busiest.to];
+    let within = &steps[window.from..window.to];
     for &(_, _, event) in within.iter().take(4).chain(within.iter().rev().take(4)) {
         let value = event.value();
-        let said = |name: &str| value.get(name).filter(|said| !said.is_null());
-        let leader = said("leader").map_or("no node".to_owned(), words::value);
-        let term = match (said("term"), said("applied_term")) {
+        let field = |name: &str| value.get(name).filter(|field| !field.is_null());
+        let leader = field("leader").map_or("no node".to_owned(), words::value);
+        let term = match (field("term"), field("applied_term")) {
             (Some(term), _) => format!(" in term {}", words::value(term)),
             (None, Some(term)) => format!(", and has applied term {}", words::value(term)),
             (None, None) => String::new(),
@@ -179,7 +186,7 @@ fn explain(
     let lasted = within[within.len() - 1].0 - within[0].0;
     Checked::invalid(story.finish(format!(
         "Too many elections: {} {what} within {} (limit {max} per minute)",
-        busiest.sum,
+        window.sum,
         words::span(lasted)
     )))
 }
@@ -204,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn applied_terms_count_where_nodes_tell_no_others() {
+    fn applied_terms_count_if_nodes_report_no_current_term() {
         let views = [
             (0, 2, "n3"),
             (1_000, 12, "n3"),
@@ -227,10 +234,10 @@ mod tests {
         assert_eq!(found.counted("leader_changes"), Some(1));
     }
 
-    /// etcd 3.4 tells the term of the last entry that a member applied, and a deposed leader names
-    /// itself until it hears of the next.
+    /// etcd 3.4 reports the term of the last entry that a member applied, and a deposed leader
+    /// names itself until it learns of its successor.
     #[test]
-    fn answers_that_alternate_are_one_change() {
+    fn alternating_reports_are_one_leader_change() {
         let leaders = [
             ("n3", 2),
             ("n2", 3),
@@ -241,10 +248,10 @@ mod tests {
         ];
         for term in ["null,\"applied_term\":", ""] {
             let mut text = "param max_leader_changes 1".to_owned();
-            for (at, (node, told)) in leaders.iter().enumerate() {
+            for (at, (node, reported_term)) in leaders.iter().enumerate() {
                 let at = 1000 + at * 100;
-                let said = format!("{{\"leader\":\"{node}\",\"term\":{term}{told}}}");
-                let _ = write!(text, "\n{at} observer leader - {said} @{node}");
+                let field = format!("{{\"leader\":\"{node}\",\"term\":{term}{reported_term}}}");
+                let _ = write!(text, "\n{at} observer leader - {field} @{node}");
             }
             let history = script::history("register", &text);
             let found = ELECTION_CHURN.check(&history, &Budget::unlimited());

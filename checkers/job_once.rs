@@ -39,7 +39,7 @@ pub(crate) static JOB_ONCE: Property = Property {
 
 fn check(history: &History, _budget: &Budget) -> Checked {
     let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
-    let mut clash: Option<(Op<'_>, Op<'_>)> = None;
+    let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut runs, mut repeated, mut unanswered) = (0, 0, 0, 0);
     for op in history.ops_of(&["run"]) {
         tried += 1;
@@ -48,18 +48,20 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             continue;
         }
         runs += 1;
-        let Some(due) = due(op) else { continue };
-        let firing = (op.key_id().unwrap_or(NONE), Ident::of(due));
+        let Some(firing_time) = firing_time(op) else {
+            continue;
+        };
+        let firing = (op.key_id().unwrap_or(NONE), Ident::of(firing_time));
         let first = *first_run.entry(firing).or_insert(op);
         if first.invoke.index() != op.invoke.index() {
             repeated += 1;
-            clash.get_or_insert((first, op));
+            duplicate.get_or_insert((first, op));
         }
     }
     if tried == 0 {
         return Checked::unknown(Reason::NotApplicable("no job was run".to_owned()));
     }
-    let result = match clash {
+    let result = match duplicate {
         None => Checked::valid(),
         Some((first, second)) => explain(history, first, second),
     };
@@ -70,14 +72,14 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("unanswered", unanswered)
 }
 
-/// The firing time, as asked, else as answered.
-pub(crate) fn due(op: Op<'_>) -> Option<ValueRef<'_>> {
+/// The firing time of a run: its argument, or else its result.
+pub(crate) fn firing_time(op: Op<'_>) -> Option<ValueRef<'_>> {
     Some(op.input())
-        .filter(|due| !due.is_null())
-        .or_else(|| op.output().filter(|due| !due.is_null()))
+        .filter(|firing_time| !firing_time.is_null())
+        .or_else(|| op.output().filter(|firing_time| !firing_time.is_null()))
 }
 
-/// The job of a run, in words.
+/// The name of a run's job, for messages.
 pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
     run.key_id().map_or("the job".to_owned(), |key| {
         format!("job {}", words::value(history.key_value(key)))
@@ -86,7 +88,7 @@ pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
 
 fn explain(history: &History, first: Op<'_>, second: Op<'_>) -> Checked {
     let mut story = Story::default();
-    let firing = due(first).map_or_else(String::new, words::value);
+    let firing = firing_time(first).map_or_else(String::new, words::value);
     let job = job_name(history, first);
     for op in [first, second] {
         let who = words::who(op.invoke);
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_runs_are_of_one_firing() {
+    fn agrees_with_a_brute_force_oracle() {
         oracle::agrees(&JOB_ONCE, |history| {
             let runs = history.ops_of(&["run"]).filter(|op| op.is_ok());
             let runs: Vec<_> = runs.map(|op| (op.key_id(), op.input().to_json())).collect();

@@ -1,10 +1,10 @@
-//! `job-skipped`: a periodic job leaves out no firing.
+//! `job-skipped`: a periodic job skips no firing.
 
 use std::collections::BTreeMap;
 
 use history::{History, NONE, Op, Outcome};
 
-use crate::job_once::{due, job_name};
+use crate::job_once::{firing_time, job_name};
 use crate::shared::property::Property;
 use crate::words::{self, Story};
 use crate::{
@@ -48,7 +48,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .ops_of(&["run"])
         .filter(|op| op.outcome() != Outcome::Fail)
     {
-        let Some(firing) = due(op).and_then(|due| due.as_i64()) else {
+        let Some(firing) = firing_time(op).and_then(|firing_time| firing_time.as_i64()) else {
             return Checked::unknown(Reason::NotApplicable(
                 "a run has no firing number".to_owned(),
             ));
@@ -104,7 +104,7 @@ mod tests {
     use crate::shared::oracle;
 
     #[test]
-    fn every_firing_between_two_runs_may_have_run() {
+    fn agrees_with_a_brute_force_oracle() {
         oracle::agrees(&JOB_SKIPPED, |history| {
             let runs: Vec<Op<'_>> = history.ops_of(&["run"]).collect();
             let has = |firing: i64, outcome: Outcome| {

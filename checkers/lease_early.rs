@@ -100,7 +100,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         return holds::nothing_to_check(history, "no lease with a time to live was granted");
     }
     let clocks = ClockError::of_header(history);
-    let found = sweep(&holds, drift, clocks);
+    let found = find_early_expiries(&holds, drift, clocks);
     let given = found.iter().filter(|early| early.to.is_some()).count();
     let early_max = found
         .iter()
@@ -138,32 +138,32 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 /// A lease that ended too early.
 struct EarlyExpiry<'h> {
     hold: usize,
-    /// The hold of the one who got it; `None` if the holder was refused its renewal.
+    /// The index of the conflicting hold; `None` if the holder's renewal was refused.
     to: Option<usize>,
-    /// The answer that shows it.
+    /// The response that shows the early expiry.
     event: EventRef<'h>,
     deadline: u64,
 }
 
 #[derive(Clone, Copy)]
-enum Point {
+enum LeaseEvent {
     Granted,
     Renewed(usize),
-    /// The holder is no longer owed the lease.
+    /// The lease is no longer guaranteed to its holder.
     GivenUp,
     Refused,
 }
 
-/// A lease that its owner is owed.
+/// A lease that the service must honour until `deadline`.
 #[derive(Clone, Copy)]
 struct Lease<'h> {
     hold: usize,
     deadline: u64,
-    /// The answer since which it has been owed without a break.
+    /// The response since which the lease has been guaranteed without interruption.
     since: EventRef<'h>,
 }
 
-/// The live leases of one lock: that of each thread, and their owners by deadline.
+/// The live leases of one lock, indexed by owner thread and by deadline.
 #[derive(Default)]
 struct LiveLeases<'h> {
     of_owner: FxHashMap<u32, Lease<'h>>,
@@ -171,39 +171,39 @@ struct LiveLeases<'h> {
 }
 
 impl<'h> LiveLeases<'h> {
-    fn forget(&mut self, owner: u32) -> Option<Lease<'h>> {
+    fn remove_lease(&mut self, owner: u32) -> Option<Lease<'h>> {
         let old = self.of_owner.remove(&owner)?;
         self.by_deadline.remove(&(old.deadline, owner));
         Some(old)
     }
 
-    /// Takes a grant or a renewal into account.
-    fn acknowledge(&mut self, owner: u32, hold: usize, answer: EventRef<'h>, until: Option<u64>) {
-        let old = self.forget(owner);
-        let since = old.filter(|old| old.deadline > answer.time());
+    /// Records a grant or a renewal.
+    fn acknowledge(&mut self, owner: u32, hold: usize, response: EventRef<'h>, until: Option<u64>) {
+        let old = self.remove_lease(owner);
+        let since = old.filter(|old| old.deadline > response.time());
         if let Some(deadline) = until {
             let lease = Lease {
                 hold,
                 deadline,
-                since: since.map_or(answer, |old| old.since),
+                since: since.map_or(response, |old| old.since),
             };
             self.of_owner.insert(owner, lease);
             self.by_deadline.insert((deadline, owner));
         }
     }
 
-    /// Forgets a lease, if it is still the one that its owner is owed.
+    /// Removes the owner's lease if it still belongs to this hold.
     fn drop_hold(&mut self, owner: u32, hold: usize) {
         if self
             .of_owner
             .get(&owner)
-            .is_some_and(|owed| owed.hold == hold)
+            .is_some_and(|live| live.hold == hold)
         {
-            self.forget(owner);
+            self.remove_lease(owner);
         }
     }
 
-    /// The leases of others, those that last longest first; a thread has one at most.
+    /// The leases of the other threads, latest deadline first. A thread has at most one.
     fn of_others(&self, owner: u32) -> impl Iterator<Item = Lease<'h>> {
         let others = self.by_deadline.iter().rev();
         let others = others.filter(move |&&(_, other)| other != owner);
@@ -211,9 +211,9 @@ impl<'h> LiveLeases<'h> {
     }
 }
 
-/// Whether a grant that was answered during a lease shows that one of the two was given too early,
-/// whichever of them the service gave first: an answer may come long after the grant.
-fn is_taken(
+/// Whether a grant that completed during a lease proves an early expiry, whichever of the two the
+/// service granted first: a response may arrive long after the grant.
+fn proves_early_expiry(
     lease: Lease<'_>,
     of: &Hold<'_>,
     to: &Hold<'_>,
@@ -222,7 +222,7 @@ fn is_taken(
     let may_have_ended = |hold: &Hold<'_>, before: EventRef<'_>| {
         let ends = [hold.given_up, hold.refused].into_iter().flatten();
         ends.into_iter().any(|end| clocks.may_precede(end, before))
-            || may_be_cut_short(hold, before, (drift, clocks))
+            || may_be_shortened(hold, before, (drift, clocks))
     };
     if may_have_ended(of, to.granted) {
         return false;
@@ -233,86 +233,91 @@ fn is_taken(
     let until = to.deadline_after(None, drift).unwrap_or(u64::MAX);
     lease.since.meaning() != Meaning::Renew
         && !to.is_superseded
-        && clocks.sooner(until) > lease.since.time()
+        && clocks.earliest(until) > lease.since.time()
         && !may_have_ended(to, lease.since)
 }
 
-/// Whether a renewal that was under way may have made a lease so short that it was over before
-/// this.
-fn may_be_cut_short(
+/// Whether a pending renewal may have shortened the lease so that it expired before this event.
+fn may_be_shortened(
     hold: &Hold<'_>,
     before: EventRef<'_>,
     (drift, clocks): (Drift, ClockError),
 ) -> bool {
     let is_answered = |renewal: &Renewal<'_>| {
-        let answer = renewal.op.completion;
-        answer.is_some_and(|answer| answer.index() < before.index())
+        let response = renewal.op.completion;
+        response.is_some_and(|response| response.index() < before.index())
     };
     let first = hold.renewals.partition_point(is_answered);
-    let under_way = hold.renewals[first..].iter();
-    under_way
+    let pending = hold.renewals[first..].iter();
+    pending
         .filter(|renewal| clocks.may_precede(renewal.op.invoke, before))
         .filter_map(|renewal| hold.deadline_after(Some(renewal), drift))
-        .any(|deadline| clocks.sooner(deadline) <= before.time())
+        .any(|deadline| clocks.earliest(deadline) <= before.time())
 }
 
-fn points(holds: &[Hold<'_>]) -> Vec<(usize, usize, Point)> {
-    let mut points = Vec::with_capacity(holds.len() * 2);
+fn lease_events(holds: &[Hold<'_>]) -> Vec<(usize, usize, LeaseEvent)> {
+    let mut lease_events = Vec::with_capacity(holds.len() * 2);
     for (index, hold) in holds.iter().enumerate() {
-        points.push((hold.granted.index(), index, Point::Granted));
+        lease_events.push((hold.granted.index(), index, LeaseEvent::Granted));
         for (at, renewal) in hold.renewals.iter().enumerate() {
-            if let Some(answer) = renewal.op.completion {
-                points.push((answer.index(), index, Point::Renewed(at)));
+            if let Some(response) = renewal.op.completion {
+                lease_events.push((response.index(), index, LeaseEvent::Renewed(at)));
             }
         }
-        // That it is lost or was refused a token makes the holder no less entitled to its lease.
+        // A `lost` report or a rejected token does not end the lease guarantee.
         if let Some(event) = hold.refused {
-            points.push((event.index(), index, Point::Refused));
+            lease_events.push((event.index(), index, LeaseEvent::Refused));
         }
         if let Some(event) = hold.given_up {
-            points.push((event.index(), index, Point::GivenUp));
+            lease_events.push((event.index(), index, LeaseEvent::GivenUp));
         }
     }
-    points.sort_by_key(|&(event, hold, _)| (event, hold));
-    points
+    lease_events.sort_by_key(|&(event, hold, _)| (event, hold));
+    lease_events
 }
 
-fn sweep<'h>(holds: &Holds<'h>, drift: Drift, clocks: ClockError) -> Vec<EarlyExpiry<'h>> {
+fn find_early_expiries<'h>(
+    holds: &Holds<'h>,
+    drift: Drift,
+    clocks: ClockError,
+) -> Vec<EarlyExpiry<'h>> {
     let holds = &holds.holds;
-    let mut owed: FxHashMap<u32, LiveLeases<'h>> = FxHashMap::default();
+    let mut live: FxHashMap<u32, LiveLeases<'h>> = FxHashMap::default();
     let mut found = Vec::new();
-    for (_, index, point) in points(holds) {
+    for (_, index, lease_event) in lease_events(holds) {
         let hold = &holds[index];
-        let owed = owed.entry(hold.key).or_default();
-        match point {
-            Point::Granted => {
+        let live = live.entry(hold.key).or_default();
+        match lease_event {
+            LeaseEvent::Granted => {
                 let now = hold.granted.time();
-                let taken = owed
+                let taken = live
                     .of_others(hold.owner)
-                    .take_while(|lease| clocks.sooner(lease.deadline) > now)
-                    .find(|&lease| is_taken(lease, &holds[lease.hold], hold, (drift, clocks)));
+                    .take_while(|lease| clocks.earliest(lease.deadline) > now)
+                    .find(|&lease| {
+                        proves_early_expiry(lease, &holds[lease.hold], hold, (drift, clocks))
+                    });
                 if let Some(lease) = taken {
                     found.push(EarlyExpiry {
                         hold: lease.hold,
                         to: Some(index),
                         event: hold.granted,
-                        deadline: clocks.sooner(lease.deadline),
+                        deadline: clocks.earliest(lease.deadline),
                     });
                 }
                 if !hold.is_superseded {
                     let deadline = hold.deadline_after(None, drift);
-                    owed.acknowledge(hold.owner, index, hold.granted, deadline);
+                    live.acknowledge(hold.owner, index, hold.granted, deadline);
                 }
             }
-            Point::Renewed(at) => {
+            LeaseEvent::Renewed(at) => {
                 let renewal = &hold.renewals[at];
                 let deadline = hold.deadline_after(Some(renewal), drift);
-                let answer = renewal.op.completion.unwrap_or(renewal.op.invoke);
-                owed.acknowledge(hold.owner, index, answer, deadline);
+                let response = renewal.op.completion.unwrap_or(renewal.op.invoke);
+                live.acknowledge(hold.owner, index, response, deadline);
             }
-            Point::GivenUp => owed.drop_hold(hold.owner, index),
-            Point::Refused => {
-                owed.drop_hold(hold.owner, index);
+            LeaseEvent::GivenUp => live.drop_hold(hold.owner, index),
+            LeaseEvent::Refused => {
+                live.drop_hold(hold.owner, index);
                 if let (Some(deadline), Some(event)) = (hold.deadline(drift), hold.refused)
                     && deadline > event.time()
                 {
@@ -343,16 +348,16 @@ fn explain(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Che
         renewal
             .op
             .completion
-            .is_some_and(|answer| answer.index() < early.event.index())
+            .is_some_and(|response| response.index() < early.event.index())
     });
     if let Some(renewal) = renewed {
         story.add(
             renewal.op.invoke,
             format!("{holder} requests a renewal for {}", ttl(renewal.ttl)),
         );
-        if let Some(answer) = renewal.op.completion {
+        if let Some(response) = renewal.op.completion {
             story.add(
-                answer,
+                response,
                 format!(
                     "the renewal is acknowledged: the lease is valid until at least {}",
                     words::span(early.deadline)

@@ -12,7 +12,7 @@ use verdict::params::{Param, Takes};
 use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
 use crate::shared::faults::{faults, outages};
-use crate::shared::holds::{self, ClockError, RENEWS, says_held, ttl_of};
+use crate::shared::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
 use crate::shared::host::{self, Host};
 use crate::shared::leaders::Leaders;
 use crate::shared::property::Property;
@@ -24,7 +24,7 @@ use crate::{
 };
 
 const SLACK_DEFAULT: u64 = 10_000_000_000;
-/// The least default slack: services look for expired leases periodically, however short they are.
+/// The minimum default slack: services scan for expired leases periodically, whatever the TTL.
 const SLACK_MIN: u64 = 1_000_000_000;
 /// How long a new leader may serve requests before an observer reports it.
 const OBSERVER_LAG: u64 = 1_000_000_000;
@@ -107,26 +107,26 @@ fn check(history: &History, budget: &Budget) -> Checked {
     })
 }
 
-/// Checks by the order of events, and by times.
+/// Checks every refusal, taking the order of events as real-time order.
 fn check_ordered(history: &History, host: &Host) -> Checked {
     if RENEWS.word(&history.header) == "background" {
         let why = "clients renew their leases in the background, so expiry times are unknown";
         return Checked::unknown(Reason::NotApplicable(why.to_owned()));
     }
-    let given = history
+    let configured = history
         .header
         .params
         .get(EXPIRY_FACTOR.name)
         .cloned()
         .unwrap_or_else(|| 1.into());
-    let Some(factor) = given.as_f64().filter(|&factor| factor >= 1.0) else {
+    let Some(factor) = configured.as_f64().filter(|&factor| factor >= 1.0) else {
         let name = EXPIRY_FACTOR.name;
-        let why = format!("`{name}`: expected a number, 1 or more, found {given}");
+        let why = format!("`{name}`: expected a number, 1 or more, found {configured}");
         return Checked::unknown(Reason::Parameter(why));
     };
     let mut sweep = Sweep::new(history, host, factor);
     for event in history.events() {
-        sweep.read(event);
+        sweep.process_event(event);
     }
     if sweep.grants == 0 {
         return holds::nothing_to_check(history, "no lock was granted");
@@ -158,19 +158,20 @@ fn check_ordered(history: &History, host: &Host) -> Checked {
         ))
 }
 
-/// What is known of one lock so far.
+/// The state of one lock during the sweep.
 #[derive(Default)]
 struct Lock<'h> {
-    /// The last request that gave or may have given the lock, and when its lease is over.
+    /// The last request that may have granted or renewed the lock, the latest time at which such a
+    /// request may have taken effect, and when the lease expires.
     last: Option<Op<'h>>,
     last_time: u64,
-    over: u64,
-    /// The longest time to live that was asked for or granted.
+    expires_at: u64,
+    /// The longest TTL that was requested or granted.
     ttl: u64,
     /// The longest TTL that was granted for each requested one.
     granted_ttls: FxHashMap<Option<u64>, Option<u64>>,
     /// Threads that hold the lock without a time to live, and when each was granted it.
-    forever: FxHashMap<u32, u64>,
+    without_ttl: FxHashMap<u32, u64>,
     /// By how much the lock was overdue at a refusal that only the default slack excuses, unless it
     /// has been granted since.
     overdue: Option<u64>,
@@ -189,7 +190,7 @@ struct StuckLock<'h> {
 
 struct Sweep<'h> {
     host: &'h Host,
-    /// What each function does, by its number.
+    /// The meaning of each function, by function id.
     meanings: Vec<Meaning>,
     ttl_default: Option<u64>,
     slack: Option<u64>,
@@ -197,17 +198,17 @@ struct Sweep<'h> {
     lock_delay: u64,
     actors: Actors,
     clocks: ClockError,
-    /// When a leader was replaced, and the outages of the majority.
+    /// The times of leader changes and new terms, and the periods without a majority.
     leaders: Vec<u64>,
     outages: Spans,
-    /// When any fault was on.
-    hurt: Spans,
+    /// The periods with an active fault or host problem.
+    fault_spans: Spans,
     locks: FxHashMap<u32, Lock<'h>>,
     grants: u64,
     refusals: u64,
     refused_late: u64,
     refused_after_max: u64,
-    /// When faults were in force, and the violation that shows most.
+    /// The active faults over time, and the most severe violation so far.
     faults: InForce,
     worst: Option<(Gravity, StuckLock<'h>)>,
 }
@@ -217,7 +218,7 @@ impl<'h> Sweep<'h> {
         let groups = Leaders::per_group(history);
         let mut leaders: Vec<u64> = Vec::new();
         for group in &groups {
-            leaders.extend(group.changes().map(|led| led.from));
+            leaders.extend(group.changes().map(|change| change.from));
             leaders.extend(group.terms.iter().skip(1).map(|rise| rise.at));
         }
         leaders.sort_unstable();
@@ -226,7 +227,7 @@ impl<'h> Sweep<'h> {
             .iter()
             .filter(|fault| !fault.is_transparent())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let mut outages = until_served(history, outages(&faults));
+        let mut outages = extend_until_served(history, outages(&faults));
         // A degraded leader may be unable to commit an expiry.
         let degrading = faults
             .iter()
@@ -234,8 +235,8 @@ impl<'h> Sweep<'h> {
         for fault in degrading {
             outages.extend(groups.iter().flat_map(|group| group.led_by_target(fault)));
         }
-        // Where the machine was in the way, a server may count anew as after an outage, and a
-        // request may have waited as under a fault.
+        // A host problem may restart a server's lease timers like an outage, and delay requests
+        // like a fault.
         let breaks = host.breaks();
         let and_breaks = |mut spans: Spans| {
             spans.extend(&breaks);
@@ -252,7 +253,7 @@ impl<'h> Sweep<'h> {
             actors: Actors::of(history),
             leaders,
             outages: and_breaks(outages),
-            hurt: and_breaks(spans.collect()),
+            fault_spans: and_breaks(spans.collect()),
             locks: FxHashMap::default(),
             grants: 0,
             refusals: 0,
@@ -263,64 +264,70 @@ impl<'h> Sweep<'h> {
         }
     }
 
-    fn read(&mut self, event: EventRef<'h>) {
-        let asks = event.kind() == Kind::Invoke;
-        let Some(invoke) = (if asks { Some(event) } else { event.partner() }) else {
+    fn process_event(&mut self, event: EventRef<'h>) {
+        let is_invoke = event.kind() == Kind::Invoke;
+        let Some(invoke) = (if is_invoke {
+            Some(event)
+        } else {
+            event.partner()
+        }) else {
             return;
         };
         let op = invoke.op();
         match self.meanings[event.f_id() as usize] {
             Meaning::Acquire => {
                 let granted = op.output().is_some_and(is_grant);
-                if asks && (granted || op.outcome() == Outcome::Info) {
-                    self.sign(op, granted);
-                } else if !asks && says_held(&op) {
-                    self.refused(op, event.time());
+                if is_invoke && (granted || op.outcome() == Outcome::Info) {
+                    self.record_possible_grant(op, granted);
+                } else if !is_invoke && is_refused_as_held(&op) {
+                    self.check_refusal(op, event.time());
                 }
             }
-            Meaning::Renew if asks && op.outcome() != Outcome::Fail => self.sign(op, false),
-            Meaning::Release if asks && op.is_ok() => {
-                // Until the release is answered, another may be refused for its sake.
-                let over = self.over(&op);
+            Meaning::Renew if is_invoke && op.outcome() != Outcome::Fail => {
+                self.record_possible_grant(op, false)
+            }
+            Meaning::Release if is_invoke && op.is_ok() => {
+                // Until the release completes, other acquires may still be refused.
+                let expires_at = self.latest_effect_time(&op);
                 let lock = self.locks.entry(op.key_id().unwrap_or(NONE)).or_default();
                 let thread = self.actors.of_process(op.process_id());
                 if lock
-                    .forever
+                    .without_ttl
                     .get(&thread)
                     .is_some_and(|&since| since <= op.start())
                 {
-                    lock.forever.remove(&thread);
-                    lock.over = lock.over.max(over);
+                    lock.without_ttl.remove(&thread);
+                    lock.expires_at = lock.expires_at.max(expires_at);
                 }
             }
             _ => {}
         }
     }
 
-    /// A request that gave or may have given the lock. It counts from where it was asked for,
-    /// because another may be refused for its sake before it is answered.
-    fn sign(&mut self, op: Op<'h>, granted: bool) {
-        let answered = self.over(&op);
+    /// Records a request that may have granted or renewed the lock. It counts from its invocation,
+    /// because it may cause other acquires to be refused before it completes.
+    fn record_possible_grant(&mut self, op: Op<'h>, granted: bool) {
+        let answered = self.latest_effect_time(&op);
         let lock = self.locks.entry(op.key_id().unwrap_or(NONE)).or_default();
-        // What was left of a lease when it was granted may be told instead of its ttl.
-        let told = op.output().and_then(ttl_of);
-        let asked = ttl_of(op.input());
-        let longest = lock.granted_ttls.entry(asked).or_default();
-        *longest = told.max(*longest);
-        let ttl = told.or(*longest).max(asked).or(self.ttl_default);
-        let expiry = |ttl| answered.saturating_add(scaled(ttl, self.expiry_factor));
+        // A response may report the remaining time of the lease instead of its TTL.
+        let reported = op.output().and_then(ttl_of);
+        let requested = ttl_of(op.input());
+        let longest = lock.granted_ttls.entry(requested).or_default();
+        *longest = reported.max(*longest);
+        let ttl = reported.or(*longest).max(requested).or(self.ttl_default);
+        let expiry = |ttl| answered.saturating_add(scale_ttl(ttl, self.expiry_factor));
         let renews = self.meanings[op.invoke.f_id() as usize] == Meaning::Renew;
         match ttl {
             Some(ttl) => {
                 lock.ttl = lock.ttl.max(ttl);
-                lock.over = lock.over.max(expiry(ttl));
+                lock.expires_at = lock.expires_at.max(expiry(ttl));
             }
-            None if renews => lock.over = lock.over.max(expiry(lock.ttl)),
+            None if renews => lock.expires_at = lock.expires_at.max(expiry(lock.ttl)),
             None if granted => {
-                lock.forever
+                lock.without_ttl
                     .insert(self.actors.of_process(op.process_id()), answered);
             }
-            None => lock.over = u64::MAX,
+            None => lock.expires_at = u64::MAX,
         }
         if granted {
             self.grants += 1;
@@ -331,28 +338,28 @@ impl<'h> Sweep<'h> {
         lock.last_time = lock.last_time.max(answered);
     }
 
-    /// When a request can no longer take effect: at its answer; without one, when it was given
-    /// up, but not before the faults under which it was given up are over, since it may have
-    /// waited at a server that was frozen or cut off.
-    fn over(&self, op: &Op<'h>) -> u64 {
+    /// The latest time at which a request can take effect: its completion. A request that timed out
+    /// may have waited at a paused or partitioned server, so it can take effect until the faults
+    /// active at that time are over.
+    fn latest_effect_time(&self, op: &Op<'h>) -> u64 {
         let Some(end) = op.completion.map(EventRef::time) else {
             return u64::MAX;
         };
         if op.outcome() != Outcome::Info {
             return end;
         }
-        let begun = self.hurt.partition_point(|span| span.0 <= end);
-        let last = begun.checked_sub(1).map(|at| self.hurt[at]);
+        let begun = self.fault_spans.partition_point(|span| span.0 <= end);
+        let last = begun.checked_sub(1).map(|at| self.fault_spans[at]);
         last.filter(|span| span.1 >= op.start())
             .map_or(end, |span| span.1.max(end))
     }
 
-    /// Looks whether the lock must have been free when it was refused as held.
-    fn refused(&mut self, op: Op<'h>, now: u64) {
+    /// Records a refusal, and checks whether the lock should have been free by then.
+    fn check_refusal(&mut self, op: Op<'h>, now: u64) {
         self.refusals += 1;
         let key = op.key_id().unwrap_or(NONE);
         let lock = self.locks.entry(key).or_default();
-        if !lock.granted || !lock.forever.is_empty() {
+        if !lock.granted || !lock.without_ttl.is_empty() {
             return;
         }
         let after = now.saturating_sub(lock.last_time);
@@ -361,13 +368,13 @@ impl<'h> Sweep<'h> {
             .leaders
             .partition_point(|&time| time <= now.saturating_add(OBSERVER_LAG));
         let outage = self.outages.partition_point(|span| span.0 <= now);
-        let anew = [
+        let restart = [
             leader.checked_sub(1).map(|at| self.leaders[at]),
             outage.checked_sub(1).map(|at| self.outages[at].1),
         ];
-        let anew = anew.into_iter().flatten().max();
-        let counted = anew.map_or(0, |time| {
-            time.saturating_add(scaled(lock.ttl, self.expiry_factor))
+        let restart = restart.into_iter().flatten().max();
+        let counted = restart.map_or(0, |time| {
+            time.saturating_add(scale_ttl(lock.ttl, self.expiry_factor))
         });
         let default = if lock.ttl == 0 {
             SLACK_DEFAULT
@@ -375,11 +382,11 @@ impl<'h> Sweep<'h> {
             lock.ttl.max(SLACK_MIN)
         };
         let slack = self.slack.unwrap_or(default);
-        let due = lock.over.max(counted).saturating_add(self.lock_delay);
-        let stood_still = self.host.uncounted(lock.last_time, op.start());
+        let due = lock.expires_at.max(counted).saturating_add(self.lock_delay);
+        let stalled_ns = self.host.uncounted(lock.last_time, op.start());
         let overdue = op
             .start()
-            .saturating_sub(self.clocks.later(due.saturating_add(stood_still)));
+            .saturating_sub(self.clocks.latest(due.saturating_add(stalled_ns)));
         if self.slack.is_none() && overdue > (lock.ttl / 4).max(2 * SLACK_MIN) {
             lock.overdue = Some(overdue);
         }
@@ -407,20 +414,20 @@ impl<'h> Sweep<'h> {
     }
 }
 
-pub(crate) fn scaled(ttl: u64, factor: f64) -> u64 {
-    let scaled = Duration::try_from_secs_f64(Duration::from_nanos(ttl).as_secs_f64() * factor);
-    scaled
+pub(crate) fn scale_ttl(ttl: u64, factor: f64) -> u64 {
+    let scale_ttl = Duration::try_from_secs_f64(Duration::from_nanos(ttl).as_secs_f64() * factor);
+    scale_ttl
         .ok()
-        .and_then(|scaled| u64::try_from(scaled.as_nanos()).ok())
+        .and_then(|scale_ttl| u64::try_from(scale_ttl.as_nanos()).ok())
         .unwrap_or(u64::MAX)
 }
 
 /// Extends each outage to the first response to a later lock request: restarted servers take time
 /// to recover, and count leases from then.
-fn until_served(history: &History, mut outages: Spans) -> Spans {
+fn extend_until_served(history: &History, mut outages: Spans) -> Spans {
     let meanings = history.meanings();
     let is_served = |op: &Op<'_>| match meanings[op.invoke.f_id() as usize] {
-        Meaning::Acquire => op.is_ok() || says_held(op),
+        Meaning::Acquire => op.is_ok() || is_refused_as_held(op),
         Meaning::Renew | Meaning::Release => op.is_ok(),
         _ => false,
     };

@@ -15,14 +15,14 @@ use crate::{
     Metric, Reason, Scope,
 };
 
-/// The logs of the nodes say what they must and do not say what they must not.
+/// The `log-pattern` checker: node logs match every required pattern and no forbidden one.
 pub struct LogPattern;
 
-/// Patterns that must be found in no log.
+/// The header parameter with the patterns that no log may match.
 pub const MUST_NOT: &str = "log_must_not";
-/// Patterns that must be found in the logs of every node.
+/// The header parameter with the patterns that every server's logs must match.
 pub const MUST: &str = "log_must";
-/// Patterns that must not appear in any log of the protected resource.
+/// The header parameter with the patterns that no log of the protected resource may match.
 pub const RESOURCE_MUST_NOT: &str = "resource_must_not";
 /// The node of the protected resource.
 const RESOURCE: &str = "vault";
@@ -120,7 +120,7 @@ impl Checker for LogPattern {
             let none = "no pattern is given".to_owned();
             return Checked::unknown(Reason::NotApplicable(none));
         }
-        let logs = logs(history);
+        let logs = latest_logs(history);
         let findings = Findings::of(history, &logs);
         let result = match findings.violations.into_iter().next() {
             Some(violation) => Checked::invalid(violation),
@@ -153,7 +153,7 @@ impl Checker for LogPattern {
     }
 
     fn violations(&self, history: &History, _budget: &Budget) -> Vec<Counterexample> {
-        Findings::of(history, &logs(history)).violations
+        Findings::of(history, &latest_logs(history)).violations
     }
 }
 
@@ -161,7 +161,7 @@ impl Checker for LogPattern {
 struct Findings {
     /// One per pattern and distinct line.
     violations: Vec<Counterexample>,
-    /// What was not searched.
+    /// Descriptions of the logs and patterns that were not searched.
     gaps: Vec<String>,
     matches: u64,
     nodes_without_log: u64,
@@ -171,7 +171,7 @@ impl Findings {
     fn of(history: &History, logs: &[Log<'_>]) -> Findings {
         let [must_not, must, resource_must_not] =
             [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| patterns(history, param));
-        let servers = nodes(history, logs);
+        let servers = expected_servers(history, logs);
         let mut findings = Findings::default();
         let mut lines = FxHashSet::default();
         for log in logs {
@@ -179,7 +179,7 @@ impl Findings {
                 must_not.contains(&found.pattern)
                     || log.node == RESOURCE && resource_must_not.contains(&found.pattern)
             };
-            for found in log.found().filter(is_forbidden) {
+            for found in log.pattern_matches().filter(is_forbidden) {
                 findings.matches += found.count;
                 for found in found.distinct_lines() {
                     if lines.insert((found.pattern, normalize(found.text))) {
@@ -211,12 +211,12 @@ impl Findings {
                 continue;
             }
             for &pattern in forbidden.iter().chain(required) {
-                if own.iter().any(|log| !log.looked_for(pattern)) {
+                if own.iter().any(|log| !log.was_searched_for(pattern)) {
                     findings
                         .gaps
                         .push(format!("`{pattern}` was not searched for on {node}"));
                 } else if required.contains(&pattern)
-                    && !own.iter().any(|log| log.has(pattern))
+                    && !own.iter().any(|log| log.has_match(pattern))
                     && reported.insert(pattern)
                 {
                     findings
@@ -233,15 +233,15 @@ impl Findings {
 }
 
 fn patterns<'h>(history: &'h History, param: &str) -> Vec<&'h str> {
-    let given = history.header.params.get(param).and_then(Value::as_array);
-    given
+    let configured = history.header.params.get(param).and_then(Value::as_array);
+    configured
         .into_iter()
         .flatten()
         .filter_map(Value::as_str)
         .collect()
 }
 
-/// What was found in one log.
+/// The search results for one log file.
 struct Log<'h> {
     event: EventRef<'h>,
     node: &'h str,
@@ -299,7 +299,7 @@ pub fn normalize(line: &str) -> String {
     words.filter(is_stable).collect::<Vec<_>>().join("-")
 }
 
-/// The forbidden line that a counterexample of this checker shows.
+/// The forbidden log line in a `log-pattern` counterexample, if it has one.
 pub fn matched_line(violation: &Counterexample) -> Option<&str> {
     let mut notes = violation
         .rows
@@ -308,8 +308,8 @@ pub fn matched_line(violation: &Counterexample) -> Option<&str> {
     Some(notes.next()?.split_once(": ")?.1)
 }
 
-/// The logs, each as it was last looked at.
-fn logs(history: &History) -> Vec<Log<'_>> {
+/// The latest search results for each log file.
+fn latest_logs(history: &History) -> Vec<Log<'_>> {
     let mut logs: Vec<Log<'_>> = Vec::new();
     let events = history.events().filter(|event| event.is_observer());
     for event in events.filter(|event| event.f() == "log") {
@@ -331,8 +331,8 @@ fn logs(history: &History) -> Vec<Log<'_>> {
     logs
 }
 
-/// The nodes that must have logs: those of the header, or those that have some.
-fn nodes<'h>(history: &'h History, logs: &[Log<'h>]) -> Vec<&'h str> {
+/// The servers that must have logs: the header's nodes, or else the nodes that have a log.
+fn expected_servers<'h>(history: &'h History, logs: &[Log<'h>]) -> Vec<&'h str> {
     if !history.header.nodes.is_empty() {
         return history.header.nodes.iter().map(String::as_str).collect();
     }
@@ -344,20 +344,20 @@ fn nodes<'h>(history: &'h History, logs: &[Log<'h>]) -> Vec<&'h str> {
 }
 
 impl<'h> Log<'h> {
-    fn list(&self, name: &str) -> impl Iterator<Item = ValueRef<'h>> + use<'h> {
+    fn list_field(&self, name: &str) -> impl Iterator<Item = ValueRef<'h>> + use<'h> {
         let list = self.event.value().get(name).and_then(ValueRef::as_list);
         list.into_iter().flatten()
     }
 
-    fn looked_for(&self, pattern: &str) -> bool {
-        self.list("looked_for")
+    fn was_searched_for(&self, pattern: &str) -> bool {
+        self.list_field("looked_for")
             .any(|known| known.as_str() == Some(pattern))
     }
 
-    fn found(&self) -> impl Iterator<Item = PatternMatches<'h>> + use<'h> {
+    fn pattern_matches(&self) -> impl Iterator<Item = PatternMatches<'h>> + use<'h> {
         let text = |found: ValueRef<'h>, name| found.get(name).and_then(ValueRef::as_str);
         let number = |found: ValueRef<'h>, name| found.get(name).and_then(ValueRef::as_u64);
-        self.list("found").map(move |found| PatternMatches {
+        self.list_field("found").map(move |found| PatternMatches {
             others: found.get("others"),
             pattern: text(found, "pattern").unwrap_or("?"),
             count: number(found, "count").unwrap_or(1),
@@ -366,8 +366,8 @@ impl<'h> Log<'h> {
         })
     }
 
-    fn has(&self, pattern: &str) -> bool {
-        self.found().any(|found| found.pattern == pattern)
+    fn has_match(&self, pattern: &str) -> bool {
+        self.pattern_matches().any(|found| found.pattern == pattern)
     }
 
     fn explain(&self, history: &History, found: &PatternMatches<'_>) -> Counterexample {
@@ -421,7 +421,7 @@ mod tests {
         9 observer log - {"file":"db.log","lines":80,"looked_for":["panicked","ready"],"found":[]} @n2"#;
 
     #[test]
-    fn what_must_not_be_there_is_reported() {
+    fn a_forbidden_pattern_is_reported() {
         let good = check(MUST_NOT, LOGS);
         assert_eq!(good.verdict, Verdict::Valid);
         assert_eq!(good.counted("lines"), Some(170));
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_there_is_missed() {
+    fn a_missing_required_pattern_is_reported() {
         let bad = check(MUST, LOGS);
         assert_eq!(
             bad.counterexample.unwrap().summary,
@@ -444,16 +444,19 @@ mod tests {
     #[test]
     fn a_missing_log_is_not_a_pass() {
         let one = LOGS.lines().take(2).collect::<Vec<_>>().join("\n");
-        let open = |params: &str, text: &str| match check(params, text).verdict {
+        let unknown_reason = |params: &str, text: &str| match check(params, text).verdict {
             Verdict::Unknown(reason) => reason.to_string(),
             other => other.describe(),
         };
-        assert_eq!(open(MUST_NOT, &one), "there is no log of n2");
+        assert_eq!(unknown_reason(MUST_NOT, &one), "there is no log of n2");
         assert_eq!(
-            open("param log_must_not [\"other\"]", LOGS),
+            unknown_reason("param log_must_not [\"other\"]", LOGS),
             "`other` was not searched for on n1; `other` was not searched for on n2"
         );
-        assert_eq!(open("", LOGS), "not applicable: no pattern is given");
+        assert_eq!(
+            unknown_reason("", LOGS),
+            "not applicable: no pattern is given"
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::{Budget, Checked, Declaration, Evidence, Example, Functions, Law, Met
 
 const FUNCTIONS: &[&str] = &["txn", "read", "write"];
 
-/// More keys than this in one read are not checked: what was seen of them is a word of bits.
+/// Reads of more keys are not checked, because the observed writes are stored as a 64-bit set.
 const KEYS_MAX: usize = 64;
 
 pub(crate) static LONG_FORK: Property = Property {
@@ -70,11 +70,11 @@ pub(crate) static LONG_FORK: Property = Property {
 
 fn check(history: &History, _budget: &Budget) -> Checked {
     let mut found = Analysis::default();
-    let mut mops: Vec<Micro<'_>> = Vec::new();
+    let mut mops: Vec<MicroOp<'_>> = Vec::new();
     let mut ops = 0u64;
     let fail_is_certain = params::FAILS.word(&history.header) == "certain";
     for op in history.ops_of(FUNCTIONS) {
-        if micros(op, &mut mops) {
+        if parse_micro_ops(op, &mut mops) {
             ops += 1;
             if op.outcome() != Outcome::Fail || !fail_is_certain {
                 found.add_writes(&mops);
@@ -82,15 +82,15 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         }
     }
     for op in history.ops_of(FUNCTIONS).filter(|op| op.is_ok()) {
-        if micros(op, &mut mops) && mops.iter().all(|micro| micro.kind == MopKind::Read) {
+        if parse_micro_ops(op, &mut mops) && mops.iter().all(|micro| micro.kind == MopKind::Read) {
             found.add_read(history, op, &mut mops);
         }
     }
-    let fork = found.fork();
+    let fork = found.find_fork();
     let result = if let Some(fork) = &fork {
         explain_fork(history, fork)
-    } else if let Some(strange) = &found.strange {
-        strange.explain()
+    } else if let Some(unwritten) = &found.unwritten {
+        unwritten.explain()
     } else if ops == 0 {
         Checked::unknown(Reason::NotApplicable(
             "there are no transactions of reads and writes".to_owned(),
@@ -115,19 +115,20 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         .count("unexpected", found.unexpected)
 }
 
-/// One micro-operation, wherever it stood.
+/// One micro-operation, from a transaction or a plain list.
 #[derive(Clone, Copy)]
-struct Micro<'h> {
+struct MicroOp<'h> {
     kind: MopKind,
     key: ValueRef<'h>,
-    /// The number of the key, once it has one.
+    /// The interned key, or `NULL` before it is interned.
     number: u32,
-    /// What was written or read; `None` for nothing.
+    /// The value written or read; `None` for null.
     value: Option<ValueRef<'h>>,
 }
 
-/// The micro-operations of an operation, as answered if it happened; whether it has any.
-fn micros<'h>(op: Op<'h>, into: &mut Vec<Micro<'h>>) -> bool {
+/// Stores the micro-operations of `op` in `into`, from its result if it succeeded. Returns whether
+/// there are any.
+fn parse_micro_ops<'h>(op: Op<'h>, into: &mut Vec<MicroOp<'h>>) -> bool {
     into.clear();
     let value = op.output().unwrap_or(op.input());
     if let Some(txn) = value.as_txn() {
@@ -137,7 +138,7 @@ fn micros<'h>(op: Op<'h>, into: &mut Vec<Micro<'h>>) -> bool {
                 MopValue::One(word) => Some(word),
                 MopValue::List { .. } => return None,
             };
-            Some(Micro {
+            Some(MicroOp {
                 kind: mop.kind(),
                 key: txn.word(mop.key()),
                 number: NULL,
@@ -145,16 +146,22 @@ fn micros<'h>(op: Op<'h>, into: &mut Vec<Micro<'h>>) -> bool {
             })
         }));
     } else {
-        into.extend(value.as_list().into_iter().flatten().filter_map(micro));
+        into.extend(
+            value
+                .as_list()
+                .into_iter()
+                .flatten()
+                .filter_map(parse_micro_op),
+        );
     }
     !into.is_empty()
 }
 
-/// `[f, key, value]` outside of a transaction.
-fn micro(item: ValueRef<'_>) -> Option<Micro<'_>> {
+/// Parses an `[f, key, value]` list that was not stored as a transaction.
+fn parse_micro_op(item: ValueRef<'_>) -> Option<MicroOp<'_>> {
     let mut parts = item.as_list().filter(|parts| parts.len() == 3)?;
     let kind = MopKind::of(parts.next()?.as_str()?)?;
-    Some(Micro {
+    Some(MicroOp {
         kind,
         key: parts.next()?,
         number: NULL,
@@ -162,16 +169,16 @@ fn micro(item: ValueRef<'_>) -> Option<Micro<'_>> {
     })
 }
 
-/// The reads that saw the same writes of a group.
+/// A set of writes that some read of a group observed, as one bit per key.
 #[derive(Clone, Copy)]
 struct WriteSet<'h> {
     writes: u64,
-    /// The first of them to be answered.
+    /// The completion of the first read that observed this set.
     first: EventRef<'h>,
 }
 
-/// How many sets of writes of a group are looked through one by one.
-const SEEN_FEW: usize = 8;
+/// How many write sets of a group are searched linearly; further ones go into a hash set.
+const LINEAR_SEARCH_MAX: usize = 8;
 
 #[derive(Default)]
 struct Group<'h> {
@@ -182,12 +189,12 @@ struct Group<'h> {
 /// The first write of a key.
 #[derive(Clone, Copy, Default)]
 struct FirstWrite {
-    is: bool,
-    /// The number of its value, if it has one.
+    exists: bool,
+    /// The interned value; `None` for null.
     value: Option<u32>,
 }
 
-/// A value that was read and not written.
+/// A read of a value that was never written.
 struct UnwrittenRead<'h> {
     read: EventRef<'h>,
     key: String,
@@ -199,18 +206,18 @@ struct UnwrittenRead<'h> {
 struct Analysis<'h> {
     keys: Numbers,
     values: Numbers,
-    /// By key, the writes that may have happened.
+    /// The first write of each key that may have taken effect.
     written: Vec<FirstWrite>,
-    /// The key and value of every write of a key but the first.
+    /// The key and value of every later write to an already written key.
     written_again: FxHashSet<(u32, u32)>,
     rewritten: Option<String>,
-    /// The keys of the read that is looked at.
+    /// Scratch buffer for the keys of the current read.
     read: Vec<u32>,
     group_of: FxHashMap<Box<[u32]>, usize>,
     groups: Vec<Group<'h>>,
-    /// Of groups of which many sets of writes were seen, these sets.
+    /// The write sets of each group beyond its first [`LINEAR_SEARCH_MAX`].
     many_seen: FxHashSet<(usize, u64)>,
-    strange: Option<UnwrittenRead<'h>>,
+    unwritten: Option<UnwrittenRead<'h>>,
     writes: u64,
     reads: u64,
     other_reads: u64,
@@ -221,14 +228,17 @@ struct Analysis<'h> {
 }
 
 impl<'h> Analysis<'h> {
-    fn add_writes(&mut self, mops: &[Micro<'h>]) {
+    fn add_writes(&mut self, mops: &[MicroOp<'h>]) {
         for micro in mops.iter().filter(|micro| micro.kind == MopKind::Write) {
             let key = self.keys.of(micro.key);
             let value = micro.value.map(|value| self.values.of(value));
             self.writes += 1;
             let first = elements::at(&mut self.written, key as usize);
-            if !first.is {
-                *first = FirstWrite { is: true, value };
+            if !first.exists {
+                *first = FirstWrite {
+                    exists: true,
+                    value,
+                };
                 continue;
             }
             self.written_again.extend(value.map(|value| (key, value)));
@@ -237,8 +247,8 @@ impl<'h> Analysis<'h> {
         }
     }
 
-    fn add_read(&mut self, history: &History, op: Op<'h>, mops: &mut Vec<Micro<'h>>) {
-        let answer = op.completion.unwrap_or(op.invoke);
+    fn add_read(&mut self, history: &History, op: Op<'h>, mops: &mut Vec<MicroOp<'h>>) {
+        let response = op.completion.unwrap_or(op.invoke);
         for micro in mops.iter_mut() {
             micro.number = self.keys.of(micro.key);
             let Some(value) = micro.value else { continue };
@@ -247,17 +257,19 @@ impl<'h> Analysis<'h> {
             let is_first = first.is_some_and(|first| first.value == Some(number));
             if !is_first && !self.written_again.contains(&(micro.number, number)) {
                 self.unexpected += 1;
-                self.strange.get_or_insert_with(|| UnwrittenRead {
-                    read: answer,
+                self.unwritten.get_or_insert_with(|| UnwrittenRead {
+                    read: response,
                     key: words::value(micro.key),
                     value: words::value(value),
                 });
             }
         }
         mops.sort_unstable_by_key(|micro| micro.number);
-        let is_twice = mops.windows(2).any(|pair| pair[0].number == pair[1].number);
-        let wanted = history.header.param_u64("group_size");
-        if is_twice || mops.len() > KEYS_MAX || wanted.is_some_and(|size| size != mops.len() as u64)
+        let repeats_key = mops.windows(2).any(|pair| pair[0].number == pair[1].number);
+        let group_size = history.header.param_u64("group_size");
+        if repeats_key
+            || mops.len() > KEYS_MAX
+            || group_size.is_some_and(|size| size != mops.len() as u64)
         {
             self.other_reads += 1;
             return;
@@ -266,8 +278,8 @@ impl<'h> Analysis<'h> {
         self.read.clear();
         self.read.extend(mops.iter().map(|micro| micro.number));
         let next = self.groups.len();
-        let place = self.group_of.get(&self.read[..]).copied().unwrap_or(next);
-        if place == next {
+        let group_index = self.group_of.get(&self.read[..]).copied().unwrap_or(next);
+        if group_index == next {
             self.group_of.insert(self.read[..].into(), next);
             self.groups.push(Group::default());
         }
@@ -278,15 +290,15 @@ impl<'h> Analysis<'h> {
             .fold(0_u64, |writes, (bit, _)| writes | 1 << bit);
         self.early_reads += u64::from(writes == 0);
         self.late_reads += u64::from(writes.count_ones() as usize == mops.len());
-        let group = &mut self.groups[place];
+        let group = &mut self.groups[group_index];
         group.reads += 1;
-        let few = &group.seen[..group.seen.len().min(SEEN_FEW)];
+        let few = &group.seen[..group.seen.len().min(LINEAR_SEARCH_MAX)];
         let is_new = !few.iter().any(|seen| seen.writes == writes)
-            && (few.len() < SEEN_FEW || self.many_seen.insert((place, writes)));
+            && (few.len() < LINEAR_SEARCH_MAX || self.many_seen.insert((group_index, writes)));
         if is_new {
             group.seen.push(WriteSet {
                 writes,
-                first: answer,
+                first: response,
             });
         }
     }
@@ -295,8 +307,8 @@ impl<'h> Analysis<'h> {
         self.groups.iter().filter(|group| group.reads > 1).count() as u64
     }
 
-    /// The first two reads of which neither saw all that the other saw.
-    fn fork(&mut self) -> Option<(EventRef<'h>, EventRef<'h>)> {
+    /// The first two reads that each observed a write that the other missed.
+    fn find_fork(&mut self) -> Option<(EventRef<'h>, EventRef<'h>)> {
         let mut first: Option<(EventRef<'h>, EventRef<'h>)> = None;
         for group in &mut self.groups {
             group
@@ -322,9 +334,9 @@ impl<'h> Analysis<'h> {
     }
 }
 
-/// The keys of whose writes one read saw something and the other nothing.
-fn only(a: &[Micro<'_>], b: &[Micro<'_>]) -> Vec<String> {
-    let is_seen = |mops: &[Micro<'_>], key: ValueRef<'_>| {
+/// The keys whose write `a` observed and `b` did not.
+fn keys_seen_only_by(a: &[MicroOp<'_>], b: &[MicroOp<'_>]) -> Vec<String> {
+    let is_seen = |mops: &[MicroOp<'_>], key: ValueRef<'_>| {
         mops.iter()
             .any(|micro| micro.key == key && micro.value.is_some())
     };
@@ -337,12 +349,15 @@ fn only(a: &[Micro<'_>], b: &[Micro<'_>]) -> Vec<String> {
 fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Checked {
     let mut story = Story::default();
     let (mut of_a, mut of_b) = (Vec::new(), Vec::new());
-    for (answer, mops) in [(a, &mut of_a), (b, &mut of_b)] {
-        if let Some(invoke) = answer.partner() {
-            micros(invoke.op(), mops);
+    for (response, mops) in [(a, &mut of_a), (b, &mut of_b)] {
+        if let Some(invoke) = response.partner() {
+            parse_micro_ops(invoke.op(), mops);
         }
     }
-    let keys = (only(&of_a, &of_b), only(&of_b, &of_a));
+    let keys = (
+        keys_seen_only_by(&of_a, &of_b),
+        keys_seen_only_by(&of_b, &of_a),
+    );
     let (of_a, of_b) = (keys.0.join(", "), keys.1.join(", "));
     let (who_a, who_b) = (words::who(a), words::who(b));
     story.add(
@@ -355,7 +370,7 @@ fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Ch
     );
     let mut mops = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
-        micros(op, &mut mops);
+        parse_micro_ops(op, &mut mops);
         for micro in mops.iter().filter(|micro| micro.kind == MopKind::Write) {
             let key = words::value(micro.key);
             if keys.0.contains(&key) || keys.1.contains(&key) {
@@ -420,7 +435,7 @@ mod tests {
         let other = check(&format!("param group_size 3\n{fork}"));
         assert_eq!(other.counted("other_reads"), Some(3));
         assert!(matches!(other.verdict, Verdict::Unknown(_)));
-        // The functions of Jepsen's own histories.
+        // Jepsen's histories use the functions `read` and `write`.
         let named = |text: &str| {
             text.replace("txn - [[\"r\"", "read - [[\"r\"")
                 .replace("txn", "write")
@@ -430,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wrote_is_reported() {
+    fn a_read_of_an_unwritten_value_is_reported() {
         let bad = check(&GOOD.replace("-> [[\"r\",2,1]", "-> [[\"r\",2,7]"));
         assert_eq!(
             bad.counterexample.unwrap().summary,
@@ -439,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_written_twice_leaves_it_open() {
+    fn a_key_written_twice_makes_the_verdict_unknown() {
         let twice = format!("{GOOD}\n20-21 A txn - [[\"w\",2,3]] -> [[\"w\",2,3]]");
         assert!(matches!(
             check(&twice).verdict,

@@ -78,13 +78,13 @@ pub(crate) static LOSS_NOTICE: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    host::check(history, |host| check_with(history, host))
+    host::check(history, |host| check_by_holder_kind(history, host))
 }
 
-fn check_with(history: &History, host: &Host) -> Checked {
-    let check = |evidence: LastEvidence| check_by(history, host, evidence);
+fn check_by_holder_kind(history: &History, host: &Host) -> Checked {
+    let check = |evidence: LastEvidence| check_holds(history, host, evidence);
     match history.header.param_str("holder") {
-        None => check(last_belief),
+        None => check(last_reliance),
         Some("fenced") => Checked::unknown(Reason::NotApplicable(
             "a fenced holder relies on the resource and promises no bound; use \
              `holder = \"deadline\"`"
@@ -103,13 +103,14 @@ fn check_with(history: &History, host: &Host) -> Checked {
     }
 }
 
-/// Finds the last event that shows a holder going on.
+/// Returns the last event that shows that a holder still used its lock.
 type LastEvidence = for<'h> fn(&Hold<'h>) -> Option<EventRef<'h>>;
 
-/// The last event at which a client that chooses its own operations believed in its hold.
-fn last_belief<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
+/// The last event that shows a client still relying on its hold, if the client chooses its own
+/// operations.
+fn last_reliance<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
     let noticed = match (hold.ended_by, hold.end) {
-        // It checked before acting, and refused.
+        // The client checked its lease before acting, and refused to act.
         (Some((_, End::Lost)), _) => None,
         (Some((op, _)), _) => Some(op.invoke),
         (None, end) => end
@@ -122,7 +123,7 @@ fn last_belief<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
         .max_by_key(|event| event.index())
 }
 
-fn check_by(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
+fn check_holds(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
     let holds = Holds::of(history);
     if holds.holds.is_empty() {
         return holds::nothing_to_check(history, "no lock was granted");
@@ -139,8 +140,11 @@ fn check_by(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
     let (mut lost, mut late, mut longest) = (0, 0, 0);
     for (index, hold) in holds.holds.iter().enumerate() {
         let successor = successors[index].map(|next| &holds.holds[next]);
-        let expired = hold.expired(drift).filter(|_| expires).unwrap_or(u64::MAX);
-        let taken = successor.map_or(u64::MAX, |next| clocks.later(next.granted.time()));
+        let expired = hold
+            .latest_expiry(drift)
+            .filter(|_| expires)
+            .unwrap_or(u64::MAX);
+        let taken = successor.map_or(u64::MAX, |next| clocks.latest(next.granted.time()));
         let lost_at = expired.min(taken);
         let Some(evidence) = evidence(hold).filter(|event| event.time() > lost_at) else {
             continue;
@@ -153,20 +157,22 @@ fn check_by(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
                 .filter(|event| event.index() < evidence.index()),
             lost_at,
             evidence,
-            awake: holds
-                .fates
-                .awake(hold.owner, (lost_at, evidence.time()), host.out()),
+            running_ns: holds.client_faults.running_time(
+                hold.owner,
+                (lost_at, evidence.time()),
+                host.excluded(),
+            ),
         };
         lost += 1;
-        longest = longest.max(found.awake);
-        if found.awake > bound.or(hold.ttl).unwrap_or(BOUND_DEFAULT) {
+        longest = longest.max(found.running_ns);
+        if found.running_ns > bound.or(hold.ttl).unwrap_or(BOUND_DEFAULT) {
             late += 1;
             too_late.push(found);
         }
     }
     let faults = InForce::of(history);
     let worst = gravest(too_late, |late| {
-        faults.gravity((late.granted.time(), late.evidence.time()), late.awake)
+        faults.gravity((late.granted.time(), late.evidence.time()), late.running_ns)
     });
     let result = match worst {
         None => Checked::valid(),
@@ -183,29 +189,29 @@ fn check_by(history: &History, host: &Host, evidence: LastEvidence) -> Checked {
 struct LateNotice<'h> {
     granted: EventRef<'h>,
     key: u32,
-    /// The grant to another, if there was one before the holder stopped.
+    /// The grant to another client, if it preceded the holder's last use of the lock.
     successor: Option<EventRef<'h>>,
     lost_at: u64,
-    /// What shows that it went on.
+    /// The holder's last use of the lock.
     evidence: EventRef<'h>,
-    awake: u64,
+    running_ns: u64,
 }
 
-/// For each hold, the first grant of the same lock to another process that asked for it when this
-/// one had been granted. One that was asked for before may have come first, and be told late.
+/// For each hold, the first grant of the same lock to another client that requested it after the
+/// hold began. An earlier request may have been granted first, with a delayed response.
 fn successors(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usize>> {
     let all = &holds.holds;
     let mut next: Vec<Option<usize>> = vec![None; all.len()];
     for mut group in holds.by_key() {
-        let mut asked = group.clone();
-        asked.sort_unstable_by_key(|&hold| all[hold].acquire.invoke.index());
-        // The first grant among those asked for later, and the first to anybody else.
+        let mut by_request = group.clone();
+        by_request.sort_unstable_by_key(|&hold| all[hold].acquire.invoke.index());
+        // The first grant among the later requests, and the first one to a different owner.
         let mut first: Option<usize> = None;
         let mut second: Option<usize> = None;
         while let Some(this) = group.pop() {
             let is_later =
                 |&other: &usize| !clocks.may_precede(all[other].acquire.invoke, all[this].granted);
-            while let Some(other) = asked.pop_if(|other| is_later(other)) {
+            while let Some(other) = by_request.pop_if(|other| is_later(other)) {
                 let is_first = first.is_none_or(|first| other < first);
                 let is_of = |hold: Option<usize>| {
                     hold.is_some_and(|hold| all[hold].owner == all[other].owner)
@@ -238,17 +244,17 @@ fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
             lost = format!("{taker} got it");
         }
     }
-    let awake = words::span(late.awake);
+    let running_ns = words::span(late.running_ns);
     let total = late.evidence.time().saturating_sub(late.lost_at);
-    let frozen = if total > late.awake {
+    let frozen = if total > late.running_ns {
         format!(
             " (plus {} paused or stalled)",
-            words::span(total - late.awake)
+            words::span(total - late.running_ns)
         )
     } else {
         String::new()
     };
-    let goes_on = if late.evidence.kind() == Kind::Invoke {
+    let note = if late.evidence.kind() == Kind::Invoke {
         format!(
             "{holder} still invokes {} under the lock",
             late.evidence.f()
@@ -256,10 +262,10 @@ fn explain(history: &History, late: &LateNotice<'_>) -> Checked {
     } else {
         format!("{holder} notices the loss ({})", late.evidence.f())
     };
-    story.add(late.evidence, goes_on);
+    story.add(late.evidence, note);
     story.add_faults(history, late.granted.index()..late.evidence.index());
     Checked::invalid(story.finish(format!(
-        "Lost lock{on} noticed too late: {holder} kept using it for {awake}{frozen} after {lost}"
+        "Lost lock{on} noticed too late: {holder} kept using it for {running_ns}{frozen} after {lost}"
     )))
 }
 
@@ -281,7 +287,7 @@ mod tests {
         40000-40100 A act L null -> null"#;
 
     #[test]
-    fn a_holder_that_acts_on_is_reported() {
+    fn a_holder_that_keeps_using_a_lost_lock_is_reported() {
         let found = check(LATE);
         assert_eq!(found.verdict, Verdict::Invalid);
         assert_eq!(found.counted("noticed_after_max"), Some(34_900));
@@ -300,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn time_frozen_does_not_count() {
+    fn paused_time_does_not_count() {
         let text = format!(
             "{LATE}\n{}",
             r#"3000 nemesis freeze - {"id":1,"phase":"begin","target":"c1","verified":true}
@@ -314,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn noticing_late_is_going_on() {
+    fn a_late_lost_report_is_a_violation() {
         let text = LATE.replace("40000-40100 A act L null -> null", "40000 A lost L");
         assert_eq!(check(&text).verdict, Verdict::Invalid);
         assert_eq!(
@@ -327,9 +333,9 @@ mod tests {
         );
     }
 
-    /// Who was frozen when it was granted a lock may hear of it when another has it.
+    /// A client that was paused during its grant may receive the response during another hold.
     #[test]
-    fn a_late_answer_takes_no_lock_away() {
+    fn a_delayed_grant_response_is_not_a_loss() {
         let text = r#"
             param bound_ms 2000
             param drift_ms 0
@@ -342,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn one_s_own_next_grant_is_no_loss() {
+    fn a_new_grant_to_the_same_client_is_not_a_loss() {
         let text = r#"
             param bound_ms 2000
             param drift_ms 0
@@ -371,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_or_refusing_to_write_is_not_going_on() {
+    fn waiting_or_refusing_to_write_is_not_a_use_of_the_lock() {
         for careful in [
             "40000-40100 A put L null -> fail deadline-passed\n40050 A lost L",
             "2000-40100 A renew L null -> fail not-held\n40050 A lost L",

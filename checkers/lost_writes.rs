@@ -14,7 +14,7 @@ use crate::shared::elements::{self, event_index};
 use crate::shared::host;
 use crate::shared::membership::undisturbed_reads;
 use crate::shared::property::Property;
-use crate::shared::sets::{Removals, Sets, last_of_nodes};
+use crate::shared::sets::{Removals, Sets, last_read_per_node};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -112,7 +112,8 @@ enum Anomaly {
     Unexpected,
 }
 
-/// Checks by the order of events, for one kind of anomaly or for both.
+/// Checks for `only` one kind of anomaly or for both, taking the order of events as real-time
+/// order.
 fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let mut found = Findings {
         only,
@@ -135,13 +136,15 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
     let due = reads.iter().map(|&read| (read, read.invoke.index()));
     check_sets(
         history,
-        &departures(history).chain(due).collect::<Vec<_>>(),
+        &departing_member_reads(history)
+            .chain(due)
+            .collect::<Vec<_>>(),
         &mut found,
     );
     check_registers(history, &reads, &mut found);
     let result = match &found.first {
         None => Checked::valid(),
-        // What another node has may be on its way.
+        // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
             host::unless_nodes_lagged(history, explain(history, loss))
         }
@@ -154,12 +157,12 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         .count("lost_on_a_node", found.lost_on_a_node)
         .count("unexpected", found.unexpected)
         .count("recovered", found.recovered)
-        .count("failed_but_present", found.failed_yet_there)
+        .count("failed_but_present", found.failed_but_present)
         .count("duplicates", found.duplicates)
 }
 
 /// The last read of each server before its removal, with the marker that it had to catch up to.
-fn departures(history: &History) -> impl Iterator<Item = (Op<'_>, usize)> {
+fn departing_member_reads(history: &History) -> impl Iterator<Item = (Op<'_>, usize)> {
     let members = undisturbed_reads(history).into_iter();
     members.filter_map(|member| {
         let read = member.ops().last()?;
@@ -167,8 +170,8 @@ fn departures(history: &History) -> impl Iterator<Item = (Op<'_>, usize)> {
     })
 }
 
-/// The successful final reads. Where none is called so, as in histories of Jepsen, the last
-/// read of each set stands for it, if it is known which that is.
+/// The successful final reads. Without any `final-read`, as in Jepsen's histories, the last `read`
+/// of each set is used, unless it is tied with another.
 fn final_reads(history: &History) -> Vec<Op<'_>> {
     let ties = Ties::of(&history.header);
     let named: Vec<Op<'_>> = history
@@ -176,12 +179,12 @@ fn final_reads(history: &History) -> Vec<Op<'_>> {
         .filter(|op| !op.is_member_read())
         .collect();
     if !named.is_empty() {
-        let says_nothing = |op: &Op<'_>| {
+        let is_uninformative = |op: &Op<'_>| {
             let nil_is_unknown = params::NIL_READS.word(&history.header) == "unknown";
             nil_is_unknown && op.output().is_some_and(ValueRef::is_null)
         };
         let answered = named.into_iter().filter(|op| op.is_ok());
-        return last_of_nodes(answered.filter(|op| !says_nothing(op)).collect(), ties);
+        return last_read_per_node(answered.filter(|op| !is_uninformative(op)).collect(), ties);
     }
     let adds = history.ops_of(&["add"]);
     let mut last: FxHashMap<Option<u32>, Option<Op<'_>>> =
@@ -211,14 +214,14 @@ fn final_reads(history: &History) -> Vec<Op<'_>> {
     last
 }
 
-/// A read that lacks a write, or has a value that nobody wrote.
+/// A read that omits an acknowledged write, or returns an unwritten value.
 struct Loss<'h> {
     read: EventRef<'h>,
-    /// The answer to the write that is missing; `None` for an unexpected value.
+    /// The acknowledgement of the missing write; `None` for an unexpected value.
     write: Option<EventRef<'h>>,
-    /// What is missing or unexpected.
+    /// The missing or unexpected value.
     value: ValueRef<'h>,
-    /// What a register had instead.
+    /// The value that a register returned instead.
     instead: Option<ValueRef<'h>>,
 }
 
@@ -226,39 +229,40 @@ struct Loss<'h> {
 #[derive(Default)]
 struct Findings<'h> {
     only: Option<Anomaly>,
-    /// The one that is told: of the earliest read, the earliest write.
+    /// The anomaly to report: the one with the earliest read, then the earliest write.
     first: Option<Loss<'h>>,
     lost: u64,
     lost_on_a_node: u64,
     unexpected: u64,
     recovered: u64,
-    failed_yet_there: u64,
+    failed_but_present: u64,
     duplicates: u64,
 }
 
 impl<'h> Findings<'h> {
-    fn keep(&mut self, loss: Loss<'h>) {
+    fn keep_earliest(&mut self, loss: Loss<'h>) {
         let kind = loss.write.map_or(Anomaly::Unexpected, |_| Anomaly::Lost);
         if self.only.is_some_and(|only| only != kind) {
             return;
         }
-        let place = |loss: &Loss<'h>| (loss.read.index(), loss.write.map(EventRef::index));
+        let order = |loss: &Loss<'h>| (loss.read.index(), loss.write.map(EventRef::index));
         if self
             .first
             .as_ref()
-            .is_none_or(|first| place(&loss) < place(first))
+            .is_none_or(|first| order(&loss) < order(first))
         {
             self.first = Some(loss);
         }
     }
 }
 
-/// Each read must have what was acknowledged before the event whose index it is paired with.
+/// Checks that each read contains the elements acknowledged before the event index that it is
+/// paired with.
 fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut Findings<'h>) {
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
-    // In how many reads each element was missing and in how many it should have been, and the
-    // number of the last read, from 1, that had it.
+    // For each element: how many reads omit it, how many should contain it, and the 1-based number
+    // of the last read that contains it.
     let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.len()];
     let mut seen: Vec<u32> = vec![0; sets.len()];
     for (number, &(read, marker)) in (1u32..).zip(reads) {
@@ -267,21 +271,21 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
         let Some(items) = items.filter(|_| sets.elements(key).is_some()) else {
             continue;
         };
-        let answer = read.completion.unwrap_or(read.invoke);
+        let response = read.completion.unwrap_or(read.invoke);
         for item in items {
             let element = sets.number(key, item);
             match sets[element].best {
                 None => {
                     found.unexpected += 1;
-                    found.keep(Loss {
-                        read: answer,
+                    found.keep_earliest(Loss {
+                        read: response,
                         write: None,
                         value: item,
                         instead: None,
                     });
                 }
                 Some(Outcome::Info) => found.recovered += 1,
-                Some(Outcome::Fail) => found.failed_yet_there += 1,
+                Some(Outcome::Fail) => found.failed_but_present += 1,
                 Some(Outcome::Ok) => {}
             }
             let last = elements::at(&mut seen, element);
@@ -296,14 +300,14 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
             }
             let write = history.event(acknowledged);
             let value = write.partner().unwrap_or(write).value();
-            if seen[element] != number && removals.excuse(key, value, read) {
+            if seen[element] != number && removals.may_be_absent(key, value, read) {
                 continue;
             }
             missing[element].1 += 1;
             if seen[element] != number {
                 missing[element].0 += 1;
-                found.keep(Loss {
-                    read: answer,
+                found.keep_earliest(Loss {
+                    read: response,
                     write: Some(write),
                     value,
                     instead: None,
@@ -320,45 +324,46 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut F
 /// The writes of one register.
 #[derive(Default, Clone)]
 struct Writes {
-    /// Whether one was asked for.
+    /// Whether any write was invoked.
     any: bool,
-    /// Per value that a final read has, the invocations that may have written it, in order; each
-    /// with the last answer of it and those before.
+    /// For each value in a final read, the invocations that may have written it, in order, each
+    /// with the running maximum of the acknowledgement indices.
     producers: FxHashMap<Ident, Vec<(u32, u32)>>,
-    /// Writes that happened, by answer; each with the last invocation of it and those before.
-    happened: Vec<(u32, u32)>,
+    /// The acknowledgement indices of successful writes, in order, each with the running maximum of
+    /// the invocation indices.
+    acknowledged: Vec<(u32, u32)>,
 }
 
-/// By the place of the key.
+/// The writes of each register, indexed by [`elements::key_index`].
 fn writes_by_register(history: &History, reads: &[Op<'_>]) -> Vec<Writes> {
     let fail_is_certain = params::FAILS.word(&history.header) == "certain";
     let writes = || {
         let ops = history.ops_of(&["write", "cas"]);
         let ops = ops.filter(|op| op.outcome() != Outcome::Fail || !fail_is_certain);
-        ops.filter_map(|op| Some((op, written(op)?)))
+        ops.filter_map(|op| Some((op, written_value(op)?)))
     };
     let mut registers: Vec<Writes> = Vec::new();
     for op in history.ops_of(&["write", "cas"]) {
-        elements::at(&mut registers, elements::place(op.key_id())).any = true;
+        elements::at(&mut registers, elements::key_index(op.key_id())).any = true;
     }
     let is_written = |key| {
-        let writes = registers.get(elements::place(key));
+        let writes = registers.get(elements::key_index(key));
         writes.is_some_and(|writes| writes.any)
     };
     let mut are_read: FxHashSet<Ident> = FxHashSet::default();
     for read in reads {
-        let Some(answer) = read.output() else {
+        let Some(response) = read.output() else {
             continue;
         };
-        if let Some(values) = answer.as_map().filter(|_| read.key_id().is_none()) {
+        if let Some(values) = response.as_map().filter(|_| read.key_id().is_none()) {
             are_read.extend(values.map(|(_, value)| Ident::of(value)));
         } else if is_written(read.key_id()) {
-            are_read.insert(Ident::of(answer));
+            are_read.insert(Ident::of(response));
         }
     }
     for (op, value) in writes() {
-        let writes = &mut registers[elements::place(op.key_id())];
-        let asked = event_index(op.invoke);
+        let writes = &mut registers[elements::key_index(op.key_id())];
+        let invoked = event_index(op.invoke);
         let answered = op
             .completion
             .filter(|_| op.is_ok())
@@ -367,25 +372,25 @@ fn writes_by_register(history: &History, reads: &[Op<'_>]) -> Vec<Writes> {
         if are_read.contains(&value) {
             let writers = writes.producers.entry(value).or_default();
             let last = writers.last().map_or(0, |&(_, last)| last);
-            writers.push((asked, answered.max(last)));
+            writers.push((invoked, answered.max(last)));
         }
         if op.is_ok() {
-            writes.happened.push((answered, asked));
+            writes.acknowledged.push((answered, invoked));
         }
     }
     for writes in &mut registers {
-        writes.happened.sort_unstable();
+        writes.acknowledged.sort_unstable();
         let mut latest = 0;
-        for (_, asked) in &mut writes.happened {
-            latest = latest.max(*asked);
-            *asked = latest;
+        for (_, invoked) in &mut writes.acknowledged {
+            latest = latest.max(*invoked);
+            *invoked = latest;
         }
     }
     registers
 }
 
-/// The value that a write leaves behind.
-fn written(op: Op<'_>) -> Option<ValueRef<'_>> {
+/// The new value of a `write` or `cas`.
+fn written_value(op: Op<'_>) -> Option<ValueRef<'_>> {
     if op.f() == "write" {
         return Some(op.input());
     }
@@ -397,25 +402,25 @@ fn check_registers<'h>(history: &'h History, reads: &[Op<'h>], found: &mut Findi
     let nil_is_unknown = params::NIL_READS.word(&history.header) == "unknown";
     let mut lost: FxHashSet<u32> = FxHashSet::default();
     let mut check = |key: Option<u32>, read: Op<'h>, value: ValueRef<'h>| {
-        let writes = registers.get(elements::place(key));
+        let writes = registers.get(elements::key_index(key));
         let writes = writes.filter(|_| !(nil_is_unknown && value.is_null()));
         if let Some(writes) = writes.filter(|writes| writes.any) {
             check_read(history, writes, read, value, found, &mut lost);
         }
     };
     for &read in reads {
-        let Some(answer) = read.output() else {
+        let Some(response) = read.output() else {
             continue;
         };
-        if answer.as_map().is_some() && read.key_id().is_none() {
+        if response.as_map().is_some() && read.key_id().is_none() {
             for key in 0..history.key_count() as u32 {
                 let name = words::value(history.key_value(key));
-                if let Some(value) = answer.get(&name) {
+                if let Some(value) = response.get(&name) {
                     check(Some(key), read, value);
                 }
             }
         } else {
-            check(read.key_id(), read, answer);
+            check(read.key_id(), read, response);
         }
     }
     found.lost += lost.len() as u64;
@@ -429,20 +434,20 @@ fn check_read<'h>(
     found: &mut Findings<'h>,
     lost: &mut FxHashSet<u32>,
 ) {
-    let answer = read.completion.unwrap_or(read.invoke);
+    let response = read.completion.unwrap_or(read.invoke);
     let is_initial = match history.header.params.get("initial") {
         None => value.is_null(),
         Some(initial) => value.to_json() == *initial,
     };
     let writers = writes.producers.get(&Ident::of(value));
     let produced = writers.and_then(|writers| {
-        let before = writers.partition_point(|&(asked, _)| asked < event_index(answer));
+        let before = writers.partition_point(|&(invoked, _)| invoked < event_index(response));
         Some(writers[before.checked_sub(1)?].1)
     });
     let Some(last_produced) = produced.or(is_initial.then_some(0)) else {
         found.unexpected += 1;
-        found.keep(Loss {
-            read: answer,
+        found.keep_earliest(Loss {
+            read: response,
             write: None,
             value,
             instead: None,
@@ -450,19 +455,19 @@ fn check_read<'h>(
         return;
     };
     let before = writes
-        .happened
+        .acknowledged
         .partition_point(|&(answered, _)| answered < event_index(read.invoke));
-    let overwritten = before.checked_sub(1).map(|at| writes.happened[at].1);
+    let overwritten = before.checked_sub(1).map(|at| writes.acknowledged[at].1);
     let never_written = produced.is_none();
-    if let Some(asked) = overwritten
-        && (never_written || asked > last_produced)
+    if let Some(invoked) = overwritten
+        && (never_written || invoked > last_produced)
     {
-        let write = history.event(asked as usize).op();
-        lost.insert(asked);
-        found.keep(Loss {
-            read: answer,
+        let write = history.event(invoked as usize).op();
+        lost.insert(invoked);
+        found.keep_earliest(Loss {
+            read: response,
             write: write.completion,
-            value: written(write).unwrap_or(write.input()),
+            value: written_value(write).unwrap_or(write.input()),
             instead: Some(value),
         });
     }
@@ -482,8 +487,8 @@ fn explain(history: &History, loss: &Loss<'_>) -> Checked {
         )));
     };
     let who = words::who(write);
-    if let Some(asked) = write.partner() {
-        story.add(asked, format!("{who} invokes {} {value}", asked.f()));
+    if let Some(invoked) = write.partner() {
+        story.add(invoked, format!("{who} invokes {} {value}", invoked.f()));
     }
     story.add(write, format!("it is acknowledged to {who}"));
     let (note, summary) = match loss.instead.map(words::value) {

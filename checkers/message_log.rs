@@ -106,8 +106,9 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let found = &logs.found;
     let result = match found.anomalies().next() {
-        Some(wrong) => Checked::invalid(story::explain(history, &logs, wrong)),
-        None => incomplete_replica(history, &logs).unwrap_or_else(|| passed(history, &logs)),
+        Some(anomaly) => Checked::invalid(story::explain(history, &logs, anomaly)),
+        None => incomplete_replica(history, &logs)
+            .unwrap_or_else(|| verdict_without_anomalies(history, &logs)),
     };
     result
         .count("acknowledged", found.acknowledged)
@@ -128,40 +129,40 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let logs = analyze(history);
     let (anomalies, replica) = (logs.found.anomalies(), incomplete_replica(history, &logs));
     anomalies
-        .map(|wrong| story::explain(history, &logs, wrong))
+        .map(|anomaly| story::explain(history, &logs, anomaly))
         .chain(replica.and_then(|checked| checked.counterexample))
         .collect()
 }
 
-/// Only runs replay the logs through each server.
+/// Checks that every server has all messages. Only runs replay the logs through each server.
 fn incomplete_replica<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
     let header = &history.header;
     let applies =
         header.is_of_run() && header.rules() >= 2 && DELIVERY.word(header) != "at-most-once";
-    // What no server has is reported as lost, or as unread.
+    // Messages that no server has are reported as lost or unread instead.
     (applies && logs.found.lost.count == 0 && logs.found.unread == 0)
         .then(|| replicas::check(history, logs))?
 }
 
 fn analyze(history: &History) -> Logs<'_> {
     let mut logs = Logs::of(history);
-    consumers::follow(history, &mut logs);
-    logs.settle();
+    consumers::check_order(history, &mut logs);
+    logs.check_messages();
     logs
 }
 
-/// What remains to be said where nothing is wrong.
-fn passed(history: &History, logs: &Logs<'_>) -> Checked {
+/// The verdict of a history without anomalies: `unknown` if some messages are unaccounted for.
+fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Checked {
     let found = &logs.found;
-    let open = |why: String| Checked::unknown(Reason::Coverage(why));
+    let unknown = |why: String| Checked::unknown(Reason::Coverage(why));
     if found.missing > 0 {
-        return open(format!(
+        return unknown(format!(
             "{} acknowledged messages are missing; {} indeterminate polls may have consumed them",
             found.missing, logs.unanswered_polls
         ));
     }
     if found.unexpected > 0 {
-        return open(format!(
+        return unknown(format!(
             "{} delivered messages have no recorded send: they predate this history or are \
              spurious",
             found.unexpected
@@ -169,7 +170,7 @@ fn passed(history: &History, logs: &Logs<'_>) -> Checked {
     }
     // A run reads every log to its end. Other histories may stop anywhere.
     if history.header.is_of_run() && found.unread > 0 {
-        return open(format!(
+        return unknown(format!(
             "{} acknowledged messages were never polled: no consumer reached the end of their log",
             found.unread
         ));
@@ -177,8 +178,8 @@ fn passed(history: &History, logs: &Logs<'_>) -> Checked {
     Checked::valid()
 }
 
-/// Whether operations are those of such logs.
-pub(crate) fn speaks_of_logs(history: &History) -> bool {
+/// Whether the history has Kafka-style sends or polls.
+pub(crate) fn has_log_operations(history: &History) -> bool {
     history
         .ops_of(FUNCTIONS)
         .any(|op| parts(op).next().is_some())
@@ -217,10 +218,10 @@ mod tests {
     }
 
     #[test]
-    fn each_way_to_be_wrong_is_told() {
+    fn each_anomaly_has_its_summary() {
         assert_eq!(check(GOOD).verdict, Verdict::Valid);
         let last = r#"[["poll",{"x":[[3,"c"]]}]]"#;
-        for (from, to, says) in [
+        for (from, to, expected) in [
             (
                 r#"[[0,"a"],"#,
                 "[",
@@ -249,26 +250,26 @@ mod tests {
         ] {
             let bad = GOOD.replace(from, to);
             assert_ne!(bad, GOOD, "{from}");
-            let told = check(&bad).counterexample.map(|told| told.summary);
-            assert_eq!(told.unwrap_or_default(), says, "{bad}");
+            let reported = check(&bad).counterexample.map(|reported| reported.summary);
+            assert_eq!(reported.unwrap_or_default(), expected, "{bad}");
         }
         let others = r#"
             9-10 D poll - [["poll"]] -> [["poll",{"x":[[0,"a"],[3,"c"]]}]]"#;
-        let told = check(&format!("{GOOD}{others}"))
+        let reported = check(&format!("{GOOD}{others}"))
             .counterexample
             .expect("a violation");
         assert_eq!(
-            told.summary,
+            reported.summary,
             "Skipped message: D advanced from offset 0 to 3 of log x without receiving b"
         );
     }
 
     #[test]
-    fn what_was_promised_makes_the_difference() {
+    fn the_verdict_depends_on_the_declared_guarantees() {
         let lost = GOOD.replace(r#"[[0,"a"],"#, "[");
         let may_be_lost = check(&format!("param delivery \"at-most-once\"\n{lost}"));
         assert_eq!(may_be_lost.verdict, Verdict::Valid);
-        // Somebody may have got it whose answer was lost.
+        // The poll whose response was lost may have consumed the message.
         let unanswered = check(&format!(
             "{lost}\n10-11 D poll - [[\"poll\"]] -> info timeout"
         ));
@@ -280,14 +281,14 @@ mod tests {
         assert_eq!(check(aborted).verdict, Verdict::Invalid);
         let uncommitted = format!("param isolation \"read-uncommitted\"\n{aborted}");
         assert_eq!(check(&uncommitted).verdict, Verdict::Valid);
-        // Who subscribes may get another part after each poll.
+        // A subscribed consumer may be rebalanced after each poll.
         let again = GOOD.replace(r#"{"x":[[3,"c"]]}"#, r#"{"x":[[0,"a"],[1,"b"],[3,"c"]]}"#);
         assert_eq!(check(&again).verdict, Verdict::Invalid);
         let subscribed = format!("{again}\n0-1 C subscribe - [\"x\"] -> [\"x\"]");
         assert_eq!(check(&subscribed).verdict, Verdict::Valid);
     }
 
-    /// What clients may do besides what they do in the example.
+    /// Operations for random histories, in addition to those of the example.
     const MORE: &str = r#"
         0-1 A send - [["send","x",9]] -> [["send","x",[3,9]]]
         0-1 B send - [["send","x",9]] -> [["send","x",[1,9]]]
@@ -304,10 +305,10 @@ mod tests {
         0-1 M subscribe - ["x"] -> ["x"]
         0-1 N assign - ["x"] -> ["x"]"#;
 
-    /// A message as some answer has it: its log, its offset, and its value.
-    type Said = (String, u64, Value);
+    /// A message as a response reports it: log, offset and value.
+    type Record = (String, u64, Value);
 
-    /// What an operation sent, in JSON: log, value, and offset.
+    /// The log, value and offset of each message that an operation sent.
     fn sends(op: Op<'_>) -> Vec<(String, Value, Option<u64>)> {
         let parts = op.output().unwrap_or(op.input()).to_json();
         let parts = parts.as_array().cloned().unwrap_or_default();
@@ -323,8 +324,8 @@ mod tests {
         sent.collect()
     }
 
-    /// What came by each poll of an operation.
-    fn batches(op: Op<'_>) -> Vec<Vec<Said>> {
+    /// The messages returned by each poll of an operation.
+    fn polled_batches(op: Op<'_>) -> Vec<Vec<Record>> {
         let parts = op.output().map_or(Value::Null, |output| output.to_json());
         let parts = parts.as_array().cloned().unwrap_or_default();
         let polls = parts.iter().filter(|part| part[0] == "poll");
@@ -346,36 +347,36 @@ mod tests {
         polls.map(batch).collect()
     }
 
-    fn polls(op: Op<'_>) -> bool {
+    fn has_poll(op: Op<'_>) -> bool {
         op.input().to_json().to_string().contains("\"poll\"")
     }
 
-    /// All pairs of offsets of a log that a client got one after the other, with nothing between
-    /// them that may have moved it, and whether a poll failed between them.
-    fn steps_of_clients(history: &History) -> Vec<(String, u64, u64, bool)> {
+    /// Each pair of offsets that a client received consecutively from a log with no reassignment in
+    /// between, and whether a poll failed in between.
+    fn consecutive_offsets(history: &History) -> Vec<(String, u64, u64, bool)> {
         let mut steps = Vec::new();
         for process in 0..history.process_count() as u32 {
             let mut is_subscribed = false;
-            let mut got: Vec<(String, u64, bool)> = Vec::new();
+            let mut received: Vec<(String, u64, bool)> = Vec::new();
             for op in history.ops().filter(|op| op.process_id() == process) {
                 if ["subscribe", "assign"].contains(&op.f()) {
                     is_subscribed = op.f() == "subscribe";
-                    got.clear();
+                    received.clear();
                 }
-                if polls(op) && !op.is_ok() {
-                    got.iter_mut().for_each(|(.., failed)| *failed = true);
+                if has_poll(op) && !op.is_ok() {
+                    received.iter_mut().for_each(|(.., failed)| *failed = true);
                 }
-                for batch in batches(op) {
+                for batch in polled_batches(op) {
                     if is_subscribed {
-                        got.clear();
+                        received.clear();
                     }
                     for (log, offset, _) in batch {
-                        let last = got.iter().rposition(|(known, ..)| *known == log);
+                        let last = received.iter().rposition(|(known, ..)| *known == log);
                         if let Some(last) = last {
-                            let (log, from, failed) = got.remove(last);
+                            let (log, from, failed) = received.remove(last);
                             steps.push((log, from, offset, failed));
                         }
-                        got.push((log, offset, false));
+                        received.push((log, offset, false));
                     }
                 }
             }
@@ -383,26 +384,31 @@ mod tests {
         steps
     }
 
-    /// The promise, by all pairs of whatever was said.
-    fn is_broken(history: &History) -> bool {
+    /// The brute-force oracle: compares all pairs of reported messages.
+    fn violates_property(history: &History) -> bool {
         let ops: Vec<Op<'_>> = history.ops().collect();
         let placed = |op: &Op<'_>| {
             let sent = sends(*op).into_iter();
             let sent = sent.filter_map(|(log, value, offset)| Some((log, offset?, value)));
-            sent.chain(batches(*op).concat()).collect::<Vec<Said>>()
+            sent.chain(polled_batches(*op).concat())
+                .collect::<Vec<Record>>()
         };
-        let said: Vec<Said> = ops.iter().flat_map(placed).collect();
-        let came: Vec<Said> = ops.iter().flat_map(|&op| batches(op).concat()).collect();
+        let records: Vec<Record> = ops.iter().flat_map(placed).collect();
+        let delivered: Vec<Record> = ops
+            .iter()
+            .flat_map(|&op| polled_batches(op).concat())
+            .collect();
         let sent: Vec<_> = ops
             .iter()
             .flat_map(|&op| sends(op).into_iter().map(move |sent| (op, sent)))
             .collect();
-        let steps = steps_of_clients(history);
-        let conflict = said.iter().any(|(log, offset, value)| {
-            said.iter()
+        let steps = consecutive_offsets(history);
+        let conflict = records.iter().any(|(log, offset, value)| {
+            records
+                .iter()
                 .any(|other| (&other.0, other.1) == (log, *offset) && other.2 != *value)
         });
-        let wrong_message = said.iter().any(|(log, _, value)| {
+        let wrong_message = records.iter().any(|(log, _, value)| {
             let own = sent
                 .iter()
                 .filter(|(_, sent)| (&sent.0, &sent.1) == (log, value));
@@ -411,7 +417,7 @@ mod tests {
                 .iter()
                 .filter(|op| op.outcome() != Outcome::Fail)
                 .count();
-            let mut offsets: Vec<u64> = said
+            let mut offsets: Vec<u64> = records
                 .iter()
                 .filter(|other| (&other.0, &other.2) == (log, value))
                 .map(|other| other.1)
@@ -432,19 +438,19 @@ mod tests {
             let Some(offset) = offsets.next().filter(|_| op.is_ok()) else {
                 return false;
             };
-            let has_come = came
+            let is_delivered = delivered
                 .iter()
                 .any(|other| (&other.0, &other.2) == (log, value));
-            let is_passed = came
+            let is_passed = delivered
                 .iter()
                 .any(|other| other.0 == *log && other.1 >= offset);
             let is_certain = !ops
                 .iter()
-                .any(|&op| polls(op) && op.outcome() == Outcome::Info)
+                .any(|&op| has_poll(op) && op.outcome() == Outcome::Info)
                 || steps.iter().any(|(of, from, to, failed)| {
                     of == log && *from < offset && offset < *to && !failed
                 });
-            !has_come && is_passed && is_certain
+            !is_delivered && is_passed && is_certain
         });
         let reordered = sent.iter().enumerate().any(|(at, (op, (log, _, offset)))| {
             sent[..at].iter().any(|(earlier, (other, _, before))| {
@@ -452,22 +458,23 @@ mod tests {
                 is_same && offset.is_some() && before > offset
             })
         });
-        let strayed = steps.iter().any(|(log, from, to, failed)| {
-            let mut between = said.iter().filter(|other| other.0 == *log);
+        let out_of_sequence = steps.iter().any(|(log, from, to, failed)| {
+            let mut between = records.iter().filter(|other| other.0 == *log);
             to <= from || !failed && between.any(|other| *from < other.1 && other.1 < *to)
         });
         let own = ops.iter().filter(|op| op.f() == "txn").any(|&op| {
-            let came = batches(op).concat();
+            let delivered = polled_batches(op).concat();
             sends(op).iter().any(|(log, value, _)| {
-                came.iter()
+                delivered
+                    .iter()
                     .any(|other| (&other.0, &other.2) == (log, value))
             })
         });
-        conflict || wrong_message || lost || reordered || strayed || own
+        conflict || wrong_message || lost || reordered || out_of_sequence || own
     }
 
     #[test]
-    fn all_pairs_of_answers_say_the_same() {
-        oracle::agrees_on(&MESSAGE_LOG, &[MORE], is_broken);
+    fn agrees_with_a_brute_force_oracle() {
+        oracle::agrees_on(&MESSAGE_LOG, &[MORE], violates_property);
     }
 }

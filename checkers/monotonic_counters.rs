@@ -62,37 +62,44 @@ pub(crate) static MONOTONIC_COUNTERS: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Checked {
-    let mut seen = Observations::of(history);
+    let mut observations = Observations::of(history);
     let increments = history
         .ops_of(FUNCTIONS)
         .filter(|op| !READS.contains(&op.f()));
     let increments = increments.filter(|op| op.is_ok()).count() as u64;
-    if seen.values.is_empty() {
+    if observations.values.is_empty() {
         return Checked::unknown(Reason::NotApplicable(
             "no operation returned a counter value".to_owned(),
         ));
     }
-    let reads = seen.ops.iter().filter(|op| READS.contains(&op.f())).count() as u64;
-    let constraints = seen.constraints(ORDER.word(&history.header) == "realtime");
+    let reads = observations
+        .ops
+        .iter()
+        .filter(|op| READS.contains(&op.f()))
+        .count() as u64;
+    let constraints = observations.constraints(ORDER.word(&history.header) == "realtime");
     let result = match constraints.cycle(budget) {
         Ok(None) => Checked::valid(),
-        Ok(Some(cycle)) => seen.explain(history, &cycle),
+        Ok(Some(cycle)) => observations.explain(history, &cycle),
         Err(limit) => {
-            let text = format!("searching {} operations for a cycle", seen.ops.len());
+            let text = format!(
+                "searching {} operations for a cycle",
+                observations.ops.len()
+            );
             Checked::unknown(Reason::exhausted(limit, text))
         }
     };
     result
-        .count("counters", seen.names.len() as u64)
+        .count("counters", observations.names.len() as u64)
         .count("increments", increments)
         .count("reads", reads)
 }
 
-/// A value that an operation saw of a counter.
+/// The value of one counter that one operation observed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Value {
+struct Observation {
     counter: u32,
-    is: i128,
+    observed: i128,
     op: u32,
 }
 
@@ -100,57 +107,59 @@ struct Value {
 struct Observations<'h> {
     ops: Vec<Op<'h>>,
     names: Vec<&'h str>,
-    values: Vec<Value>,
+    values: Vec<Observation>,
 }
 
 /// The reason that one operation precedes another.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Dependency {
-    /// This counter was less.
+    /// The first operation observed a smaller value of this counter.
     Less(u32),
-    /// It was over.
-    Over,
+    /// The first operation completed before the second began.
+    RealTime,
 }
 
 impl<'h> Observations<'h> {
     fn of(history: &'h History) -> Observations<'h> {
-        let mut seen = Observations {
+        let mut observations = Observations {
             ops: Vec::new(),
             names: Vec::new(),
             values: Vec::new(),
         };
         let mut numbers: FxHashMap<&str, u32> = FxHashMap::default();
         for op in history.ops_of(FUNCTIONS) {
-            let counters = op.output().and_then(|answer| answer.as_map());
-            let number = seen.ops.len() as u32;
-            let before = seen.values.len();
+            let counters = op.output().and_then(|response| response.as_map());
+            let number = observations.ops.len() as u32;
+            let before = observations.values.len();
             for (name, value) in counters.into_iter().flatten() {
-                let Some(is) = integer(value) else { continue };
+                let Some(observed) = integer(value) else {
+                    continue;
+                };
                 let counter = *numbers.entry(name).or_insert_with(|| {
-                    seen.names.push(name);
-                    seen.names.len() as u32 - 1
+                    observations.names.push(name);
+                    observations.names.len() as u32 - 1
                 });
-                seen.values.push(Value {
+                observations.values.push(Observation {
                     counter,
-                    is,
+                    observed,
                     op: number,
                 });
             }
-            if seen.values.len() > before {
-                seen.ops.push(op);
+            if observations.values.len() > before {
+                observations.ops.push(op);
             }
         }
-        seen
+        observations
     }
 
-    /// Between two values of a counter that follow each other there is a thing that is after all
-    /// who saw the first and before all who saw the second.
+    /// Builds the ordering constraints. An auxiliary node between each two consecutive values of a
+    /// counter follows all observers of the first and precedes all observers of the second.
     fn constraints(&mut self, is_realtime: bool) -> Constraints<Dependency> {
         let mut constraints = Constraints::new(self.ops.len() as u32);
         self.values.sort_unstable();
-        let groups: Vec<&[Value]> = self
+        let groups: Vec<&[Observation]> = self
             .values
-            .chunk_by(|a, b| (a.counter, a.is) == (b.counter, b.is))
+            .chunk_by(|a, b| (a.counter, a.observed) == (b.counter, b.observed))
             .collect();
         for pair in groups.windows(2) {
             let (less, more) = (pair[0], pair[1]);
@@ -158,7 +167,7 @@ impl<'h> Observations<'h> {
             if counter != more[0].counter {
                 continue;
             }
-            let between = constraints.node();
+            let between = constraints.add_node();
             for value in less {
                 constraints.add(value.op, between, Dependency::Less(counter));
             }
@@ -167,13 +176,14 @@ impl<'h> Observations<'h> {
             }
         }
         if is_realtime {
-            self.add_times(&mut constraints);
+            self.add_real_time_order(&mut constraints);
         }
         constraints
     }
 
-    /// After each end there is a thing that is after all that was over, and before all that begins.
-    fn add_times(&self, constraints: &mut Constraints<Dependency>) {
+    /// Adds real-time order. An auxiliary node for each completion follows all completed operations
+    /// and precedes all later invocations.
+    fn add_real_time_order(&self, constraints: &mut Constraints<Dependency>) {
         let ends = self.ops.iter().enumerate();
         let ends = ends.filter_map(|(op, of)| Some((of.completion?.index(), op as u32)));
         let mut ends: Vec<(usize, u32)> = ends.collect();
@@ -181,24 +191,24 @@ impl<'h> Observations<'h> {
         let mut ends = ends.into_iter().peekable();
         let mut last = None;
         for (op, of) in (0u32..).zip(&self.ops) {
-            while let Some((_, over)) = ends.next_if(|&(end, _)| end < of.invoke.index()) {
-                let after = constraints.node();
+            while let Some((_, completed)) = ends.next_if(|&(end, _)| end < of.invoke.index()) {
+                let after = constraints.add_node();
                 if let Some(last) = last {
-                    constraints.add(last, after, Dependency::Over);
+                    constraints.add(last, after, Dependency::RealTime);
                 }
-                constraints.add(over, after, Dependency::Over);
+                constraints.add(completed, after, Dependency::RealTime);
                 last = Some(after);
             }
             if let Some(last) = last {
-                constraints.add(last, op, Dependency::Over);
+                constraints.add(last, op, Dependency::RealTime);
             }
         }
     }
 
-    /// What an operation saw of a counter.
+    /// The value of a counter that an operation observed.
     fn value(&self, op: u32, counter: u32) -> Option<i128> {
-        let answer = self.ops[op as usize].output()?;
-        integer(answer.get(self.names[counter as usize])?)
+        let response = self.ops[op as usize].output()?;
+        integer(response.get(self.names[counter as usize])?)
     }
 
     fn explain(&self, history: &History, cycle: &[Before<Dependency>]) -> Checked {
@@ -212,8 +222,8 @@ impl<'h> Observations<'h> {
         let mut reasons = Vec::new();
         for (at, &(op, why)) in ops.iter().enumerate() {
             let next = ops[(at + 1) % ops.len()].0;
-            let [first, second] = [op, next].map(|op| self.answer(op));
-            story.add(first, self.saw(first));
+            let [first, second] = [op, next].map(|op| self.response(op));
+            story.add(first, self.describe_response(first));
             let (a, b) = (words::who(first), words::who(second));
             reasons.push(match why {
                 Dependency::Less(counter) => {
@@ -224,13 +234,13 @@ impl<'h> Observations<'h> {
                     });
                     format!("{a} saw {name} = {less} and {b} saw {name} = {more}")
                 }
-                Dependency::Over => format!("{a} completed before {b} began"),
+                Dependency::RealTime => format!("{a} completed before {b} began"),
             });
         }
-        const TOLD_MAX: usize = 3;
-        if reasons.len() > TOLD_MAX {
-            let more = reasons.len() - TOLD_MAX;
-            reasons.truncate(TOLD_MAX);
+        const REASONS_MAX: usize = 3;
+        if reasons.len() > REASONS_MAX {
+            let more = reasons.len() - REASONS_MAX;
+            reasons.truncate(REASONS_MAX);
             reasons.push(format!("{more} more dependencies close the cycle"));
         }
         story.add_faults_within(history);
@@ -240,20 +250,20 @@ impl<'h> Observations<'h> {
         )))
     }
 
-    fn answer(&self, op: u32) -> EventRef<'h> {
+    fn response(&self, op: u32) -> EventRef<'h> {
         let op = self.ops[op as usize];
         op.completion.unwrap_or(op.invoke)
     }
 
-    fn saw(&self, answer: EventRef<'_>) -> String {
-        let (who, value) = (words::who(answer), words::value(answer.value()));
-        let did = if READS.contains(&answer.f()) {
+    fn describe_response(&self, response: EventRef<'_>) -> String {
+        let (who, value) = (words::who(response), words::value(response.value()));
+        let verb = if READS.contains(&response.f()) {
             "reads"
         } else {
             "increments and observes"
         };
-        debug_assert_eq!(answer.kind(), Kind::Ok);
-        format!("{who} {did} {value}")
+        debug_assert_eq!(response.kind(), Kind::Ok);
+        format!("{who} {verb} {value}")
     }
 }
 
@@ -269,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_that_are_each_older_are_reported() {
+    fn reads_with_contradictory_counter_orders_are_reported() {
         let text = r#"
             0-9 A read - {"x":null,"y":null} -> {"x":3,"y":7}
             1-8 B read - {"x":null,"y":null} -> {"x":4,"y":7}
@@ -284,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_value_is_one_only_in_real_time() {
+    fn a_stale_read_is_a_violation_only_with_real_time_order() {
         let text = r#"
             0-1 A inc - "x" -> {"x":4}
             2-3 B read - null -> {"x":3}
@@ -300,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_that_are_before_each_other_are_all_that_can_be_wrong() {
+    fn agrees_with_a_brute_force_oracle() {
         const MORE: &str = r#"
             0-1 A read - null -> {"x":4,"y":5}
             0-1 B read - null -> {"x":2,"z":1}

@@ -40,7 +40,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(
+    Vec::from_iter(sessions::check_without_unwritten_reads(
         &MONOTONIC_READS,
         history,
         budget,
@@ -56,7 +56,7 @@ mod tests {
         MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    const TWIN: &str = r#"
+    const VALID: &str = r#"
         0-1 A write x 1 -> 1
         2-3 A write x 2 -> 2
         4-5 B read x null -> 1
@@ -64,16 +64,16 @@ mod tests {
         8-9 C read x null -> 1"#;
 
     #[test]
-    fn a_read_that_goes_back_is_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
-        let mutant = check(&TWIN.replace("8-9 C", "8-9 B"));
+    fn a_read_of_an_older_value_is_reported() {
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        let mutant = check(&VALID.replace("8-9 C", "8-9 B"));
         assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "B read 1 of key x after it had read 2, although A wrote 2 after 1"
         );
-        let other = check(&TWIN.replace("4-5 B", "4-5 D").replace("8-9 C", "8-9 B"));
+        let other = check(&VALID.replace("4-5 B", "4-5 D").replace("8-9 C", "8-9 B"));
         assert_eq!(
             other.counterexample.unwrap().summary,
             "B read 1 of key x after it had read 2, although A wrote 2 after 1"
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_assumed_of_writes_if_that_is_asked_for() {
+    fn write_order_any_assumes_no_order_of_writes() {
         let text = r#"
             0-1 A write x 1 -> 1
             2-3 A write x 2 -> 2

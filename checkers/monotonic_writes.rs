@@ -41,7 +41,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(
+    Vec::from_iter(sessions::check_without_unwritten_reads(
         &MONOTONIC_WRITES,
         history,
         budget,
@@ -57,7 +57,7 @@ mod tests {
         MONOTONIC_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    const TWIN: &str = r#"
+    const VALID: &str = r#"
         0-1 A write x 1 -> 1
         2-3 A write x 2 -> 2
         4-5 B read x null -> 1
@@ -65,25 +65,25 @@ mod tests {
 
     #[test]
     fn writes_seen_in_another_order_are_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
         let mutant = check(
-            &TWIN
+            &VALID
                 .replace("A write x 1 -> 1", "A write x 9 -> 9")
                 .replace("x 2 -> 2", "x 1 -> 1")
                 .replace("x 9 -> 9", "x 2 -> 2"),
         );
         assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "B read 2 of key x after it had read 1, although A wrote 1 after 2"
         );
-        assert_eq!(told.rows.len(), 4);
+        assert_eq!(counterexample.rows.len(), 4);
     }
 
     #[test]
-    fn reads_that_go_back_by_themselves_say_nothing_of_writes() {
-        let text = format!("{TWIN}\n8-9 B read x null -> 1");
+    fn a_cycle_of_reads_alone_makes_the_verdict_unknown() {
+        let text = format!("{VALID}\n8-9 B read x null -> 1");
         let found = check(&text);
         assert!(
             matches!(found.verdict, Verdict::Unknown(crate::Reason::Coverage(_))),

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
 use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::intervals::{Furthest, Interval, clashes, overlap};
+use crate::shared::intervals::{Furthest, Interval, overlap, overlapping_pairs};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -73,13 +73,13 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Checked {
-    check_for(history, |_| true)
+    check_filtered(history, |_| true)
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let kinds = [
-        check_for(history, |found| matches!(found, Violation::Holds(..))),
-        check_for(history, |found| matches!(found, Violation::Act(..))),
+        check_filtered(history, |found| matches!(found, Violation::Holds(..))),
+        check_filtered(history, |found| matches!(found, Violation::Act(..))),
     ];
     kinds
         .into_iter()
@@ -87,8 +87,8 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
         .collect()
 }
 
-/// Checks a history, and reports the gravest of the wanted violations.
-fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
+/// Checks a history, and reports the most severe violation that `is_wanted` selects.
+fn check_filtered(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checked {
     let holds = Holds::of(history);
     let acts = acts_by_key(&holds.acts);
     if holds.holds.is_empty() {
@@ -101,10 +101,10 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
     let mut found: Vec<(Gravity, Reverse<usize>, Violation<'_>)> = Vec::new();
     for group in holds.by_key() {
         let certain = intervals(&holds, &group, |hold| hold.certain_end(drift), clocks);
-        let both = overlap(&within(&certain, history.end()));
+        let both = overlap(&clip_to(&certain, history.end()));
         overlaps += both.episodes;
         overlap_ns += both.ns;
-        found.extend(clashes(&certain).map(|(a, b)| {
+        found.extend(overlapping_pairs(&certain).map(|(a, b)| {
             let both = (b.start, a.end.min(b.end).min(history.end()));
             let gravity = faults.gravity(both, both.1.saturating_sub(both.0));
             let at = Reverse(holds.holds[b.tag].granted.index());
@@ -113,7 +113,7 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
         let key = holds.holds[group[0]].key;
         let prefixes = Prefixes::of(&certain);
         for &(act, actor) in acts.get(&key).into_iter().flatten() {
-            if let Some(holder) = prefixes.around(act, actor, clocks) {
+            if let Some(holder) = prefixes.enclosing_hold(act, actor, clocks) {
                 intrusions += 1;
                 let gravity = faults.gravity((act.start(), act.start()), 0);
                 let at = Reverse(act.invoke.index());
@@ -126,7 +126,7 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
         .filter(|(.., violation)| is_wanted(violation))
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
-        None => undecided(&holds, &acts, drift, clocks)
+        None => check_uncertain_ends(&holds, &acts, drift, clocks)
             .unwrap_or_else(|| holds.valid_if_checkable(drift, clocks)),
         Some((.., violation)) => explain(history, &holds, (drift, clocks), &violation),
     };
@@ -139,25 +139,26 @@ fn check_for(history: &History, is_wanted: fn(&Violation<'_>) -> bool) -> Checke
         .count("releases_not_owned", holds.releases_not_owned)
 }
 
-/// The verdict if an observed hold that ended as late as it may have would be a violation.
-fn undecided(
+/// An `unknown` verdict if an observed hold would be a violation had it ended at its latest
+/// possible time.
+fn check_uncertain_ends(
     holds: &Holds<'_>,
     acts: &FxHashMap<u32, Vec<Act<'_>>>,
     drift: Drift,
     clocks: ClockError,
 ) -> Option<Checked> {
-    let is_vague = |hold: &Hold<'_>| hold.latest_end(drift) > hold.certain_end(drift);
-    if !holds.holds.iter().any(is_vague) {
+    let has_uncertain_end = |hold: &Hold<'_>| hold.latest_end(drift) > hold.certain_end(drift);
+    if !holds.holds.iter().any(has_uncertain_end) {
         return None;
     }
     let hold = holds.by_key().into_iter().find_map(|group| {
         let possible = intervals(holds, &group, |hold| hold.latest_end(drift), clocks);
         let prefixes = Prefixes::of(&possible);
         let acts = acts.get(&holds.holds[group[0]].key).into_iter().flatten();
-        let intruded = acts.filter_map(|&(act, actor)| prefixes.around(act, actor, clocks));
-        let overlapped = clashes(&possible).flat_map(|(a, b)| [a.tag, b.tag]);
+        let intruded = acts.filter_map(|&(act, actor)| prefixes.enclosing_hold(act, actor, clocks));
+        let overlapped = overlapping_pairs(&possible).flat_map(|(a, b)| [a.tag, b.tag]);
         let mut involved = overlapped.chain(intruded).map(|index| &holds.holds[index]);
-        involved.find(|hold| is_vague(hold))
+        involved.find(|hold| has_uncertain_end(hold))
     })?;
     let (end, _) = hold.end?;
     let (who, at) = (words::who(hold.granted), words::span(end.time()));
@@ -177,13 +178,13 @@ fn undecided(
 }
 
 enum Violation<'h> {
-    /// Two holds, by their place among all holds.
+    /// Two overlapping holds, by index.
     Holds(usize, usize),
-    /// An act, and the hold in which it lies.
+    /// An `act`, and the index of another process's hold that contains it.
     Act(Act<'h>, usize),
 }
 
-/// An act that happened, and the thread that did it.
+/// A successful `act` operation and its thread.
 type Act<'h> = (Op<'h>, u32);
 
 fn acts_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
@@ -195,9 +196,9 @@ fn acts_by_key<'h>(acts: &[Act<'h>]) -> FxHashMap<u32, Vec<Act<'h>>> {
     by_key
 }
 
-/// The holds of one lock up to their `end`, sorted by start, and shorter by the error of clocks: by so much
-/// must they overlap for certain. A hold that lasted until its owner was granted
-/// the lock once more goes on in the next one.
+/// The holds of one lock up to their `end`, sorted by start and shortened by the clock error, so
+/// that any overlap is definite. A hold that ended with a new grant to its owner extends through
+/// that next hold.
 fn intervals(
     holds: &Holds<'_>,
     group: &[usize],
@@ -224,15 +225,14 @@ fn intervals(
         intervals.push(interval);
     }
     for interval in &mut intervals {
-        interval.end = clocks.sooner(interval.end);
+        interval.end = clocks.earliest(interval.end);
     }
     intervals.reverse();
     intervals
 }
 
-/// The same intervals, none of them longer than the history. The instant of its last event is
-/// still within it.
-fn within(certain: &[Interval], end: u64) -> Vec<Interval> {
+/// Clips the intervals to the history, including the instant of its last event.
+fn clip_to(certain: &[Interval], end: u64) -> Vec<Interval> {
     let clip = |interval: &Interval| Interval {
         end: interval.end.min(end.saturating_add(1)),
         ..*interval
@@ -240,7 +240,7 @@ fn within(certain: &[Interval], end: u64) -> Vec<Interval> {
     certain.iter().map(clip).collect()
 }
 
-/// The certain holds of one lock, ready to be asked what lasts longest among those begun so far.
+/// The definite holds of one lock, with the latest-ending holds of each prefix.
 struct Prefixes<'a> {
     certain: &'a [Interval],
     furthest: Vec<Furthest>,
@@ -259,13 +259,13 @@ impl<'a> Prefixes<'a> {
         Prefixes { certain, furthest }
     }
 
-    /// A certain hold of another process in which the whole act lies. The holds are in order of
-    /// their grants, so that those that begin before the act are a prefix.
-    fn around(&self, act: Op<'_>, actor: u32, clocks: ClockError) -> Option<usize> {
+    /// The index of another process's definite hold that contains the whole act. Holds are sorted
+    /// by grant, so the ones that begin before the act form a prefix.
+    fn enclosing_hold(&self, act: Op<'_>, actor: u32, clocks: ClockError) -> Option<usize> {
         let end = act.completion?.time();
         let begun = self
             .certain
-            .partition_point(|interval| clocks.later(interval.start) <= act.start());
+            .partition_point(|interval| clocks.latest(interval.start) <= act.start());
         self.furthest[begun.checked_sub(1)?]
             .other_than(actor)
             .filter(|other| other.end >= end && other.start < other.end)
@@ -297,7 +297,7 @@ fn explain(
         None => String::new(),
     };
     let on = |index: usize| words::on_key(history, holds.holds[index].key);
-    let mut told = |index: usize| {
+    let mut add_hold_rows = |index: usize| {
         let hold = &holds.holds[index];
         let token = hold
             .token
@@ -323,10 +323,10 @@ fn explain(
     match *violation {
         Violation::Holds(first, second) => {
             if let Some(before) = holds.holds[first].after {
-                told(before);
+                add_hold_rows(before);
             }
-            told(first);
-            told(second);
+            add_hold_rows(first);
+            add_hold_rows(second);
             let (a, b) = (&holds.holds[first], &holds.holds[second]);
             story.add_faults(history, a.granted.index()..b.granted.index());
             let certain = a.certain_end(drift).min(b.certain_end(drift));
@@ -335,7 +335,7 @@ fn explain(
             } else {
                 certain
             };
-            let both = clocks.sooner(end).saturating_sub(b.granted.time());
+            let both = clocks.earliest(end).saturating_sub(b.granted.time());
             Checked::invalid(story.finish(format!(
                 "Two holders of the lock{} for {}: {} got it while {} still held it",
                 on(second),
@@ -345,7 +345,7 @@ fn explain(
             )))
         }
         Violation::Act((act, actor_id), holder) => {
-            told(holder);
+            add_hold_rows(holder);
             let actor = words::who(act.invoke);
             let own = holds
                 .holds
@@ -358,7 +358,7 @@ fn explain(
                 })
                 .map(|back| holds.holds.len() - 1 - back);
             if let Some(own) = own {
-                told(own);
+                add_hold_rows(own);
             }
             story.add(act.invoke, format!("{actor} begins to act under the lock"));
             if let Some(done) = act.completion {
@@ -423,38 +423,43 @@ mod tests {
                 .summary
                 .contains("got it while A still held it")
         );
-        // Another lock is another lock.
+        // Different locks do not conflict.
         assert_eq!(
             check(&text.replace("B acquire L", "B acquire M")).verdict,
             Verdict::Valid
         );
     }
 
-    /// Three wait for longer than the ttl; when the first is through, two are granted the lock.
+    /// Two clients wait longer than the TTL behind a holder, and both are granted the lock when its
+    /// lease ends.
     #[test]
-    fn a_queue_that_wakes_two_is_reported() {
+    fn a_grant_to_two_waiters_is_reported() {
         let text = r#"
             0-100 A acquire L {"ttl_ms":10000} -> {"token":1}
             10-11000 B acquire L {"ttl_ms":10000} -> {"token":2}
             20-11000 C acquire L {"ttl_ms":10000} -> {"token":3}"#;
         let found = check(text);
         assert_eq!(found.verdict, Verdict::Invalid);
-        let told = found.counterexample.unwrap();
-        assert!(told.summary.contains("C got it while B still held it"));
-        assert_eq!(told.rows.len(), 3);
+        let counterexample = found.counterexample.unwrap();
         assert!(
-            told.rows[1]
+            counterexample
+                .summary
+                .contains("C got it while B still held it")
+        );
+        assert_eq!(counterexample.rows.len(), 3);
+        assert!(
+            counterexample.rows[1]
                 .note
                 .ends_with("it had to wait for the hold of A to end")
         );
-        // One after the other, however late they are told of it.
+        // Successive grants are valid, however late the responses arrive.
         for in_turn in ["20-20000 C", "20-21500 C"] {
             assert_eq!(
                 check(&text.replace("20-11000 C", in_turn)).verdict,
                 Verdict::Valid
             );
         }
-        // So it goes on, further back in the queue.
+        // The same applies to waiters further back in the queue.
         let later = text.replace("20-11000 C", "20-21000 C")
             + "\n30-21100 D acquire L {\"ttl_ms\":10000} -> {\"token\":4}";
         assert_eq!(check(&later).verdict, Verdict::Invalid);
@@ -476,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_ends_the_hold_where_it_was_asked_for() {
+    fn a_release_ends_the_hold_at_its_invocation() {
         let text = r#"
             0-100 A acquire L null -> {"token":1}
             1000-3000 A release L null -> info timeout
@@ -491,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn an_act_within_another_s_hold_is_reported() {
+    fn an_act_within_the_hold_of_another_process_is_reported() {
         let text = r#"
             param ttl_ms 1000
             param drift_ms 0
@@ -499,11 +504,11 @@ mod tests {
             1500-1600 B acquire L null -> {"token":2}
             1700-1800 A act L null -> null"#;
         assert_eq!(check(text).verdict, Verdict::Invalid);
-        // B's hold goes on in the next one that it is granted.
+        // B's hold extends through its next grant.
         let again = text.replace("1700-1800", "1700-2500").to_owned()
             + "\n2000-2100 B acquire L null -> {\"token\":3}";
         assert_eq!(check(&again).verdict, Verdict::Invalid);
-        // It may have taken effect before B got the lock.
+        // The act may have taken effect before B got the lock.
         assert_eq!(
             check(&text.replace("1700-1800", "900-1800")).verdict,
             Verdict::Valid

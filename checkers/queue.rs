@@ -61,45 +61,45 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    deliveries::each_kind(history, budget, check_anomalies)
+    deliveries::violations_by_kind(history, budget, check_anomalies)
 }
 
-/// Checks by the order of events, for one kind of anomaly or for all.
+/// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
 fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
-    let promised = DeliveryGuarantees::of(&history.header);
+    let guarantees = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
-    let mut inside: Vec<(u32, u32)> = Vec::new();
+    let mut counts: Vec<(u32, u32)> = Vec::new();
     let mut found = Findings::default();
     for event in history.events() {
         let key = elements::key(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke {
             found.tried |= FUNCTIONS.contains(&event.f());
-            if event.f() == "enqueue" && promised.may_count(event) {
+            if event.f() == "enqueue" && guarantees.may_have_effect(event) {
                 let element = elements.number(key, event.value());
-                elements::at(&mut inside, element).0 += 1;
+                elements::at(&mut counts, element).0 += 1;
                 found.enqueues += 1;
             }
             continue;
         }
         deliveries::delivered(event, |value| {
             let element = elements.number(key, value);
-            let (asked, delivered) = elements::at(&mut inside, element);
+            let (enqueued, delivered) = elements::at(&mut counts, element);
             *delivered += 1;
             found.delivered += 1;
-            let is_wrong = if *asked == 0 {
+            let is_wrong = if *enqueued == 0 {
                 found.unexpected += 1;
-                Anomaly::Unexpected.is_in(only)
+                Anomaly::Unexpected.is_selected_by(only)
             } else {
-                let again = *delivered > *asked;
+                let again = *delivered > *enqueued;
                 found.repeated += u64::from(again);
-                again && promised.no_repeat && Anomaly::Duplicate.is_in(only)
+                again && guarantees.no_repeat && Anomaly::Duplicate.is_selected_by(only)
             };
             if is_wrong && found.first.is_none() {
                 found.first = Some(InvalidDelivery {
                     event: event.index(),
                     element,
                     value: words::value(value),
-                    asked: *asked,
+                    enqueued: *enqueued,
                     delivered: *delivered,
                 });
             }
@@ -113,8 +113,8 @@ struct InvalidDelivery {
     event: usize,
     element: usize,
     value: String,
-    /// How often it had been enqueued at most, and delivered, this time included.
-    asked: u32,
+    /// The element's possible enqueues so far, and its deliveries including this one.
+    enqueued: u32,
     delivered: u32,
 }
 
@@ -132,7 +132,7 @@ struct Findings {
 impl Findings {
     fn check(&self, history: &History, elements: &mut Elements) -> Checked {
         let result = match &self.first {
-            Some(wrong) => wrong.explain(history, elements),
+            Some(invalid) => invalid.explain(history, elements),
             None if !self.tried => Checked::unknown(Reason::NotApplicable(
                 "the history has no queue operations".to_owned(),
             )),
@@ -156,20 +156,20 @@ impl InvalidDelivery {
         story.add_faults_within(history);
         let who = words::who(history.event(self.event));
         let value = &self.value;
-        Checked::invalid(story.finish(if self.asked == 0 {
+        Checked::invalid(story.finish(if self.enqueued == 0 {
             format!("Unexpected element: {value} was delivered to {who} and never enqueued before")
         } else {
             format!(
                 "Duplicate delivery to {who}: {value} was delivered {} times, but was enqueued at \
                  most {}",
                 self.delivered,
-                times(self.asked)
+                format_times(self.enqueued)
             )
         }))
     }
 }
 
-fn times(number: u32) -> String {
+fn format_times(number: u32) -> String {
     match number {
         1 => "once".to_owned(),
         _ => format!("{number} times"),
@@ -193,7 +193,7 @@ mod tests {
         8-9 B drain - null -> [1]"#;
 
     #[test]
-    fn a_delivery_of_nothing_is_reported() {
+    fn a_delivery_without_an_enqueue_is_reported() {
         assert_eq!(check(GOOD).verdict, Verdict::Valid);
         let bad = check(&GOOD.replace("[1]", "[7]"));
         assert_eq!(bad.verdict, Verdict::Invalid);
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(check(&failed).verdict, Verdict::Invalid);
         let uncertain = format!("param fails \"uncertain\"\n{failed}");
         assert_eq!(check(&uncertain).verdict, Verdict::Valid);
-        // Before anybody asked is too early, even if somebody asks later.
+        // A delivery before the enqueue is invalid, even if the enqueue follows.
         assert_eq!(
             check(&GOOD.replace("0-1", "20-21")).verdict,
             Verdict::Invalid

@@ -39,7 +39,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(
+    Vec::from_iter(sessions::check_without_unwritten_reads(
         &READ_YOUR_WRITES,
         history,
         budget,
@@ -55,23 +55,23 @@ mod tests {
         READ_YOUR_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    const TWIN: &str = r#"
+    const VALID: &str = r#"
         0-1 A write x 1 -> 1
         2-3 A write x 2 -> 2
         4-5 A read x null -> 2"#;
 
     #[test]
-    fn an_older_value_than_the_own_is_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
-        let mutant = check(&TWIN.replace("null -> 2", "null -> 1"));
+    fn a_read_older_than_the_own_write_is_reported() {
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        let mutant = check(&VALID.replace("null -> 2", "null -> 1"));
         assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "A read 1 of key x after it had written 2, although A wrote 2 after 1"
         );
-        assert_eq!(told.rows.len(), 3);
-        let initial = check(&TWIN.replace("null -> 2", "null -> null"));
+        assert_eq!(counterexample.rows.len(), 3);
+        let initial = check(&VALID.replace("null -> 2", "null -> null"));
         assert_eq!(
             initial.counterexample.unwrap().summary,
             "A read null of key x, the initial value, after it had written 2"
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_is_older_only_if_that_is_known() {
+    fn a_foreign_write_is_older_only_with_a_known_write_order() {
         let text = r#"
             0-1 B write x 7 -> 7
             2-3 A write x 1 -> 1
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_are_equal_are_ordered_or_not() {
+    fn ties_and_clock_error_decide_the_order_of_close_writes() {
         let text = r#"
             param write_order "realtime"
             0-1 B write x 7 -> 7
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn what_had_no_answer_ends_the_session() {
+    fn an_indeterminate_operation_ends_a_process_session() {
         let text = r#"
             0-1 0 write x 1 -> 1
             2-3 0 write x 2 -> info timeout
@@ -132,12 +132,12 @@ mod tests {
 
     #[test]
     fn a_value_written_twice_is_unknown_and_one_never_written_a_violation() {
-        let twice = check(&TWIN.replace("x 1 -> 1", "x 2 -> 2"));
+        let twice = check(&VALID.replace("x 1 -> 1", "x 2 -> 2"));
         assert!(
             matches!(twice.verdict, Verdict::Unknown(crate::Reason::Coverage(_))),
             "{twice:?}"
         );
-        let never = check(&TWIN.replace("null -> 2", "null -> 9"));
+        let never = check(&VALID.replace("null -> 2", "null -> 9"));
         assert_eq!(
             never.counterexample.unwrap().summary,
             "A read 9 of key x, which nobody wrote"

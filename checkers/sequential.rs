@@ -27,15 +27,15 @@ const SCOPE: Param = Param {
     about: "`all`: one total order across all keys; `key`: one per key",
 };
 
-/// How many steps the attempt to show linearizability may take: it is a short cut.
-const SHORT_CUT_STEPS: u64 = 4_000_000;
-/// How many parts are tried to make a counterexample small, and how many steps each may take.
+/// The step budget of the initial linearizability check, which is only a shortcut.
+const SHORTCUT_STEPS: u64 = 4_000_000;
+/// How many subsets are tried to shrink a counterexample, and the step budget of each.
 const TESTS_MAX: usize = 2_000;
 const STEPS_MAX: u64 = 200_000;
-/// How many operations before the failure are looked at first.
+/// The length of the first suffix that is tried when shrinking.
 const WINDOW_FIRST: usize = 8;
-/// A longer part than this is not made smaller.
-const SMALL: usize = 256;
+/// Counterexamples with more accesses are not minimized with `ddmin`.
+const SHRINKABLE_MAX: usize = 256;
 
 pub(crate) static SEQUENTIAL: Property = Property {
     name: "sequential",
@@ -108,7 +108,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
     let mut choices = 0;
     let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
     let result = if let Some(read) = &registers.unwritten {
-        sessions::unwritten(history, &registers, read)
+        sessions::explain_unwritten_read(history, &registers, read)
     } else if registers.is_empty() {
         return Checked::unknown(Reason::NotApplicable(
             "no register was read or written".to_owned(),
@@ -125,41 +125,45 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(&SEQUENTIAL, history, budget))
+    Vec::from_iter(sessions::check_without_unwritten_reads(
+        &SEQUENTIAL,
+        history,
+        budget,
+    ))
 }
 
-/// Whether it can be shown at little cost that there is an order even in real time, where it is
-/// sure that the other checker reads registers too.
+/// Whether a cheap check proves the history linearizable. False unless `linearizable` is sure to
+/// use its register model.
 fn is_linearizable(history: &History, budget: &Budget) -> bool {
     let header = &history.header;
     let of_registers = matches!(header.workload.as_str(), "" | "register" | "cas-register");
     if budget.spend(0).is_err() || !of_registers || header.params.contains_key("model") {
         return false;
     }
-    let limits = Budget::new(SHORT_CUT_STEPS, Budget::DEFAULT_BYTES);
+    let limits = Budget::new(SHORTCUT_STEPS, Budget::DEFAULT_BYTES);
     Linearizable.check(history, &limits).verdict == Verdict::Valid
 }
 
-/// What was found out about some accesses.
+/// Whether a set of accesses is sequentially consistent.
 enum Decision {
-    /// There is an order.
+    /// A valid total order exists.
     Sequential,
-    /// Causality alone rules it out.
+    /// A causality violation rules out every order.
     Causality(causality::Violation),
-    /// No order was found, and all were tried.
+    /// An exhaustive search found no order.
     NoOrder,
 }
 
-fn decide(
+fn decide_order(
     history: &History,
     part: &Registers,
     budget: &Budget,
     choices: &mut u64,
 ) -> Result<Decision, Exhausted> {
     let sessions = Sessions::of(part);
-    let found = causality::explore(part, &sessions, Level::Convergent, budget)?;
-    if let Some(broken) = found.broken {
-        return Ok(Decision::Causality(broken));
+    let found = causality::causal_order(part, &sessions, Level::Convergent, budget)?;
+    if let Some(violation) = found.violation {
+        return Ok(Decision::Causality(violation));
     }
     let is_found = search::search(
         history,
@@ -184,9 +188,9 @@ fn check_registers(
 ) -> Checked {
     let by_key = SCOPE.word(&history.header) == "key";
     let parts: Vec<Registers> = if by_key {
-        let places = registers.by_key();
+        let indices = registers.by_key();
         (0..registers.key_count())
-            .map(|key| registers.part(places.of(key)))
+            .map(|key| registers.part(indices.of(key)))
             .collect()
     } else {
         let all: Vec<u32> =
@@ -194,10 +198,10 @@ fn check_registers(
         vec![registers.part(&all)]
     };
     for (at, part) in parts.iter().enumerate() {
-        match decide(history, part, budget, choices) {
+        match decide_order(history, part, budget, choices) {
             Ok(Decision::Sequential) => {}
-            Ok(Decision::Causality(broken)) => {
-                return causality::explain(history, part, &Sessions::of(part), &broken);
+            Ok(Decision::Causality(violation)) => {
+                return causality::explain(history, part, &Sessions::of(part), &violation);
             }
             Ok(Decision::NoOrder) => return explain(history, part, budget),
             Err(limit) => {
@@ -213,38 +217,38 @@ fn check_registers(
             }
         }
     }
-    match registers.why_ambiguous(history) {
+    match registers.ambiguity(history) {
         Some(why) => Checked::unknown(Reason::Coverage(why)),
         None => Checked::valid(),
     }
 }
 
-/// Makes the part that has no order small, and tells it. What is left out only takes constraints
-/// away, as long as the writes that were read stay.
+/// Shrinks a set of accesses that has no valid order, and builds the counterexample. Omitting
+/// accesses only removes constraints, provided that the writes of the remaining reads are kept.
 fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
-    let fails_in = |part: &Registers, places: &[u32]| {
+    let fails_in = |part: &Registers, indices: &[u32]| {
         budget.spend(0).ok()?;
-        let closed = part.with_what_was_read(places);
+        let closed = part.with_observed_writes(indices);
         let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
-        let decided = decide(history, &part.part(&closed), &limits, &mut 0);
+        let decided = decide_order(history, &part.part(&closed), &limits, &mut 0);
         matches!(decided, Ok(Decision::NoOrder | Decision::Causality(_))).then_some(closed)
     };
     let all = |part: &Registers| {
         (0..u32::try_from(part.accesses.len()).unwrap_or(u32::MAX)).collect::<Vec<u32>>()
     };
-    let mut fails = |places: &[u32]| fails_in(part, places);
-    let first = shortest_beginning(all(part), &mut fails);
-    let first = last_that_fail(&first, &mut fails).unwrap_or(first);
+    let mut fails = |indices: &[u32]| fails_in(part, indices);
+    let first = shortest_failing_prefix(all(part), &mut fails);
+    let first = shortest_failing_suffix(&first, &mut fails).unwrap_or(first);
     let part = &part.part(&first);
     let first = all(part);
-    let small = if first.len() <= SMALL {
-        ddmin(first, TESTS_MAX, |places| fails_in(part, places))
+    let small = if first.len() <= SHRINKABLE_MAX {
+        ddmin(first, TESTS_MAX, |indices| fails_in(part, indices))
     } else {
         first
     };
     let mut story = Story::default();
-    for &place in small.iter().rev() {
-        let access = part.accesses[place as usize];
+    for &index in small.iter().rev() {
+        let access = part.accesses[index as usize];
         let op = history.event(access.event as usize).op();
         let who = words::who(op.invoke);
         let (value, key) = (part.value(history, &access), part.key(history, access.key));
@@ -275,16 +279,16 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
     }
 }
 
-/// The shortest beginning that fails, as far as that can be told: a longer one fails as well.
-fn shortest_beginning(
-    places: Vec<u32>,
+/// The shortest failing prefix, by binary search: every longer prefix also fails.
+fn shortest_failing_prefix(
+    indices: Vec<u32>,
     fails: &mut impl FnMut(&[u32]) -> Option<Vec<u32>>,
 ) -> Vec<u32> {
-    let (mut low, mut high) = (0, places.len());
+    let (mut low, mut high) = (0, indices.len());
     let mut found = None;
     while low < high {
         let middle = low + (high - low) / 2;
-        match fails(&places[..middle]) {
+        match fails(&indices[..middle]) {
             Some(failing) => {
                 found = Some(failing);
                 high = middle;
@@ -292,17 +296,17 @@ fn shortest_beginning(
             None => low = middle + 1,
         }
     }
-    found.unwrap_or(places)
+    found.unwrap_or(indices)
 }
 
-/// The shortest end, of doubling length, that fails.
-fn last_that_fail(
-    places: &[u32],
+/// The shortest failing suffix among those of doubling length.
+fn shortest_failing_suffix(
+    indices: &[u32],
     fails: &mut impl FnMut(&[u32]) -> Option<Vec<u32>>,
 ) -> Option<Vec<u32>> {
     let mut length = WINDOW_FIRST;
-    while length < places.len() {
-        if let Some(failing) = fails(&places[places.len() - length..]) {
+    while length < indices.len() {
+        if let Some(failing) = fails(&indices[indices.len() - length..]) {
             return Some(failing);
         }
         length *= 2;
@@ -319,8 +323,8 @@ mod tests {
         SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    /// Each of two sessions writes and then does not see the write of the other.
-    const MUTANT: &str = r#"
+    /// Each of two sessions writes, and then misses the other's write.
+    const INVALID: &str = r#"
         0-1 A write x 1 -> 1
         0-1 B write y 2 -> 2
         2-3 A read y null -> null
@@ -328,19 +332,19 @@ mod tests {
 
     #[test]
     fn two_sessions_that_miss_each_other_are_reported() {
-        let found = check(MUTANT);
+        let found = check(INVALID);
         assert_eq!(found.verdict, Verdict::Invalid);
-        let told = found.counterexample.unwrap();
-        assert_eq!(told.rows.len(), 4);
+        let counterexample = found.counterexample.unwrap();
+        assert_eq!(counterexample.rows.len(), 4);
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "No order of these 4 operations keeps that of each session and explains the reads"
         );
-        let twin = check(&MUTANT.replace("read x null -> null", "read x null -> 1"));
-        assert_eq!(twin.verdict, Verdict::Valid);
-        // Each key by itself is in order.
+        let valid = check(&INVALID.replace("read x null -> null", "read x null -> 1"));
+        assert_eq!(valid.verdict, Verdict::Valid);
+        // Each key on its own is sequentially consistent.
         assert_eq!(
-            check(&format!("param scope \"key\"\n{MUTANT}")).verdict,
+            check(&format!("param scope \"key\"\n{INVALID}")).verdict,
             Verdict::Valid
         );
     }
@@ -362,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn two_cas_do_not_replace_the_same_value() {
+    fn two_cas_cannot_replace_the_same_value() {
         let text = r#"
             0-1 A write x 1 -> 1
             2-3 B cas x [1,2] -> [1,2]
@@ -374,18 +378,18 @@ mod tests {
         );
     }
 
-    /// Linearizable as something else is not sequential as registers.
+    /// Linearizability under another model does not imply sequential consistency of registers.
     #[test]
-    fn another_model_proves_nothing() {
+    fn linearizability_under_another_model_is_not_used() {
         for workload in ["mutex", "lock", "set", "register"] {
-            let found = SEQUENTIAL.check(&script::history(workload, MUTANT), &Budget::unlimited());
+            let found = SEQUENTIAL.check(&script::history(workload, INVALID), &Budget::unlimited());
             assert_eq!(found.verdict, Verdict::Invalid, "{workload}");
         }
     }
 
     #[test]
-    fn what_is_too_much_is_unknown() {
-        let history = script::history("register", MUTANT);
+    fn an_exhausted_budget_is_unknown() {
+        let history = script::history("register", INVALID);
         let found = SEQUENTIAL.check(&history, &Budget::new(4_100, Budget::DEFAULT_BYTES));
         assert!(
             matches!(found.verdict, Verdict::Unknown(Reason::Budget(_))),

@@ -10,7 +10,7 @@ use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements::at;
 use crate::shared::property::Property;
-use crate::shared::sets::{Removals, Sets, last_of_nodes};
+use crate::shared::sets::{Removals, Sets, last_read_per_node};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 
 const READS: &[&str] = &["read", "final-read"];
 
-/// What is to be said of reads that lack an element and are followed by one that has it.
+/// The parameter that says whether a read may omit an element that a later read contains.
 const STALE_READS: Param = Param {
     name: "stale_reads",
     takes: Takes::Word(&["allowed", "violation"]),
@@ -106,7 +106,10 @@ fn check(history: &History, budget: &Budget) -> Checked {
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
     let of_kind = |kind: usize| {
         ties::check(history, budget, |history| {
-            let found = by_kind(history).into_iter().nth(kind).flatten();
+            let found = first_anomaly_of_each_kind(history)
+                .into_iter()
+                .nth(kind)
+                .flatten();
             found.unwrap_or_else(Checked::valid)
         })
     };
@@ -118,7 +121,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
 const KINDS: usize = 4;
 
 /// The first lost, stale, unexpected and duplicated element.
-fn by_kind(history: &History) -> [Option<Checked>; KINDS] {
+fn first_anomaly_of_each_kind(history: &History) -> [Option<Checked>; KINDS] {
     let mut sets = Sets::of(history);
     let reads = Reads::of(history, &mut sets);
     let mut found = Findings::default();
@@ -127,21 +130,28 @@ fn by_kind(history: &History) -> [Option<Checked>; KINDS] {
     let stale = found
         .first_stale
         .filter(|_| STALE_READS.word(&history.header) == "violation");
-    let explain = |strange: &InvalidElement<'_>| strange.explain(history);
-    let mut strange = [&reads.strange, &reads.other_strange].into_iter().flatten();
+    let explain = |first_invalid: &InvalidElement<'_>| first_invalid.explain(history);
+    let mut first_invalid = [&reads.first_invalid, &reads.other_invalid]
+        .into_iter()
+        .flatten();
     [
         found
             .first_lost
             .map(|lost| lost.explain(history, &reads, true)),
         stale.map(|stale| stale.explain(history, &reads, false)),
-        strange.clone().find(|one| !one.is_twice).map(explain),
-        strange.find(|one| one.is_twice).map(explain),
+        first_invalid
+            .clone()
+            .find(|element| !element.is_duplicate)
+            .map(explain),
+        first_invalid
+            .find(|element| element.is_duplicate)
+            .map(explain),
     ]
 }
 
-/// Checks by the order of events.
+/// Checks all sets, taking the order of events as real-time order.
 fn check_sets(history: &History) -> Checked {
-    if !Removals::of(history).are_none() {
+    if !Removals::of(history).is_empty() {
         let why = "the history removes elements; use `lost-writes`".to_owned();
         return Checked::unknown(Reason::NotApplicable(why));
     }
@@ -179,12 +189,12 @@ fn check_sets(history: &History) -> Checked {
 /// The reads that contain one element.
 #[derive(Clone, Copy)]
 struct Presence {
-    /// The answers of the first and of the last read to be answered that has it.
+    /// The event indices of the first and last completion of a read that contains the element.
     first: u32,
     last: u32,
-    /// So many of the last reads of the set have it.
+    /// How many of the set's last reads all contain the element.
     tail: u32,
-    /// The number of the last read that was looked at and has it, from 1.
+    /// The 1-based number of the most recently scanned read that contains the element.
     stamp: u32,
 }
 
@@ -203,21 +213,21 @@ impl Default for Presence {
 struct InvalidElement<'h> {
     read: EventRef<'h>,
     value: String,
-    is_twice: bool,
+    is_duplicate: bool,
 }
 
-/// The reads of sets.
+/// The successful reads of all sets, and the elements that they contain.
 struct Reads<'h> {
     all: Vec<Op<'h>>,
-    /// The reads of each set, in the order in which they began.
+    /// The reads of each set, in order of invocation.
     of_set: FxHashMap<u32, Vec<u32>>,
-    /// By element.
+    /// The reads that contain each element, by element number.
     seen: Vec<Presence>,
     duplicated: u64,
     unexpected: u64,
-    strange: Option<InvalidElement<'h>>,
-    /// The first of the kind that `strange` is not.
-    other_strange: Option<InvalidElement<'h>>,
+    first_invalid: Option<InvalidElement<'h>>,
+    /// The first invalid element of the other kind than `first_invalid`.
+    other_invalid: Option<InvalidElement<'h>>,
 }
 
 impl<'h> Reads<'h> {
@@ -236,8 +246,8 @@ impl<'h> Reads<'h> {
             of_set: FxHashMap::default(),
             duplicated: 0,
             unexpected: 0,
-            strange: None,
-            other_strange: None,
+            first_invalid: None,
+            other_invalid: None,
             all,
         };
         let fails = params::FAILS.word(&history.header) == "certain";
@@ -247,7 +257,7 @@ impl<'h> Reads<'h> {
             let of_set = reads.of_set.entry(key).or_default();
             let later = of_set.len() as u32;
             of_set.push(at as u32);
-            reads.look(sets, op, later, at as u32 + 1, fails);
+            reads.scan_read(sets, op, later, at as u32 + 1, fails);
         }
         for of_set in reads.of_set.values_mut() {
             of_set.reverse();
@@ -255,8 +265,9 @@ impl<'h> Reads<'h> {
         reads
     }
 
-    /// Looks at a read, after `later` others of the same set that began after it.
-    fn look(&mut self, sets: &mut Sets, op: Op<'h>, later: u32, stamp: u32, fails: bool) {
+    /// Records the elements of a read. `later` is the number of reads of the same set that began
+    /// after it.
+    fn scan_read(&mut self, sets: &mut Sets, op: Op<'h>, later: u32, stamp: u32, fails: bool) {
         let key = op.key_id().unwrap_or(NONE);
         let read = op.completion.unwrap_or(op.invoke);
         let answered = read.index() as u32;
@@ -268,8 +279,8 @@ impl<'h> Reads<'h> {
         {
             let element = sets.number(key, item);
             let seen = at(&mut self.seen, element);
-            let is_twice = seen.stamp == stamp;
-            if !is_twice {
+            let is_duplicate = seen.stamp == stamp;
+            if !is_duplicate {
                 seen.first = seen.first.min(answered);
                 seen.last = seen.last.max(answered);
                 seen.tail += u32::from(seen.tail == later);
@@ -279,30 +290,33 @@ impl<'h> Reads<'h> {
             let is_expected = match adds.best {
                 None => false,
                 Some(Outcome::Fail) if fails => false,
-                Some(_) => adds.asked < answered,
+                Some(_) => adds.invoked < answered,
             };
-            self.duplicated += u64::from(is_twice);
-            self.unexpected += u64::from(!is_expected && !is_twice);
-            if is_twice || !is_expected {
-                if let Some(other) = self.strange.take_if(|other| other.is_twice != is_twice) {
-                    self.other_strange = Some(other);
+            self.duplicated += u64::from(is_duplicate);
+            self.unexpected += u64::from(!is_expected && !is_duplicate);
+            if is_duplicate || !is_expected {
+                if let Some(other) = self
+                    .first_invalid
+                    .take_if(|other| other.is_duplicate != is_duplicate)
+                {
+                    self.other_invalid = Some(other);
                 }
-                // Reads are looked at from the last to the first, and the first is told.
-                self.strange = Some(InvalidElement {
+                // Reads are scanned in reverse, so overwriting keeps the earliest.
+                self.first_invalid = Some(InvalidElement {
                     read,
                     value: words::value(item),
-                    is_twice,
+                    is_duplicate,
                 });
             }
         }
     }
 
-    /// The last read of the set to begin that lacks the element.
+    /// The last-invoked read of the set that omits the element.
     fn last_absent(&self, key: u32, element: usize) -> Option<Op<'h>> {
         let of_set = self.of_set.get(&key)?;
         let tail = self.seen.get(element).map_or(0, |seen| seen.tail as usize);
-        let place = of_set.len().checked_sub(tail + 1)?;
-        Some(self.all[of_set[place] as usize])
+        let index = of_set.len().checked_sub(tail + 1)?;
+        Some(self.all[of_set[index] as usize])
     }
 }
 
@@ -310,7 +324,7 @@ impl<'h> Reads<'h> {
 #[derive(Clone, Copy)]
 struct MissingElement<'h> {
     element: usize,
-    /// The event since which it is known.
+    /// The index of the event from which the element is known to be in the set.
     known: usize,
     read: Op<'h>,
 }
@@ -326,18 +340,18 @@ struct Findings<'h> {
     never_read: u64,
     recovered: u64,
     stale_max: u64,
-    /// By element.
+    /// Whether each element is lost, by element number.
     is_lost: Vec<bool>,
     first_lost: Option<MissingElement<'h>>,
     first_stale: Option<MissingElement<'h>>,
 }
 
-/// Keeps the one of which the read began first, and of those the one that was known first.
-fn keep<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingElement<'h>) {
-    let place = |missing: &MissingElement<'_>| (missing.read.invoke.index(), missing.known);
+/// Keeps the missing element with the earliest read, then the one that was known first.
+fn keep_earliest<'h>(first: &mut Option<MissingElement<'h>>, missing: MissingElement<'h>) {
+    let order = |missing: &MissingElement<'_>| (missing.read.invoke.index(), missing.known);
     if first
         .as_ref()
-        .is_none_or(|first| place(&missing) < place(first))
+        .is_none_or(|first| order(&missing) < order(first))
     {
         *first = Some(missing);
     }
@@ -385,18 +399,18 @@ impl<'h> Findings<'h> {
         if seen.first == NONE || (seen.last as usize) < read.invoke.index() {
             self.lost += 1;
             *at(&mut self.is_lost, element) = true;
-            keep(&mut self.first_lost, missing);
+            keep_earliest(&mut self.first_lost, missing);
         } else {
             self.stable += 1;
             self.stale += 1;
             let since = history.event(known).time();
             self.stale_max = self.stale_max.max(read.start().saturating_sub(since));
-            keep(&mut self.first_stale, missing);
+            keep_earliest(&mut self.first_stale, missing);
         }
     }
 
-    /// Looks for what the last final read of each node lacks, and counts it by node: before, among
-    /// and after what is there.
+    /// Counts the elements missing from each node's last final read: before, between and after the
+    /// elements present.
     fn check_final_reads(
         &mut self,
         sets: &mut Sets,
@@ -405,7 +419,7 @@ impl<'h> Findings<'h> {
     ) -> BTreeMap<&'h str, [u64; 3]> {
         let mut last: BTreeMap<(Option<&str>, u32, u32), Op<'h>> = BTreeMap::new();
         let named = reads.all.iter().filter(|op| op.f() == "final-read");
-        for op in last_of_nodes(named.copied().collect(), ties) {
+        for op in last_read_per_node(named.copied().collect(), ties) {
             let key = op.key_id().unwrap_or(NONE);
             if op.node().is_some() {
                 last.insert((op.node(), NONE, key), op);
@@ -426,27 +440,27 @@ impl<'h> Findings<'h> {
             {
                 *at(&mut present, sets.number(key, item)) = number;
             }
-            let asked = read.invoke.index();
+            let invoked = read.invoke.index();
             let mut due: Vec<(u32, u32)> = Vec::new();
             for &element in sets.elements(key).unwrap_or(&[]) {
                 let acknowledged = sets[element as usize].acknowledged;
-                if (acknowledged as usize) < asked {
+                if (acknowledged as usize) < invoked {
                     due.push((acknowledged, element));
                 }
             }
             due.sort_unstable();
-            let is_here = |element: u32| present.get(element as usize) == Some(&number);
-            let first = due.iter().position(|&(_, element)| is_here(element));
-            let end = due.iter().rposition(|&(_, element)| is_here(element));
+            let is_present = |element: u32| present.get(element as usize) == Some(&number);
+            let first = due.iter().position(|&(_, element)| is_present(element));
+            let end = due.iter().rposition(|&(_, element)| is_present(element));
             let mut unnamed = [0; 3];
             let parts = node.map_or(&mut unnamed, |node| by_node.entry(node).or_default());
-            for (place, &(known, element)) in due.iter().enumerate() {
-                if is_here(element) {
+            for (index, &(known, element)) in due.iter().enumerate() {
+                if is_present(element) {
                     continue;
                 }
                 let part = match (first, end) {
-                    (Some(first), _) if place < first => 0,
-                    (_, Some(end)) if place < end => 1,
+                    (Some(first), _) if index < first => 0,
+                    (_, Some(end)) if index < end => 1,
                     _ => 2,
                 };
                 parts[part] += 1;
@@ -455,7 +469,7 @@ impl<'h> Findings<'h> {
                     known: known as usize,
                     read,
                 };
-                keep(&mut self.first_lost, missing);
+                keep_earliest(&mut self.first_lost, missing);
                 *at(&mut is_missing, element as usize) = true;
             }
         }
@@ -470,8 +484,8 @@ impl<'h> Findings<'h> {
         if let Some(missing) = &self.first_lost {
             return missing.explain(history, reads, true);
         }
-        if let Some(strange) = &reads.strange {
-            return strange.explain(history);
+        if let Some(invalid) = &reads.first_invalid {
+            return invalid.explain(history);
         }
         if let Some(missing) = self.first_stale.as_ref().filter(|_| is_strict) {
             return missing.explain(history, reads, false);
@@ -488,7 +502,7 @@ impl InvalidElement<'_> {
     fn explain(&self, history: &History) -> Checked {
         let mut story = Story::default();
         let (who, value) = (words::who(self.read), &self.value);
-        let (title, what) = match self.is_twice {
+        let (title, what) = match self.is_duplicate {
             true => ("Duplicate element", format!("{value} twice")),
             false => (
                 "Unexpected element",
@@ -505,19 +519,19 @@ impl MissingElement<'_> {
     fn explain(&self, history: &History, reads: &Reads<'_>, is_lost: bool) -> Checked {
         let mut story = Story::default();
         let known = history.event(self.known);
-        let answer = self.read.completion.unwrap_or(self.read.invoke);
-        let (who, reader) = (words::who(known), words::who(answer));
+        let response = self.read.completion.unwrap_or(self.read.invoke);
+        let (who, reader) = (words::who(known), words::who(response));
         let mut value = None;
         if known.f() == "add" {
-            let asked = known.partner().unwrap_or(known);
-            value = Some(words::value(asked.value()));
+            let invoked = known.partner().unwrap_or(known);
+            value = Some(words::value(invoked.value()));
             story.add(
-                asked,
-                format!("{who} invokes add {}", words::value(asked.value())),
+                invoked,
+                format!("{who} invokes add {}", words::value(invoked.value())),
             );
             story.add(known, format!("the add is acknowledged to {who}"));
         }
-        let value = value.unwrap_or_else(|| self.name(history));
+        let value = value.unwrap_or_else(|| self.format_value(history));
         let seen = reads.seen.get(self.element).copied().unwrap_or_default();
         if known.f() != "add" {
             story.add(known, format!("the read by {who} has {value}"));
@@ -533,7 +547,7 @@ impl MissingElement<'_> {
             .map_or_else(String::new, |node| format!(" on {node}"));
         let lacks = format!("the read by {reader}{on} lacks {value}");
         story.add(self.read.invoke, format!("{reader} invokes a read{on}"));
-        story.add(answer, lacks);
+        story.add(response, lacks);
         story.add_faults_within(history);
         let how = match known.f() {
             "add" => format!("{value} was acknowledged to {who}"),
@@ -548,8 +562,8 @@ impl MissingElement<'_> {
         )))
     }
 
-    /// The value of the element, in words: it was never acknowledged.
-    fn name(&self, history: &History) -> String {
+    /// The formatted value of an element whose add was never acknowledged.
+    fn format_value(&self, history: &History) -> String {
         let mut sets = Sets::of(history);
         let adds = history.ops_of(&["add"]);
         let mut adds =
@@ -593,9 +607,9 @@ mod tests {
             bad.counterexample.unwrap().summary,
             "Lost element: 2 was read by B and is missing from the later read by C"
         );
-        // The read that lacks it may have been the earlier one.
-        let beside = check(&format!("{GOOD}\n6-11 C read - null -> [1]"));
-        assert_eq!(beside.verdict, Verdict::Valid);
+        // The concurrent read that omits the element may have taken effect first.
+        let concurrent = check(&format!("{GOOD}\n6-11 C read - null -> [1]"));
+        assert_eq!(concurrent.verdict, Verdict::Valid);
     }
 
     #[test]
@@ -613,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_twice_or_nobodys_is_reported() {
+    fn duplicate_and_unexpected_elements_are_reported() {
         for (items, count) in [
             ("[2,1,2]", "duplicated"),
             ("[2,1,9]", "unexpected"),
@@ -630,7 +644,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_lacks_is_told_apart() {
+    fn missing_elements_are_classified_per_node() {
         let text = r#"
             0-1 A add - 1 -> 1
             2-3 A add - 2 -> 2

@@ -116,7 +116,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let found = find_violations(history, &terms, &claims, &rivals);
     let result = if let Some(first) = found.into_iter().next() {
         Checked::invalid(first)
-    } else if let Some(reason) = doubt(history, &terms, &claims, &rivals) {
+    } else if let Some(reason) = unknown_reason(history, &terms, &claims, &rivals) {
         Checked::unknown(reason)
     } else if observations == 0 && terms.first.is_empty() {
         Checked::unknown(Reason::NotApplicable(
@@ -125,15 +125,21 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     } else {
         Checked::valid()
     };
-    let believed = two_believed(history, &holds);
+    let believed = holder_overlap(history, &holds);
     claims
         .note(result, bound.is_some() || !terms.first.is_empty())
         .count("observations", observations)
         .count("terms", terms.first.len() as u64)
         .count("grants", grants)
         .count("terms_with_two_leaders", terms.split.len() as u64)
-        .with(Count::ms("overlapping_leaders", words::ms(claims.both.ns)))
-        .count("overlapping_leaders_episodes", claims.both.episodes)
+        .with(Count::ms(
+            "overlapping_leaders",
+            words::ms(claims.overlap_total.ns),
+        ))
+        .count(
+            "overlapping_leaders_episodes",
+            claims.overlap_total.episodes,
+        )
         .with(Count::ms("overlapping_holders", words::ms(believed.ns)))
         .count("overlapping_holders_episodes", believed.episodes)
 }
@@ -153,40 +159,49 @@ fn find_violations(
     rivals: &Rivals<'_, '_>,
 ) -> Vec<Counterexample> {
     let mut all: Vec<Counterexample> = terms.splits().map(|split| split.explain(history)).collect();
-    all.extend(TermRegression::find(history).map(|forgotten| forgotten.explain(history)));
+    all.extend(TermRegression::find(history).map(|regression| regression.explain(history)));
     let bound = history.header.param_ms(LEADERS_BOUND);
-    let exceeded = bound.filter(|&bound| claims.longest() > bound);
+    let exceeded = bound.filter(|&bound| claims.longest_overlap() > bound);
     all.extend(exceeded.map(|bound| claims.explain(history, bound)));
     if bound.is_none() && history.header.rules() >= 2 {
-        all.extend(rivals.persistent());
+        all.extend(rivals.persistent_violation());
     }
     all
 }
 
 /// Why a history without a violation cannot pass.
-fn doubt(
+fn unknown_reason(
     history: &History,
     terms: &Terms<'_>,
     claims: &Claims<'_>,
     rivals: &Rivals<'_, '_>,
 ) -> Option<Reason> {
     let needs_terms = history.header.param_ms(LEADERS_BOUND).is_none();
-    let undecidable = needs_terms.then(|| rivals.undecidable()).flatten();
-    let unreadable = blind_spots::find(history).or_else(|| match history.header.rules() {
-        ..2 => undecidable.clone(),
-        _ => rivals.unresolved(),
-    });
-    let doubt = unreadable
+    let undecidable = needs_terms.then(|| rivals.describe_undecidable()).flatten();
+    let unreadable =
+        blind_spots::describe_unreadable_node(history).or_else(|| match history.header.rules() {
+            ..2 => undecidable.clone(),
+            _ => rivals.describe_unresolved(),
+        });
+    let unknown_reason = unreadable
         .or_else(|| doubts::conflicting_reports(history))
-        .or_else(|| hearsay(history, terms, claims));
-    doubt
+        .or_else(|| describe_unproven_leader(history, terms, claims));
+    unknown_reason
         .map(Reason::Coverage)
         .or(undecidable.map(Reason::NotApplicable))
 }
 
-/// A consensus group whose leaders were only ever named by other nodes.
-fn hearsay(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Option<String> {
-    if terms.first.keys().any(|term| term.0 != Group::Observed) {
+/// Describes a consensus group whose leaders were named only by other nodes, if there is one.
+fn describe_unproven_leader(
+    history: &History,
+    terms: &Terms<'_>,
+    claims: &Claims<'_>,
+) -> Option<String> {
+    if terms
+        .first
+        .keys()
+        .any(|term| term.0 != TermSource::Observed)
+    {
         return None;
     }
     let key = |event: EventRef<'_>| event.key_id().unwrap_or(NONE);
@@ -200,20 +215,20 @@ fn hearsay(history: &History, terms: &Terms<'_>, claims: &Claims<'_>) -> Option<
     ))
 }
 
-/// What a term number belongs to: observed terms, terms of grants, tokens of grants.
+/// The source of a term number: a status response, a grant's term, or a grant's token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-enum Group {
+enum TermSource {
     Observed,
     Granted,
     Token,
 }
 
-type Term = (Group, u32, i128);
+type Term = (TermSource, u32, i128);
 
-fn group_of(hold: &Hold<'_>) -> Option<Term> {
+fn term_of(hold: &Hold<'_>) -> Option<Term> {
     match (hold.term, hold.token) {
-        (Some(term), _) => Some((Group::Granted, hold.key, term)),
-        (None, Some(token)) => Some((Group::Token, hold.key, token)),
+        (Some(term), _) => Some((TermSource::Granted, hold.key, term)),
+        (None, Some(token)) => Some((TermSource::Token, hold.key, token)),
         (None, None) => None,
     }
 }
@@ -241,13 +256,17 @@ impl<'h> Terms<'h> {
             if proof.accepts(&view)
                 && let Some((leader, term)) = view.leader.zip(view.term)
             {
-                let group = (Group::Observed, view.event.key_id().unwrap_or(NONE), term);
+                let group = (
+                    TermSource::Observed,
+                    view.event.key_id().unwrap_or(NONE),
+                    term,
+                );
                 terms.add(group, leader, view.event);
             }
         }
         if history.header.workload == "leader" {
             for hold in &holds.holds {
-                if let Some(group) = group_of(hold) {
+                if let Some(group) = term_of(hold) {
                     let leader = Ident::Word(u64::from(hold.owner));
                     terms.add(group, leader, hold.granted);
                 }
@@ -264,7 +283,7 @@ impl<'h> Terms<'h> {
         if *known == leader {
             return;
         }
-        if term.0 == Group::Observed && self.damaged.is_between(*first, event) {
+        if term.0 == TermSource::Observed && self.damaged.lost_data_between(*first, event) {
             (*known, *first) = (leader, event);
         } else if self.split_terms.insert(term) {
             self.split.push((term, *first, event));
@@ -276,7 +295,7 @@ impl<'h> Terms<'h> {
         let mut splits = self.split.clone();
         splits.sort_by_key(|(_, _, second)| second.index());
         let mut kinds = FxHashSet::default();
-        splits.retain(|(term, ..)| kinds.insert(term.0 == Group::Token));
+        splits.retain(|(term, ..)| kinds.insert(term.0 == TermSource::Token));
         splits.into_iter().map(|(term, first, second)| Split {
             term,
             first,
@@ -296,13 +315,13 @@ impl Split<'_> {
     fn explain(&self, history: &History) -> Counterexample {
         let (group, _, term) = self.term;
         let mut story = Story::default();
-        let word = if group == Group::Token {
+        let word = if group == TermSource::Token {
             "token"
         } else {
             "term"
         };
         let name = |event: EventRef<'_>| match event.value().get("leader") {
-            Some(leader) if group == Group::Observed => words::value(leader),
+            Some(leader) if group == TermSource::Observed => words::value(leader),
             _ => words::who(event),
         };
         for event in [self.first, self.second] {
@@ -316,8 +335,8 @@ impl Split<'_> {
         }
         story.add_faults_within(history);
         let suffix = match group {
-            Group::Observed => View::of(self.first).group_suffix(),
-            Group::Granted | Group::Token => String::new(),
+            TermSource::Observed => View::of(self.first).group_suffix(),
+            TermSource::Granted | TermSource::Token => String::new(),
         };
         story.finish(format!(
             "Two leaders in {word} {term}: {} and {}{suffix}",
@@ -327,10 +346,10 @@ impl Split<'_> {
     }
 }
 
-/// When nodes said that they lead, and for how long two did at once.
+/// The periods in which nodes claimed to lead, and their overlap.
 struct Claims<'h> {
     claims: Vec<Claim<'h>>,
-    both: Overlap,
+    overlap_total: Overlap,
     /// The consensus group with the longest overlap.
     worst_group: Option<u32>,
 }
@@ -354,41 +373,40 @@ impl<'h> Claims<'h> {
                 .or_default()
                 .push(interval);
         }
-        let mut both = Overlap::default();
+        let mut overlap_total = Overlap::default();
         let mut worst_group = None;
         for (&group, intervals) in &by_key {
-            let before = both.longest;
-            both.add(overlap(intervals));
-            if both.longest != before {
+            let before = overlap_total.longest;
+            overlap_total.add(overlap(intervals));
+            if overlap_total.longest != before {
                 worst_group = group;
             }
         }
         Claims {
             claims,
-            both,
+            overlap_total,
             worst_group,
         }
     }
 
-    fn longest(&self) -> u64 {
-        self.both.longest.1 - self.both.longest.0
+    fn longest_overlap(&self) -> u64 {
+        self.overlap_total.longest.1 - self.overlap_total.longest.0
     }
 
-    /// A remark where nothing else speaks of it: systems without terms elect at most one leader
-    /// too.
+    /// Adds a note about overlapping claims that neither terms nor a bound check.
     fn note(&self, result: Checked, is_checked: bool) -> Checked {
-        if self.both.episodes == 0 || is_checked {
+        if self.overlap_total.episodes == 0 || is_checked {
             return result;
         }
         result.note(format!(
             "two nodes claimed leadership at once for up to {}; set {LEADERS_BOUND} to enforce a \
              limit",
-            words::span(self.longest())
+            words::span(self.longest_overlap())
         ))
     }
 
     fn explain(&self, history: &History, bound: u64) -> Counterexample {
-        let (from, to) = self.both.longest;
+        let (from, to) = self.overlap_total.longest;
         let lasted = |claim: &&Claim<'_>| {
             claim.first.key_id() == self.worst_group
                 && claim.first.time() <= from
@@ -414,8 +432,8 @@ impl<'h> Claims<'h> {
     }
 }
 
-/// How long two processes believed that they hold the same lock, summed over locks.
-fn two_believed(history: &History, holds: &Holds<'_>) -> Overlap {
+/// How long two processes believed that they held the same lock, summed over locks.
+fn holder_overlap(history: &History, holds: &Holds<'_>) -> Overlap {
     let mut total = Overlap::default();
     for group in holds.by_key() {
         let intervals: Vec<Interval> = group

@@ -116,13 +116,14 @@ enum Violation<'f> {
     Stale(&'f str),
     TokenRepeated,
     TokenDecreased,
-    /// A node wrote that had never been granted the lock.
+    /// A write was accepted from a node that had never been granted the lock.
     Ungranted,
 }
 
-/// Checks by the order of events, for all kinds of violation or `only` for one.
+/// Checks for `only` one kind of violation or for all, taking the order of events as real-time
+/// order.
 fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
-    if fencing::declared(&history.header) == Some(false) {
+    if fencing::declared_fencing(&history.header) == Some(false) {
         let none = "the locks have no fencing tokens".to_owned();
         return Checked::unknown(Reason::NotApplicable(none));
     }
@@ -163,43 +164,45 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
         .iter()
         .filter_map(|write| Some((write.key, write.acceptance()?.token)));
     let ids = Ids::of(&history.header, &grants, accepted.clone());
-    let mut open: Option<u32> = None;
-    let mut asked = |key: u32, are_ids: bool| {
+    let mut key_with_ids: Option<u32> = None;
+    let mut requires_order = |key: u32, are_ids: bool| {
         if are_ids {
-            open.get_or_insert(key);
+            key_with_ids.get_or_insert(key);
         }
         !are_ids
     };
     stale.retain(|found| {
         let key = found.op.key_id().unwrap_or(NONE);
-        asked(key, ids.at(key, [found.token, found.newer.token]))
+        requires_order(key, ids.may_be_ids(key, [found.token, found.newer.token]))
     });
-    disorder.retain(|(_, second)| asked(second.key, ids.of_lock(second.key)));
-    let doubt = || {
+    disorder.retain(|(_, second)| requires_order(second.key, ids.are_granted_by(second.key)));
+    let describe_suspect = || {
         let suspects = undecided::suspects(history, &writes, &sequences);
         let first = suspects
             .iter()
             .chain(&old_reads)
             .min_by_key(|suspect| suspect.op.invoke.index())?;
-        let has_seq =
-            writes.iter().any(|write| write.seq.is_some()) && sequences.unusable().next().is_none();
+        let has_seq = writes.iter().any(|write| write.seq.is_some())
+            && sequences.unusable_keys().next().is_none();
         Some(undecided::describe(history, first, has_seq))
     };
     let without_lock = || {
         only.is_none_or(|kind| kind == Violation::Ungranted)
             .then(|| ungranted::accepted(history, &writes, &grants))?
     };
-    let found = explain_gravest(history, &grants, &stale, &disorder).or_else(without_lock);
+    let found = explain_most_severe(history, &grants, &stale, &disorder).or_else(without_lock);
     let result = if let Some(result) = found.or_else(|| ungranted::undecided(&writes)) {
         result
-    } else if let Some(key) = open {
-        Checked::unknown(Reason::NotApplicable(Ids::why(history, key)))
-    } else if let Some(why) = doubt().or_else(|| undecided::misnumbered(history, &holds)) {
+    } else if let Some(key) = key_with_ids {
+        Checked::unknown(Reason::NotApplicable(Ids::describe_unchecked(history, key)))
+    } else if let Some(why) =
+        describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
+    {
         Checked::unknown(Reason::Coverage(why))
     } else {
         Checked::valid()
     };
-    let notes = sequences.unusable().map(|key| {
+    let notes = sequences.unusable_keys().map(|key| {
         let of = words::of_key(history, key);
         format!("the `seq` numbers{of} contradict real time or repeat, and were not used")
     });
@@ -210,11 +213,12 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
         .count("stale_refused", refused as u64)
         .count("grants", grants.len() as u64)
         .count("tokens_out_of_order", disorder.len() as u64)
-        .with(Count::ms("damage_window", words::ms(damage(&stale))))
+        .with(Count::ms("damage_window", words::ms(damage_window(&stale))))
 }
 
-/// The gravest stale write, or else the gravest pair of grants that are out of order.
-fn explain_gravest(
+/// The verdict for the most severe stale write, or else the most severe pair of out-of-order
+/// grants.
+fn explain_most_severe(
     history: &History,
     grants: &[&Hold<'_>],
     stale: &[Stale<'_>],
@@ -234,7 +238,7 @@ fn explain_gravest(
     Some(explain_disorder(history, first, second))
 }
 
-fn damage(stale: &[Stale<'_>]) -> u64 {
+fn damage_window(stale: &[Stale<'_>]) -> u64 {
     stale
         .iter()
         .map(|found| found.event.time().saturating_sub(found.since))
@@ -242,8 +246,8 @@ fn damage(stale: &[Stale<'_>]) -> u64 {
         .unwrap_or(0)
 }
 
-/// Pairs of grants of one lock whose tokens are out of order or equal: (the larger or first, the
-/// one that came after), in order of the latter.
+/// The pairs of grants of one lock whose tokens decrease or repeat, earlier grant first, in order
+/// of the later grant.
 fn out_of_order<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'a Hold<'h>)> {
     let mut points: Vec<(usize, usize, bool)> = Vec::with_capacity(grants.len() * 2);
     for (at, hold) in grants.iter().enumerate() {
@@ -252,21 +256,21 @@ fn out_of_order<'a, 'h>(grants: &[&'a Hold<'h>]) -> Vec<(&'a Hold<'h>, &'a Hold<
     }
     points.sort_unstable();
     let mut largest: FxHashMap<u32, usize> = FxHashMap::default();
-    let mut largest_when_asked: Vec<Option<usize>> = vec![None; grants.len()];
+    let mut largest_at_invocation: Vec<Option<usize>> = vec![None; grants.len()];
     let mut by_token: FxHashMap<(u32, i128), usize> = FxHashMap::default();
     let mut found = Vec::new();
-    for (_, at, asks) in points {
+    for (_, at, is_invoke) in points {
         let hold = grants[at];
-        if asks {
-            largest_when_asked[at] = largest.get(&hold.key).copied();
+        if is_invoke {
+            largest_at_invocation[at] = largest.get(&hold.key).copied();
             continue;
         }
         let token = hold.token.unwrap_or(i128::MIN);
         let same = *by_token.entry((hold.key, token)).or_insert(at);
-        // The same process may be told its own grant once more.
+        // The same client may be granted its own token again.
         if same != at && grants[same].owner != hold.owner {
             found.push((grants[same], hold));
-        } else if let Some(before) = largest_when_asked[at]
+        } else if let Some(before) = largest_at_invocation[at]
             && grants[before].token > hold.token
         {
             found.push((grants[before], hold));
@@ -284,10 +288,10 @@ fn explain_stale(history: &History, grants: &[&Hold<'_>], found: &Stale<'_>) -> 
     let on = words::on_key(history, found.op.key_id().unwrap_or(NONE));
     let (old, new) = (found.token, found.newer.token);
     let who = words::who(found.op.invoke);
-    let is_its = |hold: &&&Hold<'_>| hold.token == Some(old);
-    let its = grants.iter().find(is_its);
-    // The lock has no tokens; whoever looks for one would not find it.
-    let is_numbered = its.is_some_and(|hold| hold.granted.value().get(NUMBERED).is_some());
+    let has_old_token = |hold: &&&Hold<'_>| hold.token == Some(old);
+    let old_grant = grants.iter().find(has_old_token);
+    // The lock has no tokens, so the message must refer to grant numbers instead.
+    let is_numbered = old_grant.is_some_and(|hold| hold.granted.value().get(NUMBERED).is_some());
     let token_word = if is_numbered { "grant" } else { "token" };
     let newer_by = words::who(found.newer.event);
     let f = found.op.f();
@@ -335,7 +339,7 @@ fn explain_stale(history: &History, grants: &[&Hold<'_>], found: &Stale<'_>) -> 
         .find(|hold| hold.token == Some(old))
         .map_or(from, |hold| hold.granted.index().min(from));
     story.add_faults(history, from..found.event.index());
-    let (what, did) = match f {
+    let (what, action) = match f {
         "put" => ("write", format!("wrote{}", on.replacen(" on", "", 1))),
         f => (f, format!("did {f}{on}")),
     };
@@ -343,7 +347,7 @@ fn explain_stale(history: &History, grants: &[&Hold<'_>], found: &Stale<'_>) -> 
         true => format!("under grant {old} after one under grant {new}"),
         false => format!("with fencing token {old} after token {new}"),
     };
-    Checked::invalid(story.finish(format!("Stale {what} accepted: {who} {did} {under}")))
+    Checked::invalid(story.finish(format!("Stale {what} accepted: {who} {action} {under}")))
 }
 
 fn explain_disorder(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Checked {

@@ -59,7 +59,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let mut by_function: Vec<(&str, [u64; 3])> = Vec::new();
     for op in history.ops() {
         let known = by_function.iter().position(|(f, _)| *f == op.f());
-        let place = known.unwrap_or_else(|| {
+        let index = known.unwrap_or_else(|| {
             by_function.push((op.f(), [0; 3]));
             by_function.len() - 1
         });
@@ -68,19 +68,22 @@ fn check(history: &History, _budget: &Budget) -> Checked {
             Outcome::Fail => 1,
             Outcome::Info => 2,
         };
-        by_function[place].1[outcome] += 1;
+        by_function[index].1[outcome] += 1;
     }
     by_function.sort_unstable_by_key(|&(f, _)| f);
-    let few = too_few(history, &by_function);
+    let shortfalls = describe_shortfalls(history, &by_function);
     let mut result = if by_function.is_empty() {
         Checked::unknown(Reason::Coverage("no operations were invoked".to_owned()))
-    } else if few.is_empty() {
+    } else if shortfalls.is_empty() {
         Checked::valid()
     } else {
-        Checked::unknown(Reason::Coverage(few.join("; ")))
+        Checked::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
-        let sum = by_function.iter().map(|(_, ended)| ended[outcome]).sum();
+        let sum = by_function
+            .iter()
+            .map(|(_, outcomes)| outcomes[outcome])
+            .sum();
         result = result.count(name, sum);
     }
     for (f, [ok, fail, info]) in by_function {
@@ -92,24 +95,24 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     result
 }
 
-/// Of which functions too few operations happened, in words.
-fn too_few(history: &History, by_function: &[(&str, [u64; 3])]) -> Vec<String> {
+/// Describes each function with too few successful operations.
+fn describe_shortfalls(history: &History, by_function: &[(&str, [u64; 3])]) -> Vec<String> {
     let least = history.header.param_u64(MIN_OK).unwrap_or(1);
     let percent = history.header.param_u64(MIN_SHARE).unwrap_or(0);
-    let mut few = Vec::new();
-    for (f, ended) in by_function {
-        let (ok, all) = (ended[0], ended.iter().sum::<u64>());
+    let mut shortfalls = Vec::new();
+    for (f, outcomes) in by_function {
+        let (ok, all) = (outcomes[0], outcomes.iter().sum::<u64>());
         if ok < least {
-            few.push(format!(
+            shortfalls.push(format!(
                 "{ok} of {all} `{f}` succeeded, expected at least {least}"
             ));
         } else if u128::from(ok) * 100 < u128::from(percent) * u128::from(all) {
-            few.push(format!(
+            shortfalls.push(format!(
                 "{ok} of {all} `{f}` succeeded, expected at least {percent}%"
             ));
         }
     }
-    few
+    shortfalls
 }
 
 #[cfg(test)]
@@ -129,12 +132,12 @@ mod tests {
     }
 
     #[test]
-    fn too_little_is_not_a_pass() {
+    fn too_few_successes_make_the_verdict_unknown() {
         let found = check("");
         assert_eq!(found.verdict, Verdict::Valid);
         assert_eq!(found.counted_of("write", "fail"), Some(2));
         assert_eq!(found.counted_of("read", "info"), Some(1));
-        for (params, few) in [
+        for (params, shortfalls) in [
             (
                 "param min_ok_per_function 2",
                 "1 of 2 `read` succeeded, expected at least 2; 1 of 3 `write` succeeded, expected \
@@ -145,8 +148,8 @@ mod tests {
                 "1 of 3 `write` succeeded, expected at least 50%",
             ),
         ] {
-            let few = Reason::Coverage(few.to_owned());
-            assert_eq!(check(params).verdict, Verdict::Unknown(few));
+            let shortfalls = Reason::Coverage(shortfalls.to_owned());
+            assert_eq!(check(params).verdict, Verdict::Unknown(shortfalls));
         }
     }
 }

@@ -80,21 +80,21 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    deliveries::each_kind(history, budget, check_anomalies)
+    deliveries::violations_by_kind(history, budget, check_anomalies)
 }
 
-/// Checks by the order of events, for one kind of anomaly or for all.
+/// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
 fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
-    let promised = DeliveryGuarantees::of(&history.header);
-    let mut queues = queues(history);
+    let guarantees = DeliveryGuarantees::of(&history.header);
+    let mut queues = queue_states(history);
     let mut elements = Elements::of(history, FUNCTIONS);
-    let accounts = accounts(history, promised, &queues, &mut elements);
-    let sums = settle(&accounts, &mut queues);
-    let is_wrong = |account: &Account| {
-        account.asked < account.delivered
-            && match account.asked {
-                0 => Anomaly::Unexpected.is_in(only),
-                _ => promised.no_repeat && Anomaly::Duplicate.is_in(only),
+    let accounts = count_elements(history, guarantees, &queues, &mut elements);
+    let sums = sum_counts(&accounts, &mut queues);
+    let is_wrong = |account: &ElementCounts| {
+        account.enqueued < account.delivered
+            && match account.enqueued {
+                0 => Anomaly::Unexpected.is_selected_by(only),
+                _ => guarantees.no_repeat && Anomaly::Duplicate.is_selected_by(only),
             }
     };
     let wrong = accounts.iter().position(is_wrong);
@@ -104,13 +104,18 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
             let account = accounts[element];
             explain_excess(history, &mut elements, element, account)
         }
-        (None, Some(place)) if promised.no_loss && Anomaly::Lost.is_in(only) => {
+        (None, Some(queue_index)) if guarantees.no_loss && Anomaly::Lost.is_selected_by(only) => {
             let element = accounts
                 .iter()
-                .position(|account| account.place == place && account.lost() > 0);
-            explain_loss(history, &mut elements, &queues[place], element.unwrap_or(0))
+                .position(|account| account.queue_index == queue_index && account.lost() > 0);
+            explain_loss(
+                history,
+                &mut elements,
+                &queues[queue_index],
+                element.unwrap_or(0),
+            )
         }
-        _ => verdict(history, promised, &sums),
+        _ => verdict_without_violation(history, guarantees, &sums),
     };
     result
         .count("acknowledged", sums.acknowledged)
@@ -123,14 +128,15 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         .count("undrained", sums.undrained)
 }
 
-/// What happened to a queue as a whole.
+/// The state of one queue at the end of the history.
 #[derive(Clone, Copy, Default)]
 struct Queue {
-    /// The invocation of the last operation that found it empty.
+    /// The invocation index of the last operation that found the queue empty.
     emptied: Option<usize>,
     crashed_dequeues: u64,
     crashed_drains: u64,
-    /// Elements that were acknowledged before it was found empty and never came out.
+    /// The number of elements that were acknowledged before the queue was found empty, and never
+    /// delivered.
     missing: u64,
 }
 
@@ -156,11 +162,11 @@ fn finds_empty(op: Op<'_>) -> bool {
     }
 }
 
-/// The queues by place.
-fn queues(history: &History) -> Vec<Queue> {
+/// The state of each queue, indexed by [`elements::key_index`].
+fn queue_states(history: &History) -> Vec<Queue> {
     let mut queues: Vec<Queue> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
-        let queue = elements::at(&mut queues, elements::place(op.key_id()));
+        let queue = elements::at(&mut queues, elements::key_index(op.key_id()));
         if finds_empty(op) {
             queue.emptied = Some(op.invoke.index());
         }
@@ -172,53 +178,56 @@ fn queues(history: &History) -> Vec<Queue> {
     queues
 }
 
-/// What is known of one element.
+/// The enqueue and delivery counts of one element.
 #[derive(Clone, Copy, Default)]
-struct Account {
-    /// The place of its queue.
-    place: usize,
-    /// Enqueues that may have happened, and those that were acknowledged.
-    asked: u32,
+struct ElementCounts {
+    /// The index of the element's queue.
+    queue_index: usize,
+    /// The numbers of enqueues that may have taken effect, and that were acknowledged.
+    enqueued: u32,
     acknowledged: u32,
-    /// Those acknowledged before the queue was last found empty.
+    /// The number of enqueues acknowledged before the queue was last found empty.
     due: u32,
     delivered: u32,
 }
 
-impl Account {
-    /// How often it should have come out and did not, whoever took it.
+impl ElementCounts {
+    /// How many deliveries are missing, including those that a crashed dequeue may have taken.
     fn lost(self) -> u32 {
         self.due.saturating_sub(self.delivered)
     }
 }
 
-fn accounts(
+fn count_elements(
     history: &History,
-    promised: DeliveryGuarantees,
+    guarantees: DeliveryGuarantees,
     queues: &[Queue],
     elements: &mut Elements,
-) -> Vec<Account> {
-    let mut accounts: Vec<Account> = Vec::new();
+) -> Vec<ElementCounts> {
+    let mut accounts: Vec<ElementCounts> = Vec::new();
     for event in history.events() {
         let key = elements::key(event);
-        let place = elements::place(key);
+        let queue_index = elements::key_index(key);
         if event.kind() == Kind::Invoke {
-            if event.f() == "enqueue" && promised.may_count(event) {
+            if event.f() == "enqueue" && guarantees.may_have_effect(event) {
                 let element = elements.number(key.unwrap_or(NONE), event.value());
                 let account = elements::at(&mut accounts, element);
-                let answer = event.partner().filter(|answer| answer.kind() == Kind::Ok);
-                let is_due = |answer: EventRef<'_>| Some(answer.index()) < queues[place].emptied;
-                account.place = place;
-                account.asked += 1;
-                account.acknowledged += u32::from(answer.is_some());
-                account.due += u32::from(answer.is_some_and(is_due));
+                let response = event
+                    .partner()
+                    .filter(|response| response.kind() == Kind::Ok);
+                let is_due =
+                    |response: EventRef<'_>| Some(response.index()) < queues[queue_index].emptied;
+                account.queue_index = queue_index;
+                account.enqueued += 1;
+                account.acknowledged += u32::from(response.is_some());
+                account.due += u32::from(response.is_some_and(is_due));
             }
             continue;
         }
         deliveries::delivered(event, |value| {
             let element = elements.number(key.unwrap_or(NONE), value);
             let account = elements::at(&mut accounts, element);
-            account.place = place;
+            account.queue_index = queue_index;
             account.delivered += 1;
         });
     }
@@ -237,22 +246,22 @@ struct Sums {
     undrained: u64,
 }
 
-fn settle(accounts: &[Account], queues: &mut [Queue]) -> Sums {
+fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> Sums {
     let mut sums = Sums::default();
     for account in accounts {
-        let (asked, delivered) = (account.asked, account.delivered);
+        let (enqueued, delivered) = (account.enqueued, account.delivered);
         let missing = account.acknowledged.saturating_sub(delivered);
-        let excess = u64::from(delivered.saturating_sub(asked));
+        let excess = u64::from(delivered.saturating_sub(enqueued));
         sums.acknowledged += u64::from(account.acknowledged);
         sums.delivered += u64::from(delivered);
-        sums.recovered += u64::from(asked.min(delivered).saturating_sub(account.acknowledged));
+        sums.recovered += u64::from(enqueued.min(delivered).saturating_sub(account.acknowledged));
         sums.undrained += u64::from(missing - account.lost());
-        if asked == 0 {
+        if enqueued == 0 {
             sums.unexpected += excess;
         } else {
             sums.duplicated += excess;
         }
-        if let Some(queue) = queues.get_mut(account.place) {
+        if let Some(queue) = queues.get_mut(account.queue_index) {
             queue.missing += u64::from(account.lost());
         }
     }
@@ -263,8 +272,12 @@ fn settle(accounts: &[Account], queues: &mut [Queue]) -> Sums {
     sums
 }
 
-/// What is said where nothing is wrong for certain.
-fn verdict(history: &History, promised: DeliveryGuarantees, sums: &Sums) -> Checked {
+/// The verdict if there is no definite violation.
+fn verdict_without_violation(
+    history: &History,
+    guarantees: DeliveryGuarantees,
+    sums: &Sums,
+) -> Checked {
     if history.ops_of(&["enqueue"]).next().is_none() {
         return Checked::unknown(Reason::NotApplicable("nothing was enqueued".to_owned()));
     }
@@ -272,22 +285,22 @@ fn verdict(history: &History, promised: DeliveryGuarantees, sums: &Sums) -> Chec
         let nothing = "no enqueue was acknowledged and nothing was delivered";
         return Checked::unknown(Reason::Coverage(nothing.to_owned()));
     }
-    let mut open = Vec::new();
-    if promised.no_loss && sums.unaccounted > 0 {
-        open.push(format!(
+    let mut reasons = Vec::new();
+    if guarantees.no_loss && sums.unaccounted > 0 {
+        reasons.push(format!(
             "{} elements are missing, which a crashed dequeue or drain may have taken",
             sums.unaccounted
         ));
     }
-    if promised.no_loss && sums.undrained > 0 {
-        open.push(format!(
+    if guarantees.no_loss && sums.undrained > 0 {
+        reasons.push(format!(
             "{} elements are missing, and the queue was not found empty after they were acknowledged",
             sums.undrained
         ));
     }
-    match open.is_empty() {
+    match reasons.is_empty() {
         true => Checked::valid(),
-        false => Checked::unknown(Reason::Coverage(open.join("; "))),
+        false => Checked::unknown(Reason::Coverage(reasons.join("; "))),
     }
 }
 
@@ -295,23 +308,23 @@ fn explain_excess(
     history: &History,
     elements: &mut Elements,
     element: usize,
-    account: Account,
+    account: ElementCounts,
 ) -> Checked {
     let mut story = Story::default();
     let mut value = String::new();
     let last = last_delivery(history, elements, element, &mut value);
     deliveries::explain(&mut story, history, elements, element, last);
     story.add_faults_within(history);
-    Checked::invalid(story.finish(match account.asked {
+    Checked::invalid(story.finish(match account.enqueued {
         0 => format!("Unexpected element: {value} was delivered and never enqueued"),
-        asked => format!(
-            "Duplicate delivery: {value} was enqueued at most {asked} times and delivered {} times",
+        enqueued => format!(
+            "Duplicate delivery: {value} was enqueued at most {enqueued} times and delivered {} times",
             account.delivered
         ),
     }))
 }
 
-/// The event that delivers an element for the last time.
+/// The event index of an element's last delivery. Stores the formatted element in `name`.
 fn last_delivery(
     history: &History,
     elements: &mut Elements,
@@ -320,14 +333,14 @@ fn last_delivery(
 ) -> usize {
     for event in history.events().rev() {
         let key = elements::key(event).unwrap_or(NONE);
-        let mut is_here = false;
+        let mut delivers_element = false;
         deliveries::delivered(event, |value| {
             if elements.number(key, value) == element {
-                is_here = true;
+                delivers_element = true;
                 *name = words::value(value);
             }
         });
-        if is_here {
+        if delivers_element {
             return event.index();
         }
     }
@@ -342,11 +355,11 @@ fn explain_loss(
 ) -> Checked {
     let mut story = Story::default();
     let end = queue.emptied.unwrap_or(0);
-    let is_it = |op: &Op<'_>, elements: &mut Elements| {
+    let enqueues_element = |op: &Op<'_>, elements: &mut Elements| {
         elements.number(op.key_id().unwrap_or(NONE), op.input()) == element
     };
     let mut enqueues = history.ops_of(&["enqueue"]).filter(|op| op.is_ok());
-    let enqueue = enqueues.find(|op| is_it(op, elements));
+    let enqueue = enqueues.find(|op| enqueues_element(op, elements));
     let value = enqueue.map_or_else(String::new, |op| words::value(op.input()));
     let empty = history.event(end).op();
     deliveries::explain(&mut story, history, elements, element, history.len() - 1);
@@ -387,7 +400,7 @@ mod tests {
         8-9 B drain - null -> [1,3]"#;
 
     #[test]
-    fn an_element_that_never_comes_out_is_reported() {
+    fn an_undelivered_element_is_reported() {
         let good = check(GOOD);
         assert_eq!(good.verdict, Verdict::Valid);
         assert_eq!(good.counted("recovered"), Some(1));
@@ -404,20 +417,20 @@ mod tests {
     }
 
     #[test]
-    fn what_may_still_be_inside_is_not_lost() {
-        let open = GOOD.replace("drain - null -> [1,3]", "dequeue - null -> 1");
-        let found = check(&open);
+    fn an_element_in_an_undrained_queue_is_not_lost() {
+        let reasons = GOOD.replace("drain - null -> [1,3]", "dequeue - null -> 1");
+        let found = check(&reasons);
         assert!(matches!(
             found.verdict,
             Verdict::Unknown(Reason::Coverage(_))
         ));
         assert_eq!(found.counted("undrained"), Some(1));
-        let empty = format!("{open}\n10-11 B dequeue - null -> fail empty");
+        let empty = format!("{reasons}\n10-11 B dequeue - null -> fail empty");
         assert_eq!(check(&empty).verdict, Verdict::Invalid);
     }
 
     #[test]
-    fn a_crash_explains_as_much_as_it_may_have_taken() {
+    fn a_crashed_dequeue_explains_one_missing_element() {
         let two_lost = GOOD.replace("[1,3]", "[]");
         assert_eq!(check(&two_lost).counted("lost"), Some(2));
         let one_taken = check(&format!("{two_lost}\n2-3 C dequeue - null -> info timeout"));

@@ -1,4 +1,4 @@
-//! `unique-ids`: no id is given out twice.
+//! `unique-ids`: no id is returned twice.
 
 use history::{History, Op, Outcome};
 use rustc_hash::FxHashMap;
@@ -34,7 +34,7 @@ pub(crate) static UNIQUE_IDS: Property = Property {
 
 fn check(history: &History, _budget: &Budget) -> Checked {
     let mut first_by_id: FxHashMap<Ident, Op<'_>> = FxHashMap::default();
-    let mut clash: Option<(Op<'_>, Op<'_>)> = None;
+    let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
     for op in history.ops_of(&["generate"]) {
         tried += 1;
@@ -48,13 +48,13 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         let first = *first_by_id.entry(Ident::of(id)).or_insert(op);
         if first.invoke.index() != op.invoke.index() {
             duplicates += 1;
-            clash.get_or_insert((first, op));
+            duplicate.get_or_insert((first, op));
         }
     }
     if tried == 0 {
         return Checked::unknown(Reason::NotApplicable("no id was requested".to_owned()));
     }
-    let result = match clash {
+    let result = match duplicate {
         None => Checked::valid(),
         Some((first, second)) => explain(history, first, second),
     };
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_given_twice_is_reported() {
+    fn a_duplicate_id_is_reported() {
         let text = r#"
             0-1 A generate - null -> "a"
             2-3 B generate - null -> "b"
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_answers_are_the_same() {
+    fn agrees_with_a_brute_force_oracle() {
         oracle::agrees(&UNIQUE_IDS, |history| {
             let ids = history.ops_of(&["generate"]).filter_map(Op::output);
             let ids: Vec<_> = ids.map(|id| id.to_json()).collect();

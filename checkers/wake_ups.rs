@@ -65,7 +65,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     let mut departures: BTreeMap<(u32, i64), Vec<EventRef<'_>>> = BTreeMap::new();
     for op in history.ops_of(&["wait"]).filter(|op| op.is_ok()) {
         candidates.insert(actors.of_process(op.process_id()));
-        if let Some(departed) = entry(op) {
+        if let Some(departed) = election_and_token(op) {
             departures
                 .entry(departed)
                 .or_default()
@@ -76,7 +76,10 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     if candidates == 0 {
         return Checked::unknown(Reason::NotApplicable("no candidate waited".to_owned()));
     }
-    let leaders: BTreeSet<_> = history.ops_of(&["acquire"]).filter_map(entry).collect();
+    let leaders: BTreeSet<_> = history
+        .ops_of(&["acquire"])
+        .filter_map(election_and_token)
+        .collect();
     let mut failovers: Vec<u64> = leaders
         .iter()
         .filter_map(|leader| Some(departures.get(leader)?.len() as u64))
@@ -104,7 +107,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 /// The election and the token that a successful operation returned.
-fn entry(op: Op<'_>) -> Option<(u32, i64)> {
+fn election_and_token(op: Op<'_>) -> Option<(u32, i64)> {
     let token = op.output()?.get("token")?.as_i64()?;
     Some((op.key_id().unwrap_or(NONE), token))
 }
@@ -127,7 +130,7 @@ mod tests {
     use crate::{Checker, Verdict, script};
 
     #[test]
-    fn no_two_wake_ups_have_one_cause() {
+    fn agrees_with_a_brute_force_oracle() {
         oracle::agrees(&WAKE_UPS, |history| {
             let cause = |op: Op<'_>| Some((op.key_id(), op.output()?.get("token")?.to_json()));
             let causes: Vec<_> = history.ops_of(&["wait"]).filter_map(cause).collect();

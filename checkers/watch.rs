@@ -21,7 +21,7 @@ use crate::{
 };
 
 use guarantees::{Expected, Findings, GUARANTEES, Guarantee, Violation};
-use stream::{Commits, ItemKind, Stream, content, streams};
+use stream::{Commits, ItemKind, Stream, key_and_value, streams};
 use writes::Writes;
 
 pub(crate) static WATCH: Property = Property {
@@ -129,7 +129,7 @@ struct Total<'s> {
 impl<'s> Total<'s> {
     fn add(&mut self, stream: &'s Stream, found: Findings) {
         self.count += found.count;
-        self.is_exercised |= found.speaks;
+        self.is_exercised |= found.is_exercised;
         let known = self.first.take().into_iter();
         let both = known.chain(found.first.map(|violation| (stream, violation)));
         self.first = both.min_by_key(|(_, violation)| violation.item.event);
@@ -148,9 +148,9 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
     }
     let mut totals: [Total<'_>; GUARANTEES.len()] = Default::default();
     let mut at_end = 0;
-    for (place, stream) in all.iter().enumerate() {
+    for (index, stream) in all.iter().enumerate() {
         if let Err(limit) = budget.spend((GUARANTEES.len() * stream.items.len()) as u64) {
-            let text = format!("{place} of {} streams checked", all.len());
+            let text = format!("{index} of {} streams checked", all.len());
             return (Checked::unknown(Reason::exhausted(limit, text)), Vec::new());
         }
         let expected = Expected {
@@ -182,10 +182,11 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
         .collect();
     let mut result = match violations.first() {
         Some(first) => Checked::invalid(first.clone()),
-        None if is_run => (malformed(history, &all).or_else(|| end_marker::undelivered(history)))
-            .map_or_else(Checked::valid, |why| {
-                Checked::unknown(Reason::Coverage(why))
-            }),
+        None if is_run => (describe_malformed_event(history, &all)
+            .or_else(|| end_marker::describe_undelivered_marker(history)))
+        .map_or_else(Checked::valid, |why| {
+            Checked::unknown(Reason::Coverage(why))
+        }),
         None => Checked::valid(),
     };
     if known.is_empty() {
@@ -210,10 +211,10 @@ fn check_watches(history: &History, budget: &Budget) -> (Checked, Vec<Counterexa
 }
 
 /// Describes the first event that cannot be compared with a write.
-fn malformed(history: &History, streams: &[Stream]) -> Option<String> {
+fn describe_malformed_event(history: &History, streams: &[Stream]) -> Option<String> {
     let items = streams.iter().flat_map(|stream| &stream.items);
     let mut changes = items.filter_map(|item| item.change(history));
-    let change = changes.find(|&change| content(change).is_none())?;
+    let change = changes.find(|&change| key_and_value(change).is_none())?;
     Some(format!(
         "the event {} has no `key`, or is a put without a `value`: see `schism list workloads watch`",
         words::value(change)
@@ -224,17 +225,17 @@ fn explain(
     history: &History,
     guarantee: &Guarantee,
     stream: &Stream,
-    broken: &Violation,
+    violation: &Violation,
 ) -> Counterexample {
     let mut story = Story::default();
-    let event = history.event(broken.item.event as usize);
+    let event = history.event(violation.item.event as usize);
     let who = words::who(event);
-    let before = stream.items[..broken.place]
+    let before = stream.items[..violation.index]
         .iter()
         .rev()
-        .find(|item| item.event != broken.item.event);
+        .find(|item| item.event != violation.item.event);
     if let Some(before) = before {
-        let note = match before.what {
+        let note = match before.kind {
             ItemKind::Event { .. } => format!("{who} sees revision {}", before.revision),
             ItemKind::Progress => format!(
                 "{who} receives a progress notification for revision {}",
@@ -244,21 +245,21 @@ fn explain(
         };
         story.add(history.event(before.event as usize), note);
     }
-    let note = match broken.item.what {
+    let note = match violation.item.kind {
         ItemKind::Progress => format!(
             "{who} receives a progress notification for revision {}",
-            broken.item.revision
+            violation.item.revision
         ),
         _ if event.f() == "poll" => {
-            format!("then a poll includes revision {}", broken.item.revision)
+            format!("then a poll includes revision {}", violation.item.revision)
         }
-        _ => format!("then it sees revision {}", broken.item.revision),
+        _ => format!("then it sees revision {}", violation.item.revision),
     };
     story.add(event, note);
     let from = before.map_or(0, |before| before.event as usize);
     story.add_faults(history, from..event.index());
     story.finish(format!(
         "{}: {who} {}, which violates {}: \"{}\" ({})",
-        guarantee.title, broken.words, guarantee.name, guarantee.promise, guarantee.source
+        guarantee.title, violation.words, guarantee.name, guarantee.promise, guarantee.source
     ))
 }

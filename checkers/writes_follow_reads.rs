@@ -42,7 +42,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Counterexample> {
-    Vec::from_iter(sessions::beyond_unwritten(
+    Vec::from_iter(sessions::check_without_unwritten_reads(
         &WRITES_FOLLOW_READS,
         history,
         budget,
@@ -58,7 +58,7 @@ mod tests {
         WRITES_FOLLOW_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 
-    const TWIN: &str = r#"
+    const VALID: &str = r#"
         0-1 A write x 1 -> 1
         2-3 B read x null -> 1
         4-5 B write x 2 -> 2
@@ -66,21 +66,21 @@ mod tests {
         8-9 C read x null -> 2"#;
 
     #[test]
-    fn an_answer_seen_before_its_question_is_reported() {
-        assert_eq!(check(TWIN).verdict, Verdict::Valid);
-        let mutant = check(&TWIN.replace("6-7 C", "10-11 C"));
+    fn a_write_seen_before_the_write_it_depends_on_is_reported() {
+        assert_eq!(check(VALID).verdict, Verdict::Valid);
+        let mutant = check(&VALID.replace("6-7 C", "10-11 C"));
         assert_eq!(mutant.verdict, Verdict::Invalid);
-        let told = mutant.counterexample.unwrap();
+        let counterexample = mutant.counterexample.unwrap();
         assert_eq!(
-            told.summary,
+            counterexample.summary,
             "C read 1 of key x after it had read 2, although B had read 1 when it wrote 2"
         );
-        assert_eq!(told.rows.len(), 4);
-        // Without the read, nothing says that the second write was made after the first.
+        assert_eq!(counterexample.rows.len(), 4);
+        // Without B's read, nothing orders the second write after the first.
         assert_eq!(
             check(&format!(
                 "{}\n20-21 D read y null -> null\n22-23 D write y 1 -> 1",
-                TWIN.replace("6-7 C", "10-11 C").replace("2-3 B", "2-3 D")
+                VALID.replace("6-7 C", "10-11 C").replace("2-3 B", "2-3 D")
             ))
             .verdict,
             Verdict::Valid
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cas_comes_after_what_it_replaced() {
+    fn a_cas_follows_the_write_that_it_replaced() {
         let text = r#"
             0-1 A write x 1 -> 1
             2-3 B cas x [1,2] -> [1,2]

@@ -25,7 +25,7 @@ struct GroupWrites<'h> {
     excluded: Spans,
 }
 
-/// The part of the check that does not depend on how host stalls are treated.
+/// The intermediate results that do not depend on how host stalls are treated.
 pub(super) struct Analysis<'h> {
     pub(super) writes: Writes<'h>,
     pub(super) gaps: Gaps,
@@ -38,7 +38,7 @@ pub(super) struct Analysis<'h> {
     excluded: Spans,
     /// When some group had no quorum.
     group_outages: Spans,
-    /// The part of that which rests on a guess, because `status` lists no voters.
+    /// The part of `group_outages` that is a guess, because `status` lists no voters.
     guessed_outages: Spans,
 }
 
@@ -50,8 +50,8 @@ pub(super) struct GroupGap<'a, 'h> {
     pub(super) bound: u64,
 }
 
-/// What was measured. Times are in nanoseconds.
-pub(super) struct Measured<'a, 'h> {
+/// The gaps and suspensions of one history. Times are in nanoseconds.
+pub(super) struct Measurements<'a, 'h> {
     /// The worst gap between writes.
     pub(super) gap: Gap,
     /// The longest time without a leader.
@@ -70,10 +70,10 @@ pub(super) struct Measured<'a, 'h> {
 }
 
 impl<'h> Analysis<'h> {
-    /// `None` if no write was invoked.
+    /// Analyzes a history; `None` if no write was invoked.
     pub(super) fn of(history: &'h History) -> Option<Analysis<'h>> {
         let writes = Writes::of(history);
-        let first = writes.asked.first()?.time();
+        let first = writes.invoked.first()?.time();
         let (faults, leaders) = (faults(history), Leaders::per_group(history));
         let timeline = Topology::timeline(&faults, &Membership::of(history));
         let periods = Period::all(history, &timeline);
@@ -100,7 +100,7 @@ impl<'h> Analysis<'h> {
         let gaps = Gaps::of(history, &writes, &faults, &topologies, &leaders);
         let names = GroupNames::of(history);
         let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
-            let ops = writes.asked.iter().map(|event| event.op());
+            let ops = writes.invoked.iter().map(|event| event.op());
             ops.filter(|&op| names.of_op(op) == name).collect()
         };
         let group = |&name: &&'h str| {
@@ -138,7 +138,7 @@ impl<'h> Analysis<'h> {
         })
     }
 
-    pub(super) fn measure(&self, host: &Host) -> Measured<'_, 'h> {
+    pub(super) fn measure(&self, host: &Host) -> Measurements<'_, 'h> {
         let checked_without = |more: &Spans| {
             let mut excluded = host.breaks();
             excluded.extend(self.excluded.iter().chain(more));
@@ -150,7 +150,7 @@ impl<'h> Analysis<'h> {
             .iter()
             .flat_map(|&(from, to)| within(&checked, from, to))
             .map(|(from, to)| Gap::new(from, to, host))
-            .fold(Gap::default(), Gap::longer);
+            .fold(Gap::default(), Gap::max_by_length);
         let group = self.groups.iter().find_map(|group| {
             let gap = group
                 .gaps
@@ -169,8 +169,8 @@ impl<'h> Analysis<'h> {
                 .map(|&(from, to)| covered(spans, from, to))
                 .sum()
         };
-        let (served, first) = (&self.writes.served, self.writes.asked[0].time());
-        Measured {
+        let (served, first) = (&self.writes.served, self.writes.invoked[0].time());
+        Measurements {
             gap: self.gaps.worst(&checked, served, host),
             leaderless,
             group,
@@ -186,9 +186,9 @@ impl<'h> Analysis<'h> {
     }
 }
 
-/// When no majority was connected. A fault that lost the majority only because a second fault
-/// started does not excuse more than the second one's duration. One that degrades servers may move
-/// from one to the next, and so lose the majority by itself at any time.
+/// The periods without a connected majority. If a fault lost the majority only because a second
+/// fault started, only the second fault's duration is excused. A fault that degrades servers may
+/// move between them, and so lose the majority by itself at any time.
 fn without_majority(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
     let (mut causes, others): (Vec<Fault<'_>>, Vec<Fault<'_>>) = faults
         .iter()
@@ -207,19 +207,19 @@ fn without_majority(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
     // The nemesis counts all servers. Where the voters are known, they decide.
     let is_decided_by_voters = |fault: &Fault<'_>| {
         let servers = &fault.begin.history().header.nodes;
-        let stops_server = |harm| matches!(harm, Effect::Killed(node) | Effect::Paused(node) if servers.iter().any(|server| server == node));
+        let stops_server = |effect| matches!(effect, Effect::Killed(node) | Effect::Paused(node) if servers.iter().any(|server| server == node));
         let (from, to) = (fault.begin_time(), fault.end_time());
         let is_concurrent = |other: &&Fault<'_>| other.begin_time() < to && from < other.end_time();
         let mut concurrent = faults.iter().filter(is_concurrent);
         Period::at(periods, from).groups.have_voters()
             && concurrent
-                .all(|other| other.harms().next().is_some() && other.harms().all(stops_server))
+                .all(|other| other.effects().next().is_some() && other.effects().all(stops_server))
     };
     causes.retain(|fault| !is_decided_by_voters(fault));
     outages(&causes)
 }
 
-/// What the header says of when a majority was connected.
+/// The periods with a connected majority that the header declares, if any.
 fn connected_by_header(history: &History) -> Option<Spans> {
     let list = history.header.params.get(MAJORITY_CONNECTED)?.as_array()?;
     let ns = |value: &Value| value.as_u64().map(|ms| ms.saturating_mul(1_000_000));

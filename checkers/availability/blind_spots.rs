@@ -1,12 +1,13 @@
-//! States what the bound did not cover, and withholds a pass that rests on too little.
+//! Reports the time that the bound did not cover, and withholds a pass if that time may hide an
+//! outage.
 
-use super::analysis::Measured;
+use super::analysis::Measurements;
 use super::gaps::Gaps;
 use crate::words::{self, span};
 use crate::{Checked, Count, Reason, Verdict};
 
 /// Adds the blind spots to a result, and makes it unknown if one of them may hide an outage.
-pub(super) fn state(mut result: Checked, measured: &Measured<'_, '_>, gaps: &Gaps) -> Checked {
+pub(super) fn add_to(mut result: Checked, measured: &Measurements<'_, '_>, gaps: &Gaps) -> Checked {
     let Some(far) = gaps.far_beyond_bound() else {
         return result;
     };

@@ -1,8 +1,8 @@
 //! Finds the time during which clients demanded writes that a healthy majority could have served.
 //!
-//! Only that time can be held against the servers. A write counts while it is pending at a server
-//! that should serve it. The idle time between failed writes counts if the servers had no leader,
-//! or if one thread failed too often in a row for stale connections and redirects to explain it.
+//! Only that time counts against the servers. A write counts while it is pending at a server that
+//! should serve it. The idle time between failed writes counts if the servers had no leader, or if
+//! one thread failed too often in a row for stale connections and redirects to explain it.
 
 use history::{EventRef, History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -18,9 +18,9 @@ pub(super) const OP_TIMEOUT: &str = "op_timeout_ms";
 
 /// Consecutive failures at one server that show it to be unavailable in between.
 const STREAK_MIN: usize = 3;
-/// A healthy server may miss a timeout shorter than this, in nanoseconds, ...
+/// The shortest client timeout that a healthy server must meet, in nanoseconds.
 const TIMEOUT_MIN: u64 = 100_000_000;
-/// ... or shorter than this multiple of the median write latency.
+/// The same minimum, as a multiple of the median write latency; the larger applies.
 const TIMEOUT_LATENCIES_MIN: u64 = 4;
 
 /// Whether a timeout counts while the quorum needs slow or lossy links.
@@ -31,7 +31,8 @@ pub(super) enum SlowTimeouts {
     Counted,
 }
 
-/// The time with such demand. `servers` are those that clients know.
+/// The periods in which clients demanded servable writes. `servers` are the servers known to
+/// clients.
 pub(super) fn demand(
     history: &History,
     writes: &Writes<'_>,
@@ -41,7 +42,7 @@ pub(super) fn demand(
 ) -> Spans {
     let actors = Actors::of(history);
     let timeout = history.header.param_ms(OP_TIMEOUT);
-    let ops = writes.asked.iter().map(|event| event.op());
+    let ops = writes.invoked.iter().map(|event| event.op());
     let sent = ops.filter(|op| !arises_in_client(op));
     let mut attempts = sent.map(|op| Attempt::of(op, &actors, timeout)).peekable();
     let mut sweep = Sweep {
@@ -74,7 +75,7 @@ pub(super) fn demand(
         }
         pending.retain(|(attempt, _)| attempt.end > phase.to);
         while let Some(attempt) = attempts.next_if(|attempt| attempt.start < phase.to) {
-            sweep.advance(attempt.start);
+            sweep.advance_to(attempt.start);
             let is_direct = sweep.is_direct(&attempt, phase);
             sweep.count_pending(&attempt, phase, is_direct);
             sweep.count_outcome(&attempt, phase);
@@ -90,17 +91,17 @@ pub(super) fn demand(
 /// One write.
 struct Attempt<'h> {
     start: u64,
-    /// When it was answered, or else when the client stopped waiting.
+    /// The time of the response, or else the time at which the client stopped waiting.
     end: u64,
     thread: u32,
     client: Option<&'h str>,
     /// `None` if the client chose the server.
     server: Option<&'h str>,
-    ending: Ending,
+    outcome: AttemptOutcome,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum AttemptOutcome {
     Served,
     TimedOut,
     Failed,
@@ -115,12 +116,12 @@ impl<'h> Attempt<'h> {
             .max(start);
         let deadline = timeout.map_or(u64::MAX, |timeout| start.saturating_add(timeout));
         let reports_timeout = op.outcome() == Outcome::Info && error_code(&op) == Some("timeout");
-        let (end, ending) = if is_decided(&op) {
-            (answered, Ending::Served)
+        let (end, outcome) = if is_decided(&op) {
+            (answered, AttemptOutcome::Served)
         } else if answered >= deadline || reports_timeout {
-            (answered.min(deadline), Ending::TimedOut)
+            (answered.min(deadline), AttemptOutcome::TimedOut)
         } else {
-            (answered, Ending::Failed)
+            (answered, AttemptOutcome::Failed)
         };
         Attempt {
             start,
@@ -128,11 +129,11 @@ impl<'h> Attempt<'h> {
             thread: actors.of_process(op.invoke.process_id()),
             client: actors::node(history, op.invoke.process()).map(|(node, _)| node),
             server: op.node(),
-            ending,
+            outcome,
         }
     }
 
-    /// Whether its client is running and has a clear link to the server.
+    /// Whether the write's client is running and has an unimpaired link to the server.
     fn reaches(&self, server: &str, phase: &Phase<'_>) -> bool {
         self.client.is_none_or(|client| {
             phase.topology.is_up(client) && phase.topology.is_clear(client, server)
@@ -151,7 +152,7 @@ struct Failures<'h> {
 #[derive(Default)]
 struct Sweep<'h> {
     servers: &'h [&'h str],
-    /// The completions of served writes that are still ahead.
+    /// The completions of the served writes that the sweep has not reached yet.
     served: &'h [EventRef<'h>],
     timeout_min: u64,
     slow_timeouts: SlowTimeouts,
@@ -165,7 +166,7 @@ struct Sweep<'h> {
 }
 
 impl<'h> Sweep<'h> {
-    fn advance(&mut self, time: u64) {
+    fn advance_to(&mut self, time: u64) {
         while let Some((_, later)) = self
             .served
             .split_first()
@@ -192,7 +193,7 @@ impl<'h> Sweep<'h> {
 
     /// Whether the write could reach a server that should serve it, and waited long enough.
     fn is_servable(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
-        let gave_up_early = attempt.ending == Ending::TimedOut
+        let gave_up_early = attempt.outcome == AttemptOutcome::TimedOut
             && (phase.is_degraded && self.slow_timeouts == SlowTimeouts::Excused
                 || attempt.end - attempt.start < self.timeout_min);
         let is_usable =
@@ -204,7 +205,7 @@ impl<'h> Sweep<'h> {
             (Leader::Node(leader), server) => {
                 // A follower may redirect or forward. A served write was not redirected.
                 let is_forwarded = |server| {
-                    attempt.ending == Ending::Served
+                    attempt.outcome == AttemptOutcome::Served
                         && is_usable(server)
                         && phase.topology.is_responsive(server)
                         && phase.topology.is_clear(server, leader)
@@ -241,7 +242,7 @@ impl<'h> Sweep<'h> {
     fn count_pending(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
         let (mut from, to) = (attempt.start.max(phase.from), attempt.end.min(phase.to));
         if phase.leader == Leader::Missing && self.is_servable(attempt, phase) {
-            if attempt.ending != Ending::Served {
+            if attempt.outcome != AttemptOutcome::Served {
                 from = *self.leaderless_demand.get_or_insert(from);
             }
         } else if !is_direct {
@@ -251,7 +252,7 @@ impl<'h> Sweep<'h> {
     }
 
     fn count_outcome(&mut self, attempt: &Attempt<'h>, phase: &Phase<'_>) {
-        if attempt.ending == Ending::Served {
+        if attempt.outcome == AttemptOutcome::Served {
             if attempt.end <= phase.to {
                 self.connected.insert(attempt.thread);
             }

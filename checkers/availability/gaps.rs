@@ -21,12 +21,12 @@ const EXTRA_ELECTIONS_MAX: usize = 3;
 /// A gap is far beyond the default bound if it exceeds it by this many election timeouts.
 const FAR_ELECTIONS: u64 = 6;
 
-/// A period of time, in nanoseconds.
+/// A period without a served write or without a leader, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Gap {
     pub(super) from: u64,
     pub(super) to: u64,
-    /// How much of it counts against the servers.
+    /// The part of the gap that counts against the servers.
     pub(super) length: u64,
 }
 
@@ -36,7 +36,7 @@ impl Gap {
         Gap { from, to, length }
     }
 
-    pub(super) fn longer(self, other: Gap) -> Gap {
+    pub(super) fn max_by_length(self, other: Gap) -> Gap {
         if other.length > self.length {
             other
         } else {
@@ -45,7 +45,7 @@ impl Gap {
     }
 }
 
-/// What is needed to measure the gaps of one history.
+/// The bounds, demand and elections from which the gaps of one history are measured.
 #[derive(Clone)]
 pub(super) struct Gaps {
     /// The bound in the header.
@@ -57,7 +57,7 @@ pub(super) struct Gaps {
     restarts: Spans,
     /// Periods in which the default bound does not apply.
     suspensions: Spans,
-    /// The demand with the timeouts of those periods.
+    /// The demand including timeouts during suspensions.
     demand_when_suspended: Spans,
     /// Periods without a known working leader.
     electing: Spans,
@@ -97,7 +97,7 @@ impl Gaps {
         // declare instead when writes were due.
         let is_declared = header.params.contains_key(MAJORITY_CONNECTED)
             && !header.params.contains_key(crate::actors::THREADS.name)
-            && !super::writes::of_locks(history);
+            && !super::writes::is_lock_workload(history);
         let electing = phases.iter().filter(|phase| phase.leader.node().is_none());
         let rises = leaders.iter().flat_map(|group| group.terms.iter().skip(1));
         let mut terms: Vec<u64> = rises.map(|rise| rise.at).collect();
@@ -134,13 +134,13 @@ impl Gaps {
         Some(self.bound?.saturating_add(extra))
     }
 
-    /// The length from which a gap that the bound does not cover must not be passed over.
+    /// The gap length above which a pass is withheld even where the bound does not apply.
     pub(super) fn far_beyond_bound(&self) -> Option<u64> {
         let extra = self.election.unwrap_or(0).saturating_mul(FAR_ELECTIONS);
         Some(self.bound?.saturating_add(extra))
     }
 
-    /// The same bounds for other writes.
+    /// A copy with the same bounds and a different demand.
     pub(super) fn with_demand(&self, demand: Spans) -> Gaps {
         Gaps {
             demand,
@@ -161,7 +161,7 @@ impl Gaps {
         let mut breaks = complement(checked);
         breaks.extend(&self.suspensions);
         let mut worst = (false, Gap::default());
-        self.each(breaks, &self.demand, served, host, |gap| {
+        self.for_each_gap(breaks, &self.demand, served, host, |gap| {
             let is_too_long = self.is_too_long(gap);
             if (is_too_long, gap.length) > (worst.0, worst.1.length) {
                 worst = (is_too_long, gap);
@@ -180,9 +180,9 @@ impl Gaps {
         let mut longest = Gap::default();
         if !self.suspensions.is_empty() {
             let demand = &self.demand_when_suspended;
-            self.each(complement(checked), demand, served, host, |gap| {
+            self.for_each_gap(complement(checked), demand, served, host, |gap| {
                 if covered(&self.suspensions, gap.from, gap.to) > 0 {
-                    longest = longest.longer(gap);
+                    longest = longest.max_by_length(gap);
                 }
             });
         }
@@ -190,7 +190,7 @@ impl Gaps {
     }
 
     /// Visits each period of demand that no break, restart of the bound or served write interrupts.
-    fn each(
+    fn for_each_gap(
         &self,
         mut breaks: Spans,
         demand: &Spans,

@@ -1,4 +1,4 @@
-//! Finds the time during which clients demanded writes from one consensus group, in vain.
+//! Finds the time during which one consensus group failed to serve the writes that clients sent it.
 //!
 //! Clients of a sharded system route by key and may have stale routes. A failure therefore counts
 //! only if the group had no working leader, or that leader is known to have failed it.
@@ -12,9 +12,9 @@ use crate::shared::leaders::{claims, sampling};
 use crate::shared::spans::{Spans, join};
 
 /// Failures that are at most this far apart belong to one outage, in nanoseconds.
-const APART_MAX: u64 = 1_000_000_000;
+const FAILURE_DISTANCE_MAX: u64 = 1_000_000_000;
 
-/// When a node claimed to lead the group and reached its quorum.
+/// The periods in which a node claimed to lead the group and reached its quorum, with that node.
 fn working_leaders<'h>(
     history: &'h History,
     group: &str,
@@ -40,7 +40,7 @@ fn working_leaders<'h>(
 }
 
 /// The failed writes that a running client sent over clear links to a working server.
-fn failures<'a, 'h>(
+fn counted_failures<'a, 'h>(
     writes: impl Iterator<Item = Op<'h>> + 'a,
     periods: &'a [Period<'h>],
 ) -> impl Iterator<Item = (Op<'h>, &'a Period<'h>)> {
@@ -69,27 +69,29 @@ pub(super) fn of_group<'h>(
     let span = |(op, period): (Op<'h>, &Period<'h>)| {
         let start = op.start();
         let end = op.completion.map_or(history.end(), EventRef::time);
-        let current = leaders.iter().find(|led| (led.0..led.1).contains(&start));
+        let current = leaders
+            .iter()
+            .find(|leadership| (leadership.0..leadership.1).contains(&start));
         let until = match (current, op.node()) {
-            (Some(led), Some(node)) => (led.2 == node).then_some(led.1)?,
-            (Some(led), None) => period.topology.is_whole().then_some(led.1)?,
+            (Some(leadership), Some(node)) => (leadership.2 == node).then_some(leadership.1)?,
+            (Some(leadership), None) => period.topology.is_intact().then_some(leadership.1)?,
             (None, _) => {
-                let starts = leaders.iter().map(|led| led.0);
+                let starts = leaders.iter().map(|leadership| leadership.0);
                 starts.filter(|&from| from > start).min().unwrap_or(end)
             }
         };
         Some((start, end.min(until).min(period.to).max(start)))
     };
-    bridged(
-        failures(writes.iter().copied(), periods)
+    merge_nearby(
+        counted_failures(writes.iter().copied(), periods)
             .filter_map(span)
             .collect(),
     )
 }
 
-/// The time in which some of these writes kept failing, whatever happened to the others.
+/// The periods in which some of these writes kept failing, even if others succeeded.
 pub(super) fn of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
-    let failed = failures(writes.iter().copied(), periods);
+    let failed = counted_failures(writes.iter().copied(), periods);
     let refused = failed.filter(|(op, _)| error_code(op) != Some("not-leader"));
     let span = |(op, period): (Op<'h>, &Period<'h>)| {
         let end = op.completion.map_or(u64::MAX, EventRef::time);
@@ -98,11 +100,15 @@ pub(super) fn of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -
             end.min(period.to).min(op.invoke.history().end()),
         )
     };
-    bridged(refused.map(span).collect())
+    merge_nearby(refused.map(span).collect())
 }
 
-fn bridged(spans: Spans) -> Spans {
-    let extended = spans.into_iter().map(|(from, to)| (from, to + APART_MAX));
+fn merge_nearby(spans: Spans) -> Spans {
+    let extended = spans
+        .into_iter()
+        .map(|(from, to)| (from, to + FAILURE_DISTANCE_MAX));
     let joined = join(extended.collect()).into_iter();
-    joined.map(|(from, to)| (from, to - APART_MAX)).collect()
+    joined
+        .map(|(from, to)| (from, to - FAILURE_DISTANCE_MAX))
+        .collect()
 }

@@ -9,7 +9,7 @@ use crate::shared::topology::Topology;
 /// Which server can serve writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leader<'h> {
-    /// It claims to lead and reaches a quorum, or a majority follows it.
+    /// This server claims to lead and reaches a quorum, or a majority follows it.
     Node(&'h str),
     /// Every running server reported its status, and there is no such leader.
     Missing,
@@ -50,7 +50,7 @@ struct Status<'h> {
     term: Option<i128>,
 }
 
-/// The phases in order. They cover all time.
+/// The phases of a history, in order and without gaps.
 pub(super) fn phases<'h>(
     history: &'h History,
     servers: &[&'h str],
@@ -118,7 +118,7 @@ fn status_changes<'h>(
     if has_leaders { changes } else { Vec::new() }
 }
 
-/// The cluster at one time.
+/// The statuses and connectivity of the cluster at one time.
 struct Snapshot<'a, 'h> {
     servers: &'a [&'h str],
     statuses: &'a [Option<Status<'h>>],

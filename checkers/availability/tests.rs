@@ -40,7 +40,7 @@ fn a_gap_longer_than_the_bound_is_reported() {
 }
 
 #[test]
-fn an_outage_of_the_majority_excuses() {
+fn a_majority_outage_excuses_a_gap() {
     let text = format!(
         "{GAP}\n{}",
         r#"150 nemesis cut - {"id":1,"phase":"begin","majority":false}
@@ -55,7 +55,7 @@ fn an_outage_of_the_majority_excuses() {
 }
 
 #[test]
-fn a_lock_that_nobody_asks_for_is_no_gap() {
+fn time_without_lock_requests_is_not_a_gap() {
     let text = r#"
         param bound_ms 2000
         0-100 A acquire L null -> {"token":1}
@@ -69,7 +69,7 @@ fn a_lock_that_nobody_asks_for_is_no_gap() {
 }
 
 #[test]
-fn a_leader_needs_a_majority_of_those_observed() {
+fn a_leader_needs_a_majority_of_the_observed_nodes() {
     let found = check(
         r#"
         param leaderless_bound_ms 3000
@@ -99,15 +99,19 @@ const RUN: &str = r#"
     20000-20002 0 write x 1 -> 1 @n1"#;
 
 fn is_outage(parts: &[&str]) -> bool {
-    let text = format!("{RUN}\n{}{}", status(0, "n1 n1 n1", 1), parts.join("\n"));
+    let text = format!(
+        "{RUN}\n{}{}",
+        status_reports(0, "n1 n1 n1", 1),
+        parts.join("\n")
+    );
     match check(&text).verdict {
         Verdict::Unknown(reason) => panic!("{reason}"),
         verdict => verdict == Verdict::Invalid,
     }
 }
 
-/// The leader that each server names from this time on; `-` is none.
-fn status(ms: u64, leaders: &str, term: u64) -> String {
+/// Script lines in which each server reports the given leader; `-` means none.
+fn status_reports(ms: u64, leaders: &str, term: u64) -> String {
     let line = |(node, leader): (u32, &str)| {
         let value = serde_json::json!({"leader": (leader != "-").then_some(leader), "term": term});
         format!("{ms} observer leader - {value} @n{node}\n")
@@ -115,13 +119,13 @@ fn status(ms: u64, leaders: &str, term: u64) -> String {
     (1..).zip(leaders.split(' ')).map(line).collect()
 }
 
-/// Writes from c1 every 250 ms that each end in the same way after `ms`.
-fn writes(period: Range<u64>, ms: u64, ending: &str) -> String {
+/// Script lines for one write from c1 every 250 ms, each completing with `ending` after `ms`.
+fn repeated_writes(period: Range<u64>, ms: u64, ending: &str) -> String {
     let line = |at: u64| format!("{at}-{} {} write x 1 -> {ending}\n", at + ms, at * 3);
     period.step_by(250).map(line).collect()
 }
 
-fn fault(period: Range<u64>, name: &str, target: &str) -> String {
+fn fault_events(period: Range<u64>, name: &str, target: &str) -> String {
     let Range { start, end } = period;
     let links = if name == "slow" {
         r#","links":"impaired""#
@@ -137,15 +141,27 @@ fn fault(period: Range<u64>, name: &str, target: &str) -> String {
 #[test]
 fn only_the_leader_has_to_accept_writes() {
     assert!(!is_outage(&[]));
-    assert!(!is_outage(&[&writes(1000..9000, 1, "fail not-leader @n2")]));
-    assert!(is_outage(&[&writes(1000..4000, 1, "fail unavailable @n1")]));
-    assert!(is_outage(&[&writes(1000..4000, 1, "fail not-leader")]));
+    assert!(!is_outage(&[&repeated_writes(
+        1000..9000,
+        1,
+        "fail not-leader @n2"
+    )]));
+    assert!(is_outage(&[&repeated_writes(
+        1000..4000,
+        1,
+        "fail unavailable @n1"
+    )]));
+    assert!(is_outage(&[&repeated_writes(
+        1000..4000,
+        1,
+        "fail not-leader"
+    )]));
     assert!(is_outage(&["1000-4000 1 write x 1 -> info timeout"]));
 }
 
 #[test]
-fn isolated_failures_say_nothing_about_the_time_between_them() {
-    let lost = |at| writes(at..at + 1, 1, "info connection-lost @n1");
+fn isolated_failures_do_not_prove_an_outage() {
+    let lost = |at| repeated_writes(at..at + 1, 1, "info connection-lost @n1");
     assert!(!is_outage(&[&lost(1000), &lost(9000)]));
     assert!(is_outage(&[&lost(1000), &lost(5000), &lost(9000)]));
     let served = "3000-3001 1 write x 1 -> 1 @n1";
@@ -155,7 +171,7 @@ fn isolated_failures_say_nothing_about_the_time_between_them() {
 #[test]
 fn the_client_must_be_able_to_reach_the_leader() {
     for ending in ["info timeout @n1", "info timeout"] {
-        let writes = writes(1000..8000, 200, ending);
+        let writes = repeated_writes(1000..8000, 200, ending);
         for (name, target) in [
             ("cut", "c1-n1"),
             ("cut", "n1>c1"),
@@ -163,12 +179,18 @@ fn the_client_must_be_able_to_reach_the_leader() {
             ("freeze", "c1"),
             ("kill", "c1"),
         ] {
-            assert!(!is_outage(&[&writes, &fault(900..9000, name, target)]));
+            assert!(!is_outage(&[
+                &writes,
+                &fault_events(900..9000, name, target)
+            ]));
             let other = target.replace("c1", "c2");
-            assert!(is_outage(&[&writes, &fault(900..9000, name, &other)]));
+            assert!(is_outage(&[
+                &writes,
+                &fault_events(900..9000, name, &other)
+            ]));
         }
     }
-    assert!(!is_outage(&[&writes(
+    assert!(!is_outage(&[&repeated_writes(
         1000..8000,
         100,
         "fail client is dead"
@@ -177,49 +199,49 @@ fn the_client_must_be_able_to_reach_the_leader() {
 
 #[test]
 fn waiting_at_a_paused_leader_counts_until_it_is_replaced() {
-    let paused = fault(1000..7000, "freeze", "n1");
+    let paused = fault_events(1000..7000, "freeze", "n1");
     let waiting = "1100-6100 1 write x 1 -> info timeout\n2100-6900 2 write x 1 -> info timeout";
-    let lost = status(1500, "- - -", 1);
+    let lost = status_reports(1500, "- - -", 1);
     assert!(is_outage(&[&paused, waiting, &lost]));
     assert!(!is_outage(&[
         &paused,
         waiting,
         &lost,
-        &status(2000, "- n2 n2", 2)
+        &status_reports(2000, "- n2 n2", 2)
     ]));
 }
 
 #[test]
-fn clients_must_wait_long_enough() {
-    let timeouts = writes(1000..8000, 200, "info timeout @n1");
+fn premature_client_timeouts_do_not_count() {
+    let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {
         assert!(!is_outage(&[
             bound,
             &timeouts,
-            &fault(900..9000, "slow", "n1-n2,n1-n3")
+            &fault_events(900..9000, "slow", "n1-n2,n1-n3")
         ]));
         assert!(is_outage(&[
             bound,
             &timeouts,
-            &fault(900..9000, "slow", "n1-n3,n2-n3")
+            &fault_events(900..9000, "slow", "n1-n3,n2-n3")
         ]));
     }
-    let hasty = writes(1000..8000, 5, "fail unreachable @n1");
-    assert!(!is_outage(&["param op_timeout_ms 5", &hasty]));
+    let premature = repeated_writes(1000..8000, 5, "fail unreachable @n1");
+    assert!(!is_outage(&["param op_timeout_ms 5", &premature]));
     let abandoned = "1000-19000 1 write x 1 -> info no answer @n1";
     assert!(!is_outage(&["param op_timeout_ms 1000", abandoned]));
 }
 
 #[test]
 fn a_leader_without_a_quorum_must_step_down() {
-    let hub = fault(900..9000, "cut", "n1-n3,n1-n4,n1-n5,n3-n4,n3-n5,n4-n5");
-    let refused = writes(1000..8000, 1, "fail not-leader @n2");
+    let hub = fault_events(900..9000, "cut", "n1-n3,n1-n4,n1-n5,n3-n4,n3-n5,n4-n5");
+    let refused = repeated_writes(1000..8000, 1, "fail not-leader @n2");
     let with = |leaders| {
         is_outage(&[
             "nodes n1 n2 n3 n4 n5",
             &hub,
             &refused,
-            &status(1500, leaders, 1),
+            &status_reports(1500, leaders, 1),
         ])
     };
     assert!(with("n1 n1 - - -"));
@@ -231,13 +253,14 @@ fn a_leader_without_a_quorum_must_step_down() {
 
 #[test]
 fn the_default_bound_allows_for_repeated_elections() {
-    let leaderless =
-        |until| status(1000, "- - -", 1) + &writes(1000..until, 1, "fail not-leader @n2");
+    let leaderless = |until| {
+        status_reports(1000, "- - -", 1) + &repeated_writes(1000..until, 1, "fail not-leader @n2")
+    };
     assert!(is_outage(&[&leaderless(5500)]));
     let split_votes: String = (2..9)
-        .map(|term| status(term * 900, "- - -", term))
+        .map(|term| status_reports(term * 900, "- - -", term))
         .collect();
-    for cause in [split_votes, fault(3000..3500, "kill", "n3")] {
+    for cause in [split_votes, fault_events(3000..3500, "kill", "n3")] {
         assert!(!is_outage(&[&leaderless(5500), &cause]));
         assert!(is_outage(&[&leaderless(9000), &cause]));
         for bound in ["param availability_bound_ms 2000", "param bound_ms 4000"] {
@@ -246,13 +269,14 @@ fn the_default_bound_allows_for_repeated_elections() {
     }
     assert!(is_outage(&[
         &leaderless(5500),
-        &fault(3000..3500, "kill", "vault")
+        &fault_events(3000..3500, "kill", "vault")
     ]));
 }
 
 #[test]
 fn without_a_status_every_server_must_refuse() {
-    let refused = |node: u64| writes(1000 + node..9000, 1, &format!("fail readonly @n{node}"));
+    let refused =
+        |node: u64| repeated_writes(1000 + node..9000, 1, &format!("fail readonly @n{node}"));
     let two = format!("{RUN}\n{}{}", refused(2), refused(3));
     assert_eq!(check(&two).verdict, Verdict::Valid);
     assert_eq!(check(&(two + &refused(1))).verdict, Verdict::Invalid);
@@ -265,13 +289,13 @@ fn a_brief_loss_of_the_majority_does_not_excuse_a_long_fault() {
         1000 nemesis kill - {"id":2,"phase":"begin","target":"n3","majority":false}
         2000 nemesis kill - {"id":2,"phase":"end","majority":false}
         9000 nemesis kill - {"id":1,"phase":"end","majority":false}"#;
-    let refused = |until| writes(1000..until, 1, "fail unavailable @n1");
+    let refused = |until| repeated_writes(1000..until, 1, "fail unavailable @n1");
     assert!(!is_outage(&[faults, &refused(3900)]));
     assert!(is_outage(&[faults, &refused(8000)]));
 }
 
 #[test]
-fn writes_to_the_resource_say_nothing_about_the_lock_service() {
+fn resource_writes_do_not_count_for_the_lock_service() {
     let verdict = |slow: &str, fast: &str| {
         let text = format!(
             "param bound_ms 2000\n0-3000 A {slow} L null -> 1\n1500-1501 B {fast} L null -> 1"
@@ -286,20 +310,23 @@ fn writes_to_the_resource_say_nothing_about_the_lock_service() {
 
 #[test]
 fn both_kinds_of_violation_are_listed() {
-    let text = format!("param leaderless_bound_ms 10{GAP}\n{}", status(0, "-", 1));
+    let text = format!(
+        "param leaderless_bound_ms 10{GAP}\n{}",
+        status_reports(0, "-", 1)
+    );
     let all = AVAILABILITY.violations(&script::history("register", &text), &Budget::unlimited());
     assert_eq!(all.len(), 2);
     assert!(all[1].summary.starts_with("No leader known"));
 }
 
 #[test]
-fn a_suspended_bound_is_stated_and_hides_no_long_outage() {
+fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
     let checked = |outage: Range<u64>, slow: Range<u64>| {
-        let slow = fault(slow, "slow", "n1-n2,n1-n3");
-        let refused = writes(outage, 1, "fail unavailable @n1");
+        let slow = fault_events(slow, "slow", "n1-n2,n1-n3");
+        let refused = repeated_writes(outage, 1, "fail unavailable @n1");
         check(&format!(
             "{RUN}\n{}{refused}{slow}",
-            status(0, "n1 n1 n1", 1)
+            status_reports(0, "n1 n1 n1", 1)
         ))
     };
     let brief = checked(2000..5000, 1000..6000);
@@ -323,14 +350,14 @@ fn an_instant_fault_excuses_one_election_timeout() {
             9000 nemesis reset - {{"id":1,"phase":"end"}}"#
         )
     };
-    let refused = |until| writes(1000..until, 1, "fail unavailable @n1");
+    let refused = |until| repeated_writes(1000..until, 1, "fail unavailable @n1");
     assert!(is_outage(&[&refused(5000), &reset(true)]));
     assert!(!is_outage(&[&refused(3500), &reset(true)]));
     assert!(!is_outage(&[&refused(5000), &reset(false)]));
 }
 
 /// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.
-fn shards(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checked {
+fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checked {
     let mut text = RUN.replace("nodes n1 n2 n3", "nodes n1 n2 n3 n4 n5");
     for at in (100..20_000).step_by(200) {
         let is_down = (2000..12_000).contains(&at);
@@ -355,13 +382,16 @@ fn shards(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checke
             }
         }
     }
-    check(&format!("{text}\n{}", fault(2000..11_900, "kill", killed)))
+    check(&format!(
+        "{text}\n{}",
+        fault_events(2000..11_900, "kill", killed)
+    ))
 }
 
 #[test]
 fn each_group_must_serve_while_its_voters_have_a_majority() {
     let voters = Some(["n1", "n2", "n5"]);
-    let outage = shards("n2", voters, true)
+    let outage = check_two_groups("n2", voters, true)
         .counterexample
         .expect("an outage");
     assert!(
@@ -369,11 +399,17 @@ fn each_group_must_serve_while_its_voters_have_a_majority() {
             .summary
             .starts_with("One group completed no write: b")
     );
-    assert_eq!(shards("n2,n5", voters, true).verdict, Verdict::Valid);
-    assert_eq!(shards("n2,n4", voters, true).verdict, Verdict::Valid);
-    let unnamed = shards("n2", voters, false).verdict;
+    assert_eq!(
+        check_two_groups("n2,n5", voters, true).verdict,
+        Verdict::Valid
+    );
+    assert_eq!(
+        check_two_groups("n2,n4", voters, true).verdict,
+        Verdict::Valid
+    );
+    let unnamed = check_two_groups("n2", voters, false).verdict;
     assert!(matches!(unnamed, Verdict::Unknown(Reason::Coverage(_))));
-    let guessed = shards("n2", None, true);
+    let guessed = check_two_groups("n2", None, true);
     assert_ne!(guessed.verdict, Verdict::Invalid);
     assert!(guessed.blind_spots().any(|spot| spot.contains("`voters`")));
 }

@@ -1,4 +1,4 @@
-//! Which operations are writes to the system under test, and which of them it served.
+//! Identifies the writes to the system under test, and which of them it served.
 
 use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations};
 use rustc_hash::FxHashMap;
@@ -7,36 +7,36 @@ use serde_json::Value;
 use crate::shared::error_codes::is_decided;
 use crate::{Checked, Count};
 
-/// Functions that change something besides those whose meaning says so, in a history that does not
+/// Functions that count as writes regardless of their [`Meaning`], in a history that does not
 /// declare its operations.
 const WRITES: &[&str] = &["append", "dequeue", "transfer", "txn", "generate", "run"];
 
 pub(super) struct Writes<'h> {
-    /// When writes were decided, in order.
+    /// The completions of the writes that succeeded or failed their precondition, in order.
     pub(super) served: Vec<EventRef<'h>>,
-    /// Where they were asked for, in order.
-    pub(super) asked: Vec<EventRef<'h>>,
+    /// The invocations of all writes, in order.
+    pub(super) invoked: Vec<EventRef<'h>>,
     pub(super) tried: u64,
     pub(super) last: u64,
-    /// Writes that happened and writes that were tried, by node in order of first use.
+    /// The numbers of served and invoked writes per node, in order of first use.
     by_node: Vec<(&'h str, u64, u64)>,
     ok: u64,
 }
 
 impl<'h> Writes<'h> {
     pub(super) fn of(history: &'h History) -> Writes<'h> {
-        let test = WriteTest::of(history);
+        let test = WriteClassifier::of(history);
         let mut writes = Writes {
             served: Vec::new(),
-            asked: Vec::new(),
+            invoked: Vec::new(),
             tried: 0,
             last: 0,
             by_node: Vec::new(),
             ok: 0,
         };
-        let mut place: FxHashMap<&str, usize> = FxHashMap::default();
+        let mut index_by_node: FxHashMap<&str, usize> = FxHashMap::default();
         for event in history.events() {
-            let Some(op) = op_of(event).filter(|op| test.is_write(op)) else {
+            let Some(op) = client_op(event).filter(|op| test.is_write(op)) else {
                 continue;
             };
             writes.last = writes.last.max(event.time());
@@ -46,7 +46,7 @@ impl<'h> Writes<'h> {
                 }
                 continue;
             }
-            writes.asked.push(event);
+            writes.invoked.push(event);
             writes.tried += 1;
             let decided = u64::from(is_decided(&op));
             writes.ok += decided;
@@ -55,7 +55,7 @@ impl<'h> Writes<'h> {
             }
             if let Some(node) = op.node() {
                 let next = writes.by_node.len();
-                let at = *place.entry(node).or_insert(next);
+                let at = *index_by_node.entry(node).or_insert(next);
                 if at == next {
                     writes.by_node.push((node, 0, 0));
                 }
@@ -77,7 +77,7 @@ impl<'h> Writes<'h> {
         }
     }
 
-    pub(super) fn count_percent(&self, result: Checked) -> Checked {
+    pub(super) fn count_success_rates(&self, result: Checked) -> Checked {
         let result = result.with(Count::percent("write_success", self.ok, self.tried));
         let mut nodes = self.by_node.clone();
         nodes.sort_unstable();
@@ -87,8 +87,8 @@ impl<'h> Writes<'h> {
     }
 }
 
-/// The operation of a client that this event begins or ends.
-fn op_of(event: EventRef<'_>) -> Option<Op<'_>> {
+/// The client operation that this event invokes or completes.
+fn client_op(event: EventRef<'_>) -> Option<Op<'_>> {
     match event.kind() {
         Kind::Invoke if !event.is_nemesis() && !event.is_observer() => Some(event.op()),
         Kind::Invoke => None,
@@ -97,7 +97,7 @@ fn op_of(event: EventRef<'_>) -> Option<Op<'_>> {
 }
 
 /// Whether a history that does not declare its operations is about locks.
-pub(super) fn of_locks(history: &History) -> bool {
+pub(super) fn is_lock_workload(history: &History) -> bool {
     matches!(
         history.header.workload.as_str(),
         "lock" | "leader" | "job" | "tablets" | "herd"
@@ -105,18 +105,18 @@ pub(super) fn of_locks(history: &History) -> bool {
 }
 
 /// Decides which operations are writes.
-pub(super) struct WriteTest {
-    /// What the workload declares about each function, by its number.
+pub(super) struct WriteClassifier {
+    /// The workload's declaration of each function, by function id.
     declared: Vec<Option<Operation>>,
     inferred: Vec<bool>,
 }
 
-impl WriteTest {
-    pub(super) fn of(history: &History) -> WriteTest {
+impl WriteClassifier {
+    pub(super) fn of(history: &History) -> WriteClassifier {
         let is_overridden = history.header.params.contains_key("writes");
         let operations = Operations::of(&history.header).filter(|_| !is_overridden);
         let functions = operations.unwrap_or_default().functions;
-        WriteTest {
+        WriteClassifier {
             declared: history
                 .functions()
                 .map(|f| functions.get(f).copied())
@@ -134,19 +134,21 @@ impl WriteTest {
     }
 }
 
-/// Which functions are writes, by their numbers. In a lock history these change who holds what; its
-/// puts go to the resource, which is another system.
+/// Whether each function is a write, by function id. In a lock history the writes are the lock
+/// operations; its puts go to the protected resource, which is a separate system.
 fn infer_writes(history: &History) -> Vec<bool> {
     let header = &history.header;
-    let given = header.params.get("writes").and_then(Value::as_array);
-    let of_locks = of_locks(history);
+    let configured = header.params.get("writes").and_then(Value::as_array);
+    let is_lock_workload = is_lock_workload(history);
     let by_meaning = |f: &str| match header.meaning(f) {
-        Meaning::Acquire | Meaning::Renew | Meaning::Release => of_locks,
-        Meaning::Write | Meaning::CompareAndSet | Meaning::Add | Meaning::Guarded => !of_locks,
+        Meaning::Acquire | Meaning::Renew | Meaning::Release => is_lock_workload,
+        Meaning::Write | Meaning::CompareAndSet | Meaning::Add | Meaning::Guarded => {
+            !is_lock_workload
+        }
         Meaning::Read | Meaning::Lost => false,
-        Meaning::Other => !of_locks && WRITES.contains(&f),
+        Meaning::Other => !is_lock_workload && WRITES.contains(&f),
     };
-    let is_write = |f: &str| match given {
+    let is_write = |f: &str| match configured {
         Some(names) => names.iter().any(|name| name.as_str() == Some(f)),
         None => by_meaning(f),
     };

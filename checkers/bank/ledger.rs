@@ -23,7 +23,7 @@ const MASKING_MIN: usize = 16;
 /// How far a departing member may lag, in nanoseconds.
 const LAG_MAX_NS: u64 = 5_000_000_000;
 
-/// Accounts are numbered by their place in the header.
+/// A transfer between two accounts, identified by their indices in the header's list.
 #[derive(Clone, Copy)]
 struct Transfer {
     from: usize,
@@ -64,7 +64,10 @@ impl<'h> Ledger<'h> {
             let why = "the balances were not read after healing, so transfers may have been lost";
             return Checked::unknown(Reason::Coverage(why.to_owned()));
         }
-        let wrong: Vec<Checked> = last.values().filter_map(|&read| self.audit(read)).collect();
+        let wrong: Vec<Checked> = last
+            .values()
+            .filter_map(|&read| self.check_final_read(read))
+            .collect();
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
             Some(wrong) if may_lag => return host::unless_nodes_lagged(self.history, wrong),
@@ -105,9 +108,9 @@ impl<'h> Ledger<'h> {
             .collect()
     }
 
-    /// The violation that a read after the last transfer shows, if any.
-    fn audit(&self, read: Op<'h>) -> Option<Checked> {
-        let (found, answer) = (self.balances(read)?, read.completion?);
+    /// Checks a read made after the last transfer, and returns its violation, if any.
+    fn check_final_read(&self, read: Op<'h>) -> Option<Checked> {
+        let (found, response) = (self.balances(read)?, read.completion?);
         let mut expected = vec![self.opening; found.len()];
         let (mut acknowledged, mut last, mut uncertain) = (0, None, Vec::new());
         let transfers = self.history.ops_of(&["transfer"]);
@@ -140,31 +143,31 @@ impl<'h> Ledger<'h> {
             );
             story.add(last, note);
         }
-        let (who, server) = (words::who(answer), read.node().unwrap_or("any server"));
+        let (who, server) = (words::who(response), read.node().unwrap_or("any server"));
         story.add(
-            answer,
+            response,
             format!("{who} reads {} through {server}", list(&found)),
         );
-        story.add_faults(self.history, 0..answer.index());
+        story.add_faults(self.history, 0..response.index());
         Some(Checked::invalid(story.finish(format!(
             "Lost or repeated transfers: the final balances read through {server} do not follow from \
              the {acknowledged} acknowledged transfers and any of the {count} indeterminate ones"
         ))))
     }
 
-    /// A member whose balances, before its removal, were possible at no recent time.
+    /// A removed member whose last read matches no recent state of the accounts.
     fn inconsistent_member(&self) -> Option<&'h str> {
         let mut members = undisturbed_reads(self.history).into_iter();
         let is_inconsistent = |member: &MemberRead<'h>| {
             let read = member.ops().filter(|op| op.is_ok()).last();
-            read.and_then(|read| self.was_recent(read)) == Some(false)
+            read.and_then(|read| self.matches_recent_state(read)) == Some(false)
         };
         members.find(is_inconsistent).map(|member| member.node)
     }
 
     /// Whether each balance of a read was within its bounds at one moment shortly before it.
-    fn was_recent(&self, read: Op<'h>) -> Option<bool> {
-        let (found, answer) = (self.balances(read)?, read.completion?);
+    fn matches_recent_state(&self, read: Op<'h>) -> Option<bool> {
+        let (found, response) = (self.balances(read)?, read.completion?);
         let mut bounds = vec![(self.opening, self.opening); found.len()];
         let fits = |bounds: &[(i128, i128)]| {
             let mut both = bounds.iter().zip(&found);
@@ -181,7 +184,7 @@ impl<'h> Ledger<'h> {
                     .map(|event| (event, transfer)),
             );
         }
-        events.retain(|(event, _)| event.index() < answer.index());
+        events.retain(|(event, _)| event.index() < response.index());
         events.sort_unstable_by_key(|(event, _)| event.index());
         for (event, Transfer { from, to, amount }) in events {
             if event.time() + LAG_MAX_NS >= read.start() && fits(&bounds) {
@@ -199,7 +202,8 @@ impl<'h> Ledger<'h> {
     }
 }
 
-/// Whether some of the transfers change the balances by `difference`. True if the search gives up.
+/// Whether a subset of the transfers changes the balances by `difference`. True if the search gives
+/// up.
 fn may_sum_to(mut transfers: Vec<Transfer>, difference: Vec<i128>) -> bool {
     // This settles one account after another, which keeps the set of partial sums small.
     transfers.sort_unstable_by_key(|transfer| transfer.from.min(transfer.to));
@@ -208,29 +212,29 @@ fn may_sum_to(mut transfers: Vec<Transfer>, difference: Vec<i128>) -> bool {
         bounds[transfer.from].0 -= transfer.amount;
         bounds[transfer.to].1 += transfer.amount;
     }
-    let is_in = |rest: &[i128], bounds: &[(i128, i128)]| {
-        let mut both = rest.iter().zip(bounds);
-        both.all(|(rest, (low, high))| (low..=high).contains(&rest))
+    let is_in = |remainder: &[i128], bounds: &[(i128, i128)]| {
+        let mut both = remainder.iter().zip(bounds);
+        both.all(|(remainder, (low, high))| (low..=high).contains(&remainder))
     };
-    let mut rests = FxHashSet::from_iter([difference]);
-    rests.retain(|rest| is_in(rest, &bounds));
+    let mut remainders = FxHashSet::from_iter([difference]);
+    remainders.retain(|remainder| is_in(remainder, &bounds));
     let mut steps = 0;
     for Transfer { from, to, amount } in transfers {
-        steps += rests.len() * bounds.len();
+        steps += remainders.len() * bounds.len();
         if steps > STEPS_MAX {
             return true;
         }
         bounds[from].0 += amount;
         bounds[to].1 -= amount;
-        let applied = rests.iter().cloned().map(|mut rest| {
-            rest[from] += amount;
-            rest[to] -= amount;
-            rest
+        let applied = remainders.iter().cloned().map(|mut remainder| {
+            remainder[from] += amount;
+            remainder[to] -= amount;
+            remainder
         });
-        rests.extend(applied.collect::<Vec<_>>());
-        rests.retain(|rest| is_in(rest, &bounds));
+        remainders.extend(applied.collect::<Vec<_>>());
+        remainders.retain(|remainder| is_in(remainder, &bounds));
     }
-    !rests.is_empty()
+    !remainders.is_empty()
 }
 
 #[cfg(test)]

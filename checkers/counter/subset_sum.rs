@@ -2,13 +2,14 @@
 
 use crate::{Budget, Exhausted};
 
-/// Decides it for positive amounts, each given with how often it may be used.
+/// Whether some of the positive `amounts` add up to `target`. Each amount is paired with how often
+/// it may be used.
 ///
 /// The reachable sums are kept as ranges. Small amounts soon merge into a single range; only many
 /// large, distinct amounts take exponential time.
 ///
 /// # Errors
-/// If the budget is used up.
+/// If the budget is exhausted.
 pub(crate) fn is_reachable(
     amounts: &mut [(u128, u64)],
     target: u128,

@@ -17,7 +17,7 @@ use verdict::params::{Param, Takes};
 
 use super::quorum_loss;
 use crate::actors::Actors;
-use crate::lease_stuck::{EXPIRY_FACTOR, scaled};
+use crate::lease_stuck::{EXPIRY_FACTOR, scale_ttl};
 use crate::shared::holds::{ClockError, Drift, Hold, Holds};
 use crate::shared::host_problems;
 use crate::shared::spans::{Spans, complement, covered, join, within};
@@ -31,7 +31,7 @@ pub(super) const SURVIVES_OUTAGES: Param = Param {
     about: "whether a holder that keeps trying to renew must keep its lease through a loss of quorum",
 };
 
-/// What became of the leases whose deadline fell into an outage.
+/// The outcomes of the leases whose deadline fell into an outage.
 #[derive(Default)]
 pub(super) struct OutageResults {
     survived: u64,
@@ -43,7 +43,7 @@ pub(super) struct OutageResults {
 }
 
 impl OutageResults {
-    /// `None` unless the option is set.
+    /// Checks every lease against every outage; `None` unless `survives_outages` is set.
     pub(super) fn of(history: &History, holds: &Holds<'_>) -> Option<OutageResults> {
         if history.header.params.get(SURVIVES_OUTAGES.name) != Some(&Value::Bool(true)) {
             return None;
@@ -52,11 +52,11 @@ impl OutageResults {
         let mut results = OutageResults::default();
         for outage in quorum_loss::periods(history) {
             for hold in &holds.holds {
-                match analysis.judge(hold, outage) {
+                match analysis.lease_outcome(hold, outage) {
                     None => {}
-                    Some(Fate::Survived) => results.survived += 1,
-                    Some(Fate::Undecided(loss)) => results.undecided = Some(loss.time()),
-                    Some(Fate::Lost(loss)) => {
+                    Some(LeaseOutcome::Survived) => results.survived += 1,
+                    Some(LeaseOutcome::Undecided(loss)) => results.undecided = Some(loss.time()),
+                    Some(LeaseOutcome::Lost(loss)) => {
                         results.lost += 1;
                         results
                             .violation
@@ -68,7 +68,7 @@ impl OutageResults {
         Some(results)
     }
 
-    /// Combines them with the result of the check of ordinary deadlines.
+    /// Merges these outcomes into the result of checking the ordinary deadlines.
     pub(super) fn apply(self, ordinary: Checked) -> Checked {
         let result = match (&ordinary.verdict, self.violation, self.undecided) {
             (Verdict::Invalid, ..) | (Verdict::Unknown(_), None, _) => ordinary,
@@ -92,8 +92,8 @@ impl OutageResults {
     }
 }
 
-/// What became of one lease, with the response that shows its loss.
-enum Fate<'h> {
+/// The outcome of one lease in an outage, with the response that shows its loss.
+enum LeaseOutcome<'h> {
     Survived,
     Lost(EventRef<'h>),
     Undecided(EventRef<'h>),
@@ -141,8 +141,8 @@ impl<'a, 'h> Analysis<'a, 'h> {
         }
     }
 
-    /// `None` if this outage did not test this lease.
-    fn judge(&self, hold: &Hold<'h>, (from, to): (u64, u64)) -> Option<Fate<'h>> {
+    /// The outcome of a lease in an outage; `None` if the outage did not test it.
+    fn lease_outcome(&self, hold: &Hold<'h>, (from, to): (u64, u64)) -> Option<LeaseOutcome<'h>> {
         if !(hold.granted.time()..hold.end_time()).contains(&from) {
             return None;
         }
@@ -157,7 +157,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
         let last = before.last();
         let ttl = last.map_or(hold.ttl, |renewal| renewal.ttl)?;
         let acknowledged = last.map_or(hold.acquire, |renewal| renewal.op).completion?;
-        let deadline = self.clocks.sooner(hold.deadline_after(last, self.drift)?);
+        let deadline = self.clocks.earliest(hold.deadline_after(last, self.drift)?);
         if deadline <= from || to <= deadline {
             return None;
         }
@@ -166,15 +166,15 @@ impl<'a, 'h> Analysis<'a, 'h> {
             .iter()
             .find(|renewal| renewal.op.start() >= to)
             .and_then(|renewal| renewal.op.completion);
-        let loss = self.loss(hold, acknowledged);
+        let loss = self.first_loss(hold, acknowledged);
         let Some(loss) =
             loss.filter(|loss| renewed.is_none_or(|renewed| loss.index() < renewed.index()))
         else {
-            let longest = scaled(ttl, self.expiry_factor).saturating_add(self.drift.of(ttl));
+            let longest = scale_ttl(ttl, self.expiry_factor).saturating_add(self.drift.of(ttl));
             return (renewed.is_some() && to - acknowledged.time() > longest)
-                .then_some(Fate::Survived);
+                .then_some(LeaseOutcome::Survived);
         };
-        if !self.kept_trying(hold, (acknowledged.time(), loss.time()), ttl) {
+        if !self.kept_renewing(hold, (acknowledged.time(), loss.time()), ttl) {
             return None;
         }
         // A stalled harness records the end of an outage late.
@@ -185,14 +185,14 @@ impl<'a, 'h> Analysis<'a, 'h> {
             .any(|at| (hold.begun..=loss.time()).contains(at));
         Some(
             match loss.time() < deadline.saturating_add(extension) && !is_suspended {
-                true => Fate::Lost(loss),
-                false => Fate::Undecided(loss),
+                true => LeaseOutcome::Lost(loss),
+                false => LeaseOutcome::Undecided(loss),
             },
         )
     }
 
     /// The first response that shows the lease gone while its holder still wanted it.
-    fn loss(&self, hold: &Hold<'h>, acknowledged: EventRef<'h>) -> Option<EventRef<'h>> {
+    fn first_loss(&self, hold: &Hold<'h>, acknowledged: EventRef<'h>) -> Option<EventRef<'h>> {
         // A kill is recorded some time after its `since_ns`.
         let since = hold.end.and_then(|(end, _)| end.value().get("since_ns"));
         let wanted_until = since.and_then(ValueRef::as_u64).unwrap_or(hold.end_time());
@@ -200,7 +200,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
         let later = all.partition_point(|other| other.granted.index() <= acknowledged.index());
         let rival = all[later..]
             .iter()
-            .take_while(|other| self.clocks.later(other.granted.time()) < wanted_until)
+            .take_while(|other| self.clocks.latest(other.granted.time()) < wanted_until)
             .find(|other| {
                 other.key == hold.key
                     && other.owner != hold.owner
@@ -225,7 +225,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
 
     /// Whether the holder ran throughout, never went a whole TTL without a renewal in flight, and
     /// never asked for a shorter lease.
-    fn kept_trying(&self, hold: &Hold<'_>, (from, to): (u64, u64), ttl: u64) -> bool {
+    fn kept_renewing(&self, hold: &Hold<'_>, (from, to): (u64, u64), ttl: u64) -> bool {
         let attempts = self.attempts(hold, (from, to));
         let in_flight = attempts
             .iter()
@@ -235,11 +235,11 @@ impl<'a, 'h> Analysis<'a, 'h> {
             && within(&idle, from, to).all(|(start, end)| end - start < ttl)
             && attempts
                 .iter()
-                .all(|&op| hold.ttl_after(op).is_none_or(|asked| asked >= ttl))
+                .all(|&op| hold.ttl_after(op).is_none_or(|requested| requested >= ttl))
             && self
                 .holds
-                .fates
-                .awake(hold.owner, (from, to), &Spans::new())
+                .client_faults
+                .running_time(hold.owner, (from, to), &Spans::new())
                 == to - from
     }
 

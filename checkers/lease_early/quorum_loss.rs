@@ -15,17 +15,17 @@ use crate::shared::spans::{Spans, complement, join};
 /// A shorter period may be just the time between two signs of a quorum. Nanoseconds.
 const LENGTH_MIN: u64 = 1_000_000_000;
 
-/// The periods, in order.
+/// The periods without a quorum, in order.
 pub(super) fn periods(history: &History) -> Spans {
     let membership = Membership::of(history);
-    let mut possible = complement(&by_faults(history, &membership));
+    let mut possible = complement(&periods_implied_by_faults(history, &membership));
     possible.extend(signs_of_quorum(history, &membership));
     let mut periods = complement(&join(possible));
     periods.retain(|(from, to)| to - from >= LENGTH_MIN);
     periods
 }
 
-fn by_faults(history: &History, membership: &Membership<'_>) -> Spans {
+fn periods_implied_by_faults(history: &History, membership: &Membership<'_>) -> Spans {
     let mut faults = faults(history);
     faults.retain(|fault| {
         let held = fault.end.and_then(|end| end.value().get("verified"));
@@ -44,7 +44,7 @@ fn by_faults(history: &History, membership: &Membership<'_>) -> Spans {
         };
         active().any(|fault| fault.majority == Some(false))
             && rules_out_quorum(
-                &active().flat_map(Fault::harms).collect(),
+                &active().flat_map(Fault::effects).collect(),
                 membership.at(time),
             )
     };

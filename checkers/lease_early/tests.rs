@@ -14,21 +14,21 @@ const RENEWED: &str = r#"
     5000-5600 B acquire L {"ttl_ms":4000} -> {"token":2}"#;
 
 #[test]
-fn a_lease_given_away_too_early_is_reported() {
+fn a_grant_before_the_lease_deadline_is_reported() {
     assert_eq!(check(RENEWED).verdict, Verdict::Valid);
     let found = check(&RENEWED.replace("5600", "5400"));
     assert_eq!(found.verdict, Verdict::Invalid);
     assert_eq!(found.counted("early_by_max"), Some(100));
-    let told = found.counterexample.unwrap();
+    let counterexample = found.counterexample.unwrap();
     assert_eq!(
-        told.summary,
+        counterexample.summary,
         "Lease on L expired at least 100 ms early: B got it while A still held it"
     );
-    assert_eq!(told.rows.len(), 5);
+    assert_eq!(counterexample.rows.len(), 5);
 }
 
 #[test]
-fn clocks_that_differ_excuse_as_much() {
+fn clock_error_is_subtracted_from_the_deadline() {
     let early = RENEWED.replace("5600", "5400");
     let by_clocks = |error: u64| check(&format!("param clock_error_ms {error}\n{early}"));
     assert_eq!(by_clocks(99).verdict, Verdict::Invalid);
@@ -36,9 +36,9 @@ fn clocks_that_differ_excuse_as_much() {
     assert_eq!(by_clocks(100).verdict, Verdict::Valid);
 }
 
-/// A hold may be renewed by several threads at once, and each may make it shorter.
+/// Several threads may renew a hold concurrently, and each renewal may shorten it.
 #[test]
-fn any_renewal_under_way_may_cut_a_lease_short() {
+fn any_concurrent_renewal_may_shorten_a_lease() {
     let text = r#"
         param drift_ms 0
         0-3 A acquire L {"ttl_ms":7} -> {"token":3}
@@ -50,9 +50,9 @@ fn any_renewal_under_way_may_cut_a_lease_short() {
     assert_eq!(check(&not_renewed).verdict, Verdict::Invalid);
 }
 
-/// B may have had it at 12 for a moment, after the first lease of A and before the second.
+/// B may have held the lock briefly at 12 ms, between A's first and second lease.
 #[test]
-fn a_lease_may_be_free_for_a_moment() {
+fn a_grant_may_fit_between_two_leases() {
     let text = r#"
         param drift_ms 0
         param clock_error_ms 1
@@ -64,24 +64,25 @@ fn a_lease_may_be_free_for_a_moment() {
     assert_eq!(check(&longer).verdict, Verdict::Invalid);
 }
 
-/// Who was frozen when it was granted a lease hears of it when that is long over.
+/// A client that was paused during a grant receives the response long after the lease expired.
 #[test]
-fn a_late_answer_is_no_early_grant() {
+fn a_late_response_is_not_an_early_grant() {
     let text = r#"
         param drift_ms 0
         0-20000 B acquire L {"ttl_ms":4000} -> {"token":1}
         9000-9100 A acquire L {"ttl_ms":30000} -> {"token":2}"#;
     assert_eq!(check(text).verdict, Verdict::Valid);
-    // It asked only when the other had it, or its own lease was on then.
+    // Violations: B requested the lock during A's lease, or B's lease was still active at A's
+    // grant.
     let asked_later = text.replace("0-20000 B", "9200-20000 B");
     assert_eq!(check(&asked_later).verdict, Verdict::Invalid);
     let lasts = text.replace("4000}", "9200}");
     assert_eq!(check(&lasts).verdict, Verdict::Invalid);
 }
 
-/// The service may have taken a renewal into account long before it said so.
+/// The service may have applied a renewal long before it responded.
 #[test]
-fn a_renewal_under_way_may_make_a_lease_shorter() {
+fn a_pending_renewal_may_shorten_a_lease() {
     let text = r#"
         param drift_ms 0
         0-100 A acquire L {"ttl_ms":30000} -> {"token":1}
@@ -99,7 +100,7 @@ fn a_renewal_under_way_may_make_a_lease_shorter() {
 }
 
 #[test]
-fn the_holder_s_own_ttl_counts() {
+fn the_deadline_uses_the_ttl_of_the_holder() {
     let text = r#"
         0-100 A acquire L {"ttl_ms":30000} -> {"token":1}
         10500-10600 B acquire L {"ttl_ms":10000} -> {"token":2}"#;
@@ -111,7 +112,7 @@ fn the_holder_s_own_ttl_counts() {
 }
 
 #[test]
-fn a_renewal_refused_in_time_is_reported() {
+fn a_renewal_refused_before_the_deadline_is_reported() {
     let text = r#"
         param drift_ms 0
         0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
@@ -129,7 +130,7 @@ fn a_renewal_refused_in_time_is_reported() {
 }
 
 #[test]
-fn a_client_that_says_lost_while_it_is_refused_hides_nothing() {
+fn a_concurrent_lost_report_does_not_hide_an_early_refusal() {
     let text = r#"
         param threads 2
         param drift_ms 0
@@ -137,12 +138,12 @@ fn a_client_that_says_lost_while_it_is_refused_hides_nothing() {
         3000-3100 0 renew L {"ttl_ms":4000,"token":1} -> fail not-held
         3050 0 lost L {"token":1}"#;
     assert_eq!(check(text).counted("refused_early"), Some(1));
-    // It had said so before: what is refused then may be the client's own matter.
+    // After an earlier `lost` report, the refusal may come from the client itself.
     assert_eq!(check(&text.replace("3050", "2000")).verdict, Verdict::Valid);
 }
 
 #[test]
-fn who_releases_or_dies_is_owed_nothing_and_who_loses_is() {
+fn release_or_kill_ends_the_guarantee_but_a_lost_report_does_not() {
     let text = |end: &str| format!("{}\n{end}", RENEWED.replace("5000-5600", "4000-4100"));
     assert_eq!(
         check(&text("3000-3100 A release L")).verdict,

@@ -31,7 +31,7 @@ fn a_lock_that_stays_taken_is_reported() {
 }
 
 #[test]
-fn nobody_knows_the_end_of_a_lease_that_is_renewed_in_the_background() {
+fn background_renewals_make_the_verdict_unknown() {
     let found = check(&format!("param renews \"background\"\n{STUCK}"));
     assert!(matches!(
         found.verdict,
@@ -40,7 +40,7 @@ fn nobody_knows_the_end_of_a_lease_that_is_renewed_in_the_background() {
 }
 
 #[test]
-fn whatever_may_hold_the_lock_excuses() {
+fn a_possible_holder_or_timer_restart_excuses_a_refusal() {
     for excuse in [
         "15000-15100 A renew L {\"ttl_ms\":10000} -> info timeout",
         "25000-25100 C acquire L {\"ttl_ms\":10000} -> info timeout",
@@ -66,7 +66,7 @@ fn a_lock_without_ttl_is_checked_once_it_is_released() {
     assert_eq!(check(&text).verdict, Verdict::Valid);
     let released = format!("{text}\n200-300 A release L null -> null");
     assert_eq!(check(&released).verdict, Verdict::Invalid);
-    // It was held when the other asked.
+    // The lock was still held when B requested it.
     let held = released.replace("200-300", "30040-30060");
     assert_eq!(check(&held).verdict, Verdict::Valid);
 }
@@ -122,7 +122,7 @@ fn a_short_lease_has_a_second_of_slack() {
 }
 
 #[test]
-fn a_lease_is_counted_anew_once_the_service_has_recovered() {
+fn the_lease_timer_restarts_after_the_service_recovers() {
     for recovery in [
         r#"500 nemesis kill - {"id":1,"phase":"begin","majority":false}
         600 nemesis kill - {"id":1,"phase":"end"}"#,

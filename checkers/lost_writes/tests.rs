@@ -34,7 +34,7 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
     assert_eq!(phantom.counted("unexpected"), Some(1));
 }
 
-/// A node that was cut off a moment ago has not heard of everything yet.
+/// A node that was recently stalled may not have received every write yet.
 #[test]
 fn a_node_may_catch_up() {
     let late = SET.replace("[1,2] @n2", "[1] @n2");
@@ -50,7 +50,7 @@ fn a_node_may_catch_up() {
 }
 
 #[test]
-fn without_a_final_read_nothing_is_known() {
+fn the_verdict_is_unknown_without_a_final_read() {
     let text = SET.split("10-11").next().unwrap();
     assert!(matches!(
         check(text).verdict,
@@ -59,7 +59,7 @@ fn without_a_final_read_nothing_is_known() {
 }
 
 #[test]
-fn what_may_have_been_removed_may_be_missing() {
+fn a_possibly_removed_element_may_be_missing() {
     let text = "0-1 A add - 7 -> 7\n2-3 B remove - 7 -> info timeout\n8-9 A read - null -> []";
     assert_eq!(check(text).verdict, Verdict::Valid);
     let failed = text.replace("info timeout", "fail refused");
@@ -68,13 +68,13 @@ fn what_may_have_been_removed_may_be_missing() {
     assert_eq!(check(&removed).verdict, Verdict::Valid);
     let again = removed + "\n4-5 A add - 7 -> 7";
     assert_eq!(check(&again).verdict, Verdict::Invalid);
-    // A removal that does not say what it took may have taken this.
+    // A removal that names no element may have removed this one.
     let any = text.replace("remove - 7", "remove - null");
     assert_eq!(check(&any).verdict, Verdict::Valid);
 }
 
 #[test]
-fn a_register_that_went_back_is_reported() {
+fn an_overwritten_register_value_in_a_final_read_is_reported() {
     let text = r#"
         0-1 A write x 1 -> 1
         2-3 B write x 2 -> 2
@@ -92,10 +92,10 @@ fn a_register_that_went_back_is_reported() {
         check(&text.replace("2 @n2", "7 @n2")).counted("unexpected"),
         Some(1)
     );
-    // A write that came after the read explains nothing.
+    // A write invoked after the read does not explain it.
     let later = text.replace("2 @n2", "1 @n2") + "\n20-21 C write x 1 -> info timeout";
     assert_eq!(check(&later).verdict, Verdict::Invalid);
-    // Concurrent writes may end either way.
+    // Concurrent writes may take effect in either order.
     assert_eq!(
         check(&text.replace("2-3", "0-3").replace("2 @n2", "1 @n2")).verdict,
         Verdict::Valid

@@ -4,31 +4,31 @@ use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use super::operations::{FUNCTIONS, Part, came, parts};
+use super::operations::{FUNCTIONS, Part, parts, polled_messages};
 use crate::shared::elements;
 
 /// A client's position in a log.
 #[derive(Clone, Copy)]
 struct Position<'h> {
     offset: u64,
-    said: EventRef<'h>,
-    /// How many polls of the client had failed until then.
-    failed: u32,
+    response: EventRef<'h>,
+    /// The client's number of failed polls at that time.
+    failed_polls: u32,
 }
 
-/// What is known of one client.
+/// The consumer and producer state of one client.
 #[derive(Clone, Default)]
 struct Client<'h> {
-    /// Whether the system says which logs it gets, and may say otherwise after each poll.
+    /// Whether the client is subscribed, so that its logs may be reassigned after each poll.
     is_subscribed: bool,
-    /// After a poll that failed it may go on where it was before that, or after it.
-    failed: u32,
+    /// The number of failed polls. A failed poll may or may not have advanced the position.
+    failed_polls: u32,
     read: FxHashMap<u32, Position<'h>>,
     sent: FxHashMap<u32, (u64, u32, EventRef<'h>)>,
 }
 
-/// Notes what clients got or sent out of order.
-pub(super) fn follow<'h>(history: &'h History, logs: &mut Logs<'h>) {
+/// Records the messages that clients sent or received out of order.
+pub(super) fn check_order<'h>(history: &'h History, logs: &mut Logs<'h>) {
     let mut clients: Vec<Client<'h>> = Vec::new();
     let mut sent: Vec<u32> = Vec::new();
     for op in history.ops_of(FUNCTIONS) {
@@ -45,66 +45,68 @@ pub(super) fn follow<'h>(history: &'h History, logs: &mut Logs<'h>) {
         for part in parts(op) {
             match part {
                 Part::Send { log, value, offset } => {
-                    let log = logs.log(log);
-                    let message = logs.message(log, value);
+                    let log = logs.log_id(log);
+                    let message = logs.message_id(log, value);
                     sent.push(message);
-                    if let (Some(offset), Some(said)) = (offset, op.completion) {
-                        client.send(logs, log, offset, message, said);
+                    if let (Some(offset), Some(response)) = (offset, op.completion) {
+                        client.check_send(logs, log, offset, message, response);
                     }
                 }
-                Part::Poll(answer) => {
+                Part::Poll(output) => {
                     has_polled = true;
                     if op.is_ok() {
-                        client.poll(logs, op, answer, &sent);
+                        client.check_poll(logs, op, output, &sent);
                     }
                 }
             }
         }
-        client.failed += u32::from(has_polled && !op.is_ok());
+        client.failed_polls += u32::from(has_polled && !op.is_ok());
     }
 }
 
 impl<'h> Client<'h> {
-    fn send(
+    fn check_send(
         &mut self,
         logs: &mut Logs<'h>,
         log: u32,
         offset: u64,
         message: u32,
-        said: EventRef<'h>,
+        response: EventRef<'h>,
     ) {
-        let last = self.sent.insert(log, (offset, message, said));
-        if let Some((before, earlier, told)) = last
+        let last = self.sent.insert(log, (offset, message, response));
+        if let Some((before, earlier, previous_response)) = last
             && offset < before
         {
             logs.found.reordered.add(Anomaly::Reordered {
                 messages: [earlier, message],
                 offsets: [before, offset],
-                said: [told, said],
+                response: [previous_response, response],
             });
         }
     }
 
-    fn poll(&mut self, logs: &mut Logs<'h>, op: Op<'h>, answer: ValueRef<'h>, sent: &[u32]) {
-        let Some(said) = op.completion else { return };
+    fn check_poll(&mut self, logs: &mut Logs<'h>, op: Op<'h>, output: ValueRef<'h>, sent: &[u32]) {
+        let Some(response) = op.completion else {
+            return;
+        };
         if self.is_subscribed {
             self.read.clear();
         }
-        let is_secret = op.f() == "txn" && logs.is_committed() && !sent.is_empty();
-        for (log, came) in came(answer) {
-            let log = logs.log_named(log);
-            for (offset, value) in came {
-                if is_secret {
-                    let message = logs.message(log, value);
+        let must_hide_own_sends = op.f() == "txn" && logs.is_read_committed() && !sent.is_empty();
+        for (log, messages) in polled_messages(output) {
+            let log = logs.log_id_by_name(log);
+            for (offset, value) in messages {
+                if must_hide_own_sends {
+                    let message = logs.message_id(log, value);
                     if sent.contains(&message) {
-                        let poll = said;
+                        let poll = response;
                         logs.found
                             .uncommitted
                             .add(Anomaly::Uncommitted { message, poll });
                     }
                 }
                 match offset {
-                    Some(offset) => self.go_on(logs, log, offset, said),
+                    Some(offset) => self.advance(logs, log, offset, response),
                     None => {
                         self.read.remove(&log);
                     }
@@ -113,17 +115,17 @@ impl<'h> Client<'h> {
         }
     }
 
-    fn go_on(&mut self, logs: &mut Logs<'h>, log: u32, offset: u64, said: EventRef<'h>) {
-        let failed = self.failed;
+    fn advance(&mut self, logs: &mut Logs<'h>, log: u32, offset: u64, response: EventRef<'h>) {
+        let failed_polls = self.failed_polls;
         let now = Position {
             offset,
-            said,
-            failed,
+            response,
+            failed_polls,
         };
         let Some(last) = self.read.insert(log, now) else {
             return;
         };
-        let (offsets, polls) = ([last.offset, offset], [last.said, said]);
+        let (offsets, polls) = ([last.offset, offset], [last.response, response]);
         if offset <= last.offset {
             logs.found.went_back.add(Anomaly::WentBack {
                 log,
@@ -132,7 +134,7 @@ impl<'h> Client<'h> {
             });
             return;
         }
-        if offset == last.offset + 1 || failed != last.failed {
+        if offset == last.offset + 1 || failed_polls != last.failed_polls {
             return;
         }
         let order = &logs.order[log as usize];

@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 use verdict::params;
 
-use super::operations::{FUNCTIONS, ISOLATION, Part, came, parts};
+use super::operations::{FUNCTIONS, ISOLATION, Part, parts, polled_messages};
 use crate::shared::deliveries::DELIVERY;
 
 /// A message of a log.
@@ -15,76 +15,76 @@ use crate::shared::deliveries::DELIVERY;
 pub(super) struct Message<'h> {
     pub(super) log: u32,
     pub(super) value: ValueRef<'h>,
-    /// A send of it, one that was acknowledged if any was, and how many there were that may have
-    /// happened.
+    /// One send of the message, acknowledged if any was, and the number of sends that may have
+    /// taken effect.
     pub(super) send: Option<Op<'h>>,
     sends: u32,
-    /// Its first offset that is known, and how many it has.
+    /// The message's first known offset, and its number of offsets.
     pub(super) offset: Option<u64>,
     offsets: u32,
-    /// The answer that brought it first.
+    /// The poll response that first delivered the message.
     pub(super) poll: Option<EventRef<'h>>,
 }
 
-/// What an answer says of an offset.
+/// The message at an offset, with the first response that reported it.
 #[derive(Clone, Copy)]
-struct Place<'h> {
+struct Slot<'h> {
     message: u32,
-    said: EventRef<'h>,
+    response: EventRef<'h>,
 }
 
-/// Things that are wrong in one way: how many, and the first of them.
+/// The number of anomalies of one kind, and the first of them.
 #[derive(Default)]
-pub(super) struct Class<'h> {
+pub(super) struct AnomalyCount<'h> {
     pub(super) count: u64,
     first: Option<Anomaly<'h>>,
 }
 
-impl<'h> Class<'h> {
-    pub(super) fn add(&mut self, wrong: Anomaly<'h>) {
+impl<'h> AnomalyCount<'h> {
+    pub(super) fn add(&mut self, anomaly: Anomaly<'h>) {
         self.count += 1;
-        self.first.get_or_insert(wrong);
+        self.first.get_or_insert(anomaly);
     }
 }
 
 /// A violation, with messages identified by number.
 #[derive(Clone, Copy)]
 pub(super) enum Anomaly<'h> {
-    /// Nobody got it.
+    /// An acknowledged message was never delivered.
     Lost(u32),
-    /// Two answers speak of different messages at this offset.
+    /// Two responses report different messages at this offset.
     Conflict {
         offset: u64,
         messages: [u32; 2],
-        said: [EventRef<'h>; 2],
+        response: [EventRef<'h>; 2],
     },
-    /// It came although every send of it failed.
+    /// A message was delivered although all its sends failed.
     Aborted(u32),
-    /// It has one more offset than there were sends.
+    /// A message has more offsets than sends.
     Repeated {
         message: u32,
         offset: u64,
-        said: EventRef<'h>,
+        response: EventRef<'h>,
     },
-    /// What a client sent later has a smaller offset.
+    /// A client's later message has a smaller offset than its earlier one.
     Reordered {
         messages: [u32; 2],
         offsets: [u64; 2],
-        said: [EventRef<'h>; 2],
+        response: [EventRef<'h>; 2],
     },
-    /// A consumer went on after this message, which it did not get.
+    /// A consumer advanced past this message without receiving it.
     Skipped {
         message: u32,
         offsets: [u64; 2],
         polls: [EventRef<'h>; 2],
     },
-    /// A consumer got something that is not after what it had got.
+    /// A consumer received an offset that is not greater than its previous one.
     WentBack {
         log: u32,
         offsets: [u64; 2],
         polls: [EventRef<'h>; 2],
     },
-    /// It came to the transaction that sent it.
+    /// A message was delivered to the transaction that sent it.
     Uncommitted { message: u32, poll: EventRef<'h> },
 }
 
@@ -93,14 +93,14 @@ pub(super) enum Anomaly<'h> {
 pub(super) struct Findings<'h> {
     pub(super) acknowledged: u64,
     pub(super) polled: u64,
-    pub(super) lost: Class<'h>,
-    pub(super) conflicts: Class<'h>,
-    pub(super) aborted: Class<'h>,
-    pub(super) repeated: Class<'h>,
-    pub(super) reordered: Class<'h>,
-    pub(super) skipped: Class<'h>,
-    pub(super) went_back: Class<'h>,
-    pub(super) uncommitted: Class<'h>,
+    pub(super) lost: AnomalyCount<'h>,
+    pub(super) conflicts: AnomalyCount<'h>,
+    pub(super) aborted: AnomalyCount<'h>,
+    pub(super) repeated: AnomalyCount<'h>,
+    pub(super) reordered: AnomalyCount<'h>,
+    pub(super) skipped: AnomalyCount<'h>,
+    pub(super) went_back: AnomalyCount<'h>,
+    pub(super) uncommitted: AnomalyCount<'h>,
     pub(super) missing: u64,
     /// Acknowledged messages that no consumer is known to have reached.
     pub(super) unread: u64,
@@ -111,7 +111,7 @@ impl<'h> Findings<'h> {
     /// The first anomaly of each kind, most severe first.
     pub(super) fn anomalies(&self) -> impl Iterator<Item = Anomaly<'h>> {
         let classes = [
-            // What is at the place of another message is the cause of its loss.
+            // A conflicting message at an offset explains the loss of the original.
             &self.conflicts,
             &self.lost,
             &self.aborted,
@@ -135,34 +135,33 @@ struct Guarantees {
 
 /// The logs of a history.
 pub(super) struct Logs<'h> {
-    promised: Guarantees,
+    guarantees: Guarantees,
     pub(super) names: Vec<String>,
     by_name: FxHashMap<String, u32>,
-    /// Logs whose names are numbers.
+    /// The ids of logs whose names are integers.
     by_number: FxHashMap<i64, u32>,
     values: Numbers,
     ids: FxHashMap<(u32, u32), u32>,
     pub(super) messages: Vec<Message<'h>>,
-    places: FxHashMap<(u32, u64), Place<'h>>,
+    slots: FxHashMap<(u32, u64), Slot<'h>>,
     /// The second offset of messages that have more than one.
-    again: FxHashMap<u32, (u64, EventRef<'h>)>,
-    /// By log, the offsets at which there certainly is something, in order, and what that is.
+    second_offsets: FxHashMap<u32, (u64, EventRef<'h>)>,
+    /// For each log, the known offsets in order, each with its message.
     pub(super) order: Vec<Vec<(u64, u32)>>,
-    /// By log, the largest offset that came to anybody.
+    /// For each log, the largest delivered offset.
     ends: Vec<Option<u64>>,
-    /// By log, between which offsets a consumer missed something that was sent nowhere else
-    /// meanwhile.
+    /// For each log, the offset ranges in which a consumer skipped a message.
     pub(super) passed: Vec<Vec<(u64, u64)>>,
     pub(super) unanswered_polls: u64,
     pub(super) found: Findings<'h>,
 }
 
 impl<'h> Logs<'h> {
-    /// Reads all answers.
+    /// Reconstructs the logs from all sends and polls.
     pub(super) fn of(history: &'h History) -> Logs<'h> {
         let delivery = DELIVERY.word(&history.header);
         let mut logs = Logs {
-            promised: Guarantees {
+            guarantees: Guarantees {
                 no_loss: delivery != "at-most-once",
                 no_repeat: delivery != "at-least-once",
                 fail_is_certain: params::FAILS.word(&history.header) == "certain",
@@ -174,8 +173,8 @@ impl<'h> Logs<'h> {
             values: Numbers::default(),
             ids: FxHashMap::default(),
             messages: Vec::new(),
-            places: FxHashMap::default(),
-            again: FxHashMap::default(),
+            slots: FxHashMap::default(),
+            second_offsets: FxHashMap::default(),
             order: Vec::new(),
             ends: Vec::new(),
             passed: Vec::new(),
@@ -185,16 +184,16 @@ impl<'h> Logs<'h> {
         for op in history.ops_of(FUNCTIONS) {
             for part in parts(op) {
                 match part {
-                    Part::Send { log, value, offset } => logs.send(op, log, value, offset),
-                    Part::Poll(answer) if op.is_ok() => logs.poll(op, answer),
+                    Part::Send { log, value, offset } => logs.record_send(op, log, value, offset),
+                    Part::Poll(output) if op.is_ok() => logs.record_poll(op, output),
                     Part::Poll(_) => {
                         logs.unanswered_polls += u64::from(op.outcome() == Outcome::Info);
                     }
                 }
             }
         }
-        for (&(log, offset), place) in &logs.places {
-            logs.order[log as usize].push((offset, place.message));
+        for (&(log, offset), slot) in &logs.slots {
+            logs.order[log as usize].push((offset, slot.message));
         }
         for offsets in &mut logs.order {
             offsets.sort_unstable();
@@ -202,10 +201,16 @@ impl<'h> Logs<'h> {
         logs
     }
 
-    fn send(&mut self, op: Op<'h>, log: ValueRef<'h>, value: ValueRef<'h>, offset: Option<u64>) {
-        let log = self.log(log);
-        let id = self.message(log, value);
-        let may_happen = op.outcome() != Outcome::Fail || !self.promised.fail_is_certain;
+    fn record_send(
+        &mut self,
+        op: Op<'h>,
+        log: ValueRef<'h>,
+        value: ValueRef<'h>,
+        offset: Option<u64>,
+    ) {
+        let log = self.log_id(log);
+        let id = self.message_id(log, value);
+        let may_happen = op.outcome() != Outcome::Fail || !self.guarantees.fail_is_certain;
         let message = &mut self.messages[id as usize];
         message.sends += u32::from(may_happen);
         if op.is_ok() {
@@ -214,37 +219,42 @@ impl<'h> Logs<'h> {
         if message.send.is_none_or(|known| !known.is_ok()) {
             message.send = Some(op);
         }
-        if let (Some(offset), Some(said)) = (offset, op.completion) {
-            self.place(id, offset, said);
+        if let (Some(offset), Some(response)) = (offset, op.completion) {
+            self.record_offset(id, offset, response);
         }
     }
 
-    fn poll(&mut self, op: Op<'h>, answer: ValueRef<'h>) {
-        let Some(said) = op.completion else { return };
-        for (log, came) in came(answer) {
-            let log = self.log_named(log);
-            for (offset, value) in came {
-                let id = self.message(log, value);
+    fn record_poll(&mut self, op: Op<'h>, output: ValueRef<'h>) {
+        let Some(response) = op.completion else {
+            return;
+        };
+        for (log, messages) in polled_messages(output) {
+            let log = self.log_id_by_name(log);
+            for (offset, value) in messages {
+                let id = self.message_id(log, value);
                 self.found.polled += 1;
-                self.messages[id as usize].poll.get_or_insert(said);
+                self.messages[id as usize].poll.get_or_insert(response);
                 if let Some(offset) = offset {
                     let end = &mut self.ends[log as usize];
                     *end = (*end).max(Some(offset));
-                    self.place(id, offset, said);
+                    self.record_offset(id, offset, response);
                 }
             }
         }
     }
 
-    /// Notes that an answer speaks of a message at an offset.
-    fn place(&mut self, id: u32, offset: u64, said: EventRef<'h>) {
+    /// Records that a response reports a message at an offset.
+    fn record_offset(&mut self, id: u32, offset: u64, response: EventRef<'h>) {
         let message = &mut self.messages[id as usize];
-        match self.places.entry((message.log, offset)) {
-            Entry::Vacant(place) => {
-                place.insert(Place { message: id, said });
+        match self.slots.entry((message.log, offset)) {
+            Entry::Vacant(slot) => {
+                slot.insert(Slot {
+                    message: id,
+                    response,
+                });
                 message.offsets += 1;
                 if message.offset.is_some() {
-                    self.again.entry(id).or_insert((offset, said));
+                    self.second_offsets.entry(id).or_insert((offset, response));
                 }
                 message.offset.get_or_insert(offset);
             }
@@ -253,29 +263,29 @@ impl<'h> Logs<'h> {
                 self.found.conflicts.add(Anomaly::Conflict {
                     offset,
                     messages: [known.message, id],
-                    said: [known.said, said],
+                    response: [known.response, response],
                 });
             }
             Entry::Occupied(_) => {}
         }
     }
 
-    /// The number of a log to which something is sent.
-    pub(super) fn log(&mut self, log: ValueRef<'h>) -> u32 {
+    /// The id of the log that a send names, allocated on first use.
+    pub(super) fn log_id(&mut self, log: ValueRef<'h>) -> u32 {
         if let Some(name) = log.as_str() {
-            return self.log_named(name);
+            return self.log_id_by_name(name);
         }
         let number = log.as_i64();
         if let Some(&known) = number.and_then(|number| self.by_number.get(&number)) {
             return known;
         }
-        let known = self.log_named(&log.to_string());
+        let known = self.log_id_by_name(&log.to_string());
         self.by_number.extend(number.map(|number| (number, known)));
         known
     }
 
-    /// The number of a log of which something comes.
-    pub(super) fn log_named(&mut self, name: &str) -> u32 {
+    /// The id of the log with this name, allocated on first use.
+    pub(super) fn log_id_by_name(&mut self, name: &str) -> u32 {
         if let Some(&known) = self.by_name.get(name) {
             return known;
         }
@@ -288,8 +298,8 @@ impl<'h> Logs<'h> {
         next
     }
 
-    /// The number of a message.
-    pub(super) fn message(&mut self, log: u32, value: ValueRef<'h>) -> u32 {
+    /// The id of a message, allocated on first use.
+    pub(super) fn message_id(&mut self, log: u32, value: ValueRef<'h>) -> u32 {
         let next = u32::try_from(self.messages.len()).expect("fewer than 2^32 messages");
         let id = *self.ids.entry((log, self.values.of(value))).or_insert(next);
         if id == next {
@@ -306,13 +316,14 @@ impl<'h> Logs<'h> {
         id
     }
 
-    /// Whether nobody may get what is not committed.
-    pub(super) fn is_committed(&self) -> bool {
-        self.promised.is_committed
+    /// Whether the isolation level is read-committed.
+    pub(super) fn is_read_committed(&self) -> bool {
+        self.guarantees.is_committed
     }
 
-    /// Checks each message, once consumers were followed.
-    pub(super) fn settle(&mut self) {
+    /// Finds lost, aborted and repeated messages. The consumers' order must have been checked
+    /// first.
+    pub(super) fn check_messages(&mut self) {
         for passed in &mut self.passed {
             passed.sort_unstable();
             let mut furthest = 0;
@@ -325,35 +336,35 @@ impl<'h> Logs<'h> {
             let message = self.messages[id];
             let id = id as u32;
             if message.poll.is_some() && message.sends == 0 {
-                self.unsent(id, message);
-            } else if message.poll.is_none() && self.promised.no_loss {
-                self.unpolled(id, message);
+                self.classify_unsent(id, message);
+            } else if message.poll.is_none() && self.guarantees.no_loss {
+                self.classify_undelivered(id, message);
             }
-            if self.promised.no_repeat
+            if self.guarantees.no_repeat
                 && message.sends > 0
                 && message.offsets > message.sends
-                && let Some(&(offset, said)) = self.again.get(&id)
+                && let Some(&(offset, response)) = self.second_offsets.get(&id)
             {
                 self.found.repeated.add(Anomaly::Repeated {
                     message: id,
                     offset,
-                    said,
+                    response,
                 });
             }
         }
     }
 
-    /// A message that came and that nobody may have sent.
-    fn unsent(&mut self, id: u32, message: Message<'h>) {
+    /// Classifies a delivered message that has no send that may have taken effect.
+    fn classify_unsent(&mut self, id: u32, message: Message<'h>) {
         match message.send {
             None => self.found.unexpected += 1,
-            Some(send) if send.f() == "txn" && !self.promised.is_committed => {}
+            Some(send) if send.f() == "txn" && !self.guarantees.is_committed => {}
             Some(_) => self.found.aborted.add(Anomaly::Aborted(id)),
         }
     }
 
-    /// A message that came to nobody.
-    fn unpolled(&mut self, id: u32, message: Message<'h>) {
+    /// Classifies a message that was never delivered.
+    fn classify_undelivered(&mut self, id: u32, message: Message<'h>) {
         let log = message.log as usize;
         let is_acknowledged = message.send.is_some_and(Op::is_ok);
         let reached = message
@@ -372,8 +383,8 @@ impl<'h> Logs<'h> {
         }
     }
 
-    /// The answer that brought something of a log from after an offset.
-    pub(super) fn later(&self, log: u32, offset: u64) -> Option<(u64, EventRef<'h>)> {
+    /// The first delivered offset of a log after `offset`, with the poll that delivered it.
+    pub(super) fn next_delivered(&self, log: u32, offset: u64) -> Option<(u64, EventRef<'h>)> {
         let order = &self.order[log as usize];
         let from = order.partition_point(|&(at, _)| at <= offset);
         let mut later = order[from..].iter();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use super::operations::{Part, came, parts};
+use super::operations::{Part, parts, polled_messages};
 use crate::shared::host_problems;
 use crate::shared::membership::undisturbed_reads;
 use crate::shared::spans::covered;
@@ -17,21 +17,21 @@ use crate::{Checked, Reason};
 /// A server that returns nothing new for this long has stopped catching up.
 const STUCK_NS: u64 = 3_000_000_000;
 
-/// One server's answers about one log.
+/// One server's responses to the replay of one log.
 #[derive(Clone, Copy)]
 struct Replay<'h> {
-    /// Messages acknowledged before this event are due.
+    /// The server must have the messages acknowledged before this event.
     marker: EventRef<'h>,
-    /// The first offset that it returned, and the poll.
+    /// The first offset that the server returned, and the poll that returned it.
     first: Option<(u64, Op<'h>)>,
-    /// The offset after the last that it returned.
+    /// The offset after the last one that the server returned.
     next: u64,
-    /// When it last returned a message, or was first polled.
+    /// When the server last returned a message, or else was first polled.
     active_ns: u64,
     last: Op<'h>,
 }
 
-/// The first server that lacks an acknowledged message; `None` if none does.
+/// The verdict for the first server that lacks an acknowledged message; `None` if all are complete.
 pub(super) fn check<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
     // Each server may have been catching up until its last replay.
     let mut finals: BTreeMap<&str, Vec<Op<'h>>> = BTreeMap::new();
@@ -80,8 +80,8 @@ fn replays<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str, Replay
         });
         replay.last = op;
         for part in parts(op) {
-            let Part::Poll(answer) = part else { continue };
-            let messages = came(answer).filter(|(name, _)| *name == log);
+            let Part::Poll(output) = part else { continue };
+            let messages = polled_messages(output).filter(|(name, _)| *name == log);
             for offset in messages
                 .flat_map(|(_, messages)| messages)
                 .filter_map(|(offset, _)| offset)
@@ -112,7 +112,7 @@ impl<'h> Replay<'h> {
         let (offset, value, send) =
             due.find(|&(offset, ..)| skipped(offset).is_some() || offset >= self.next)?;
         let value = words::value(value);
-        let (poll, answer) = match skipped(offset) {
+        let (poll, output) = match skipped(offset) {
             Some((first, poll)) => (poll, format!("begins {log} at offset {first}")),
             None => {
                 let idle_ns = self.last.start().saturating_sub(self.active_ns);
@@ -137,7 +137,7 @@ impl<'h> Replay<'h> {
             send,
             format!("{value} is acknowledged at offset {offset} of {log}"),
         );
-        story.add(poll.completion?, format!("{node} {answer}"));
+        story.add(poll.completion?, format!("{node} {output}"));
         story.add_faults_within(history);
         Some(Checked::invalid(story.finish(format!(
             "Incomplete replica: {node} lacks the acknowledged message {value} at offset {offset} of {log}"

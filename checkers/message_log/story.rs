@@ -6,15 +6,15 @@ use super::log::{Anomaly, Logs};
 use crate::Counterexample;
 use crate::words::{self, Story};
 
-/// The counterexample for something that must not be.
-pub(super) fn explain(history: &History, logs: &Logs<'_>, wrong: Anomaly<'_>) -> Counterexample {
-    let mut told = Explainer {
+/// The counterexample for an anomaly.
+pub(super) fn explain(history: &History, logs: &Logs<'_>, anomaly: Anomaly<'_>) -> Counterexample {
+    let mut explainer = Explainer {
         logs,
         story: Story::default(),
     };
-    let summary = told.explain(wrong);
-    told.story.add_faults_within(history);
-    told.story.finish(summary)
+    let summary = explainer.explain(anomaly);
+    explainer.story.add_faults_within(history);
+    explainer.story.finish(summary)
 }
 
 /// Builds the rows and summary of a counterexample.
@@ -24,35 +24,35 @@ struct Explainer<'l, 'h> {
 }
 
 impl<'h> Explainer<'_, 'h> {
-    fn explain(&mut self, wrong: Anomaly<'h>) -> String {
-        match wrong {
-            Anomaly::Lost(message) => self.lost(message),
+    fn explain(&mut self, anomaly: Anomaly<'h>) -> String {
+        match anomaly {
+            Anomaly::Lost(message) => self.explain_lost(message),
             Anomaly::Conflict {
                 offset,
                 messages,
-                said,
+                response,
             } => {
                 let [first, second] = messages.map(|message| self.value(message));
-                for (message, said) in messages.into_iter().zip(said) {
-                    self.said(message, offset, said);
+                for (message, response) in messages.into_iter().zip(response) {
+                    self.add_offset_row(message, offset, response);
                 }
                 let log = self.log_of(messages[0]);
                 format!("Two messages at offset {offset} of {log}: {first} and {second}")
             }
             Anomaly::Aborted(message) => {
-                self.sent(message);
-                self.came(message);
+                self.add_send_row(message);
+                self.add_delivery_row(message);
                 let (value, log) = (self.value(message), self.log_of(message));
                 format!("Aborted message: {value} of {log} was delivered, although its send failed")
             }
             Anomaly::Repeated {
                 message,
                 offset,
-                said,
+                response,
             } => {
-                self.sent(message);
-                self.came(message);
-                self.said(message, offset, said);
+                self.add_send_row(message);
+                self.add_delivery_row(message);
+                self.add_offset_row(message, offset, response);
                 let (value, log) = (self.value(message), self.log_of(message));
                 let first = self.logs.messages[message as usize].offset.unwrap_or(0);
                 format!(
@@ -62,13 +62,14 @@ impl<'h> Explainer<'_, 'h> {
             Anomaly::Reordered {
                 messages,
                 offsets,
-                said,
+                response,
             } => {
-                for ((message, offset), said) in messages.into_iter().zip(offsets).zip(said) {
-                    self.said(message, offset, said);
+                for ((message, offset), response) in messages.into_iter().zip(offsets).zip(response)
+                {
+                    self.add_offset_row(message, offset, response);
                 }
                 let [first, second] = messages.map(|message| self.value(message));
-                let (who, log) = (words::who(said[1]), self.log_of(messages[0]));
+                let (who, log) = (words::who(response[1]), self.log_of(messages[0]));
                 format!(
                     "Out of order: {who} sent {first} and then {second} to {log}, which stored \
                      them in reverse order"
@@ -79,10 +80,10 @@ impl<'h> Explainer<'_, 'h> {
                 offsets,
                 polls,
             } => {
-                self.sent(message);
-                self.came(message);
+                self.add_send_row(message);
+                self.add_delivery_row(message);
                 let log = self.log_of(message);
-                self.polled(&log, offsets, polls);
+                self.add_poll_rows(&log, offsets, polls);
                 let (who, value) = (words::who(polls[1]), self.value(message));
                 let [from, to] = offsets;
                 format!(
@@ -95,8 +96,8 @@ impl<'h> Explainer<'_, 'h> {
                 offsets,
                 polls,
             } => {
-                let log = self.name(log);
-                self.polled(&log, offsets, polls);
+                let log = self.log_name(log);
+                self.add_poll_rows(&log, offsets, polls);
                 let [from, to] = offsets;
                 let who = words::who(polls[1]);
                 format!("Poll went back: {who} received offset {to} of {log} after offset {from}")
@@ -118,12 +119,12 @@ impl<'h> Explainer<'_, 'h> {
         }
     }
 
-    fn lost(&mut self, message: u32) -> String {
-        self.sent(message);
+    fn explain_lost(&mut self, message: u32) -> String {
+        self.add_send_row(message);
         let known = &self.logs.messages[message as usize];
         let (value, log) = (self.value(message), self.log_of(message));
         let offset = known.offset.unwrap_or(0);
-        if let Some((later, poll)) = self.logs.later(known.log, offset) {
+        if let Some((later, poll)) = self.logs.next_delivered(known.log, offset) {
             let who = words::who(poll);
             self.story
                 .add(poll, format!("{who} receives offset {later} of {log}"));
@@ -134,38 +135,38 @@ impl<'h> Explainer<'_, 'h> {
         )
     }
 
-    fn name(&self, log: u32) -> String {
+    fn log_name(&self, log: u32) -> String {
         format!("log {}", self.logs.names[log as usize])
     }
 
     fn log_of(&self, message: u32) -> String {
-        self.name(self.logs.messages[message as usize].log)
+        self.log_name(self.logs.messages[message as usize].log)
     }
 
     fn value(&self, message: u32) -> String {
         words::value(self.logs.messages[message as usize].value)
     }
 
-    /// Tells how a message was sent, if that is known.
-    fn sent(&mut self, message: u32) {
+    /// Adds a row for the send of a message, if there is one.
+    fn add_send_row(&mut self, message: u32) {
         let Some(send) = self.logs.messages[message as usize].send else {
             return;
         };
         let (who, value) = (words::who(send.invoke), self.value(message));
         let log = self.log_of(message);
-        let became = match send.outcome() {
+        let outcome = match send.outcome() {
             Outcome::Ok => "which is acknowledged",
             Outcome::Fail => "which fails",
             Outcome::Info => "with an unknown outcome",
         };
         self.story.add(
             send.invoke,
-            format!("{who} sends {value} to {log}, {became}"),
+            format!("{who} sends {value} to {log}, {outcome}"),
         );
     }
 
-    /// Tells who got a message first, if anybody did.
-    fn came(&mut self, message: u32) {
+    /// Adds a row for the first delivery of a message, if there is one.
+    fn add_delivery_row(&mut self, message: u32) {
         if let Some(poll) = self.logs.messages[message as usize].poll {
             let (who, value) = (words::who(poll), self.value(message));
             let log = self.log_of(message);
@@ -174,23 +175,25 @@ impl<'h> Explainer<'_, 'h> {
         }
     }
 
-    /// Tells where an answer puts a message.
-    fn said(&mut self, message: u32, offset: u64, said: EventRef<'h>) {
-        let (who, value) = (words::who(said), self.value(message));
+    /// Adds a row for a response that reports a message at an offset.
+    fn add_offset_row(&mut self, message: u32, offset: u64, response: EventRef<'h>) {
+        let (who, value) = (words::who(response), self.value(message));
         let log = self.log_of(message);
         let is_send = |op: Op<'_>| op.f() == "send";
-        let is_told = said.partner().is_some_and(|asked| is_send(asked.op()));
-        let note = match is_told {
+        let is_acknowledgement = response
+            .partner()
+            .is_some_and(|invoke| is_send(invoke.op()));
+        let note = match is_acknowledgement {
             true => {
                 format!("the send of {value} by {who} is acknowledged at offset {offset} of {log}")
             }
             false => format!("{who} finds {value} at offset {offset} of {log}"),
         };
-        self.story.add(said, note);
+        self.story.add(response, note);
     }
 
-    /// Tells two polls that follow each other, which may be one.
-    fn polled(&mut self, log: &str, offsets: [u64; 2], polls: [EventRef<'h>; 2]) {
+    /// Adds rows for the polls that returned two consecutive offsets; they may be the same poll.
+    fn add_poll_rows(&mut self, log: &str, offsets: [u64; 2], polls: [EventRef<'h>; 2]) {
         let who = words::who(polls[0]);
         let [from, to] = offsets;
         if polls[0].index() == polls[1].index() {

@@ -24,17 +24,17 @@ use crate::{Budget, Exhausted};
 struct Move {
     session: u32,
     key: u32,
-    /// What it reads, if it does.
+    /// The version that the move reads, if any.
     reads: Option<u32>,
-    /// The place and version that it writes, if it does.
+    /// The access index and version of the move's write, if any.
     writes: Option<(u32, u32)>,
 }
 
 struct Frame {
-    /// The sessions that may go next, and how many of them were tried.
+    /// The sessions that may move next, and how many of them were tried.
     options: Vec<u32>,
     tried: usize,
-    /// How many moves had been made.
+    /// The number of moves applied before this choice.
     moves: usize,
     fingerprint: u128,
 }
@@ -42,24 +42,25 @@ struct Frame {
 struct Search<'r> {
     part: &'r Registers,
     sessions: &'r Sessions,
-    /// How many accesses of each session were made.
+    /// How many accesses of each session have been applied.
     done: Vec<u32>,
-    /// The version of each key now.
-    present: Vec<u32>,
-    /// How many reads of each version are still to come; of the initial one, by key.
+    /// The current version of each key.
+    current: Vec<u32>,
+    /// The number of pending reads of each version; for the initial version, per key.
     readers: Vec<u32>,
     initial_readers: Vec<u32>,
-    /// By place of a write: which writes come after it, and how many before it are still to come.
+    /// For each write, by access index: the writes that must follow it, and the number of pending
+    /// writes that must precede it.
     after: Vec<Vec<u32>>,
     before: Vec<u32>,
-    /// By place of a write: when it must have happened, by its answer and those of its readers.
+    /// For each write, by access index: the earliest completion of it or of one of its readers.
     due: Vec<u32>,
-    made: Vec<(Move, u32)>,
-    left: usize,
+    applied: Vec<(Move, u32)>,
+    remaining: usize,
     fingerprint: u128,
 }
 
-/// Whether there is an order.
+/// Whether a total order exists that respects session order and explains every read.
 pub(super) fn search(
     history: &History,
     part: &Registers,
@@ -73,15 +74,15 @@ pub(super) fn search(
     let mut failed: FxHashSet<u128> = FxHashSet::default();
     loop {
         budget.hold(64 * (part.accesses.len() + failed.len() + frames.len()) as u64)?;
-        let options = search.go_on(budget)?;
-        if search.left == 0 {
+        let options = search.apply_safe_moves(budget)?;
+        if search.remaining == 0 {
             return Ok(true);
         }
         if !options.is_empty() && !failed.contains(&search.fingerprint) {
             frames.push(Frame {
                 options,
                 tried: 0,
-                moves: search.made.len(),
+                moves: search.applied.len(),
                 fingerprint: search.fingerprint,
             });
         }
@@ -89,11 +90,11 @@ pub(super) fn search(
             let Some(frame) = frames.last_mut() else {
                 return Ok(false);
             };
-            search.take_back(frame.moves);
+            search.undo_to(frame.moves);
             if let Some(&session) = frame.options.get(frame.tried) {
                 frame.tried += 1;
                 *choices += 1;
-                search.make_next(session);
+                search.apply_next(session);
                 break;
             }
             failed.insert(frame.fingerprint);
@@ -114,14 +115,14 @@ impl<'r> Search<'r> {
             part,
             sessions,
             done: vec![0; sessions.count()],
-            present: vec![INITIAL; part.key_count()],
+            current: vec![INITIAL; part.key_count()],
             readers: vec![0; part.writes.len() + 1],
             initial_readers: vec![0; part.key_count()],
             after: vec![Vec::new(); count],
             before: vec![0; count],
             due: vec![u32::MAX; count],
-            made: Vec::new(),
-            left: count,
+            applied: Vec::new(),
+            remaining: count,
             fingerprint: 0,
         };
         for edge in constraints.iter() {
@@ -130,17 +131,17 @@ impl<'r> Search<'r> {
                 search.before[edge.to as usize] += 1;
             }
         }
-        for (place, access) in (0u32..).zip(&part.accesses) {
+        for (index, access) in (0u32..).zip(&part.accesses) {
             let write = if access.is_write {
-                Some(place)
+                Some(index)
             } else {
                 part.write_of(access.version)
             };
-            let answer = history
+            let response = history
                 .event(access.event as usize)
                 .partner()
                 .filter(|_| access.answered);
-            let answered = answer.map_or(usize::MAX, EventRef::index);
+            let answered = response.map_or(usize::MAX, EventRef::index);
             if let Some(write) = write {
                 let due = &mut search.due[write as usize];
                 *due = (*due).min(u32::try_from(answered).unwrap_or(u32::MAX));
@@ -160,22 +161,22 @@ impl<'r> Search<'r> {
         }
     }
 
-    /// What a session would do next; a cas is one move.
-    fn next(&self, session: u32) -> Option<Move> {
-        let places = self.sessions.places(session);
+    /// The next move of a session; a cas is one move.
+    fn next_move(&self, session: u32) -> Option<Move> {
+        let indices = self.sessions.access_indices(session);
         let done = self.done[session as usize] as usize;
-        let place = *places.get(done)?;
-        let access = self.part.accesses[place as usize];
-        let of_write = |place: u32| (place, self.part.accesses[place as usize].version);
+        let index = *indices.get(done)?;
+        let access = self.part.accesses[index as usize];
+        let of_write = |index: u32| (index, self.part.accesses[index as usize].version);
         if access.is_write {
             return Some(Move {
                 session,
                 key: access.key,
                 reads: None,
-                writes: Some(of_write(place)),
+                writes: Some(of_write(index)),
             });
         }
-        let cas = places.get(done + 1).filter(|&&next| {
+        let cas = indices.get(done + 1).filter(|&&next| {
             let next = self.part.accesses[next as usize];
             next.is_write && next.event == access.event
         });
@@ -187,104 +188,104 @@ impl<'r> Search<'r> {
         })
     }
 
-    fn may(&mut self, step: Move) -> bool {
-        let present = self.present[step.key as usize];
-        if step.reads.is_some_and(|version| version != present) {
+    fn is_enabled(&mut self, step: Move) -> bool {
+        let current = self.current[step.key as usize];
+        if step.reads.is_some_and(|version| version != current) {
             return false;
         }
         let own = u32::from(step.reads.is_some());
-        step.writes.is_none_or(|(place, _)| {
-            self.before[place as usize] == 0 && *self.readers_of(present, step.key) == own
+        step.writes.is_none_or(|(index, _)| {
+            self.before[index as usize] == 0 && *self.readers_of(current, step.key) == own
         })
     }
 
-    fn make(&mut self, step: Move) {
+    fn apply(&mut self, step: Move) {
         let key = step.key as usize;
-        let before = self.present[key];
-        self.fingerprint ^= self.print(step.session);
+        let before = self.current[key];
+        self.fingerprint ^= self.state_hash(step.session);
         if let Some(version) = step.reads {
             *self.readers_of(version, step.key) -= 1;
             self.done[step.session as usize] += 1;
-            self.left -= 1;
+            self.remaining -= 1;
         }
-        if let Some((place, version)) = step.writes {
-            self.fingerprint ^= print(step.key, before, 1) ^ print(step.key, version, 1);
-            self.present[key] = version;
-            for at in 0..self.after[place as usize].len() {
-                let later = self.after[place as usize][at];
+        if let Some((index, version)) = step.writes {
+            self.fingerprint ^= state_hash(step.key, before, 1) ^ state_hash(step.key, version, 1);
+            self.current[key] = version;
+            for at in 0..self.after[index as usize].len() {
+                let later = self.after[index as usize][at];
                 self.before[later as usize] -= 1;
             }
             self.done[step.session as usize] += 1;
-            self.left -= 1;
+            self.remaining -= 1;
         }
-        self.fingerprint ^= self.print(step.session);
-        self.made.push((step, before));
+        self.fingerprint ^= self.state_hash(step.session);
+        self.applied.push((step, before));
     }
 
-    fn make_next(&mut self, session: u32) {
-        if let Some(step) = self.next(session) {
-            self.make(step);
+    fn apply_next(&mut self, session: u32) {
+        if let Some(step) = self.next_move(session) {
+            self.apply(step);
         }
     }
 
-    /// Takes back all but so many moves.
-    fn take_back(&mut self, moves: usize) {
-        while self.made.len() > moves {
-            let Some((step, before)) = self.made.pop() else {
+    /// Undoes all moves but the first `moves`.
+    fn undo_to(&mut self, moves: usize) {
+        while self.applied.len() > moves {
+            let Some((step, before)) = self.applied.pop() else {
                 return;
             };
-            self.fingerprint ^= self.print(step.session);
-            if let Some((place, version)) = step.writes {
-                self.fingerprint ^= print(step.key, before, 1) ^ print(step.key, version, 1);
-                self.present[step.key as usize] = before;
-                for at in 0..self.after[place as usize].len() {
-                    let later = self.after[place as usize][at];
+            self.fingerprint ^= self.state_hash(step.session);
+            if let Some((index, version)) = step.writes {
+                self.fingerprint ^=
+                    state_hash(step.key, before, 1) ^ state_hash(step.key, version, 1);
+                self.current[step.key as usize] = before;
+                for at in 0..self.after[index as usize].len() {
+                    let later = self.after[index as usize][at];
                     self.before[later as usize] += 1;
                 }
                 self.done[step.session as usize] -= 1;
-                self.left += 1;
+                self.remaining += 1;
             }
             if let Some(version) = step.reads {
                 *self.readers_of(version, step.key) += 1;
                 self.done[step.session as usize] -= 1;
-                self.left += 1;
+                self.remaining += 1;
             }
-            self.fingerprint ^= self.print(step.session);
+            self.fingerprint ^= self.state_hash(step.session);
         }
     }
 
-    fn print(&self, session: u32) -> u128 {
-        print(session, self.done[session as usize], 0)
+    fn state_hash(&self, session: u32) -> u128 {
+        state_hash(session, self.done[session as usize], 0)
     }
 
-    /// Makes all moves that cannot be wrong. What is left are sessions that may write, the one
-    /// whose write is due first at the front.
-    fn go_on(&mut self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
+    /// Applies all safe moves. Returns the sessions that can write next, earliest due write first.
+    fn apply_safe_moves(&mut self, budget: &Budget) -> Result<Vec<u32>, Exhausted> {
         let count = u32::try_from(self.sessions.count()).unwrap_or(u32::MAX);
         loop {
             budget.spend(u64::from(count))?;
-            let mut moved = self.read_all(count);
+            let mut moved = self.apply_reads(count);
             let mut options: Vec<(u32, u32)> = Vec::new();
             for session in 0..count {
-                let Some(step) = self.next(session) else {
+                let Some(step) = self.next_move(session) else {
                     continue;
                 };
-                let Some((place, version)) = step.writes.filter(|_| self.may(step)) else {
+                let Some((index, version)) = step.writes.filter(|_| self.is_enabled(step)) else {
                     continue;
                 };
-                let moves = self.made.len();
-                self.make(step);
+                let moves = self.applied.len();
+                self.apply(step);
                 if step.reads.is_some() || self.readers[version as usize] == 0 {
                     moved = true;
                     continue;
                 }
                 budget.spend(u64::from(count))?;
-                self.read_all(count);
+                self.apply_reads(count);
                 if self.readers[version as usize] == 0 {
                     moved = true;
                 } else {
-                    self.take_back(moves);
-                    options.push((self.due[place as usize], session));
+                    self.undo_to(moves);
+                    options.push((self.due[index as usize], session));
                 }
             }
             if !moved {
@@ -294,15 +295,15 @@ impl<'r> Search<'r> {
         }
     }
 
-    /// Makes all reads of present versions; whether there was any.
-    fn read_all(&mut self, count: u32) -> bool {
+    /// Applies all reads of current versions, and returns whether there were any.
+    fn apply_reads(&mut self, count: u32) -> bool {
         let mut moved = false;
         for session in 0..count {
-            while let Some(step) = self.next(session) {
-                if step.writes.is_some() || !self.may(step) {
+            while let Some(step) = self.next_move(session) {
+                if step.writes.is_some() || !self.is_enabled(step) {
                     break;
                 }
-                self.make(step);
+                self.apply(step);
                 moved = true;
             }
         }
@@ -310,10 +311,10 @@ impl<'r> Search<'r> {
     }
 }
 
-/// A fingerprint of one part of a state: well-mixed bits of three numbers.
-fn print(what: u32, number: u32, kind: u64) -> u128 {
+/// Hashes one component of a state. A state's fingerprint is the XOR of these hashes.
+fn state_hash(id: u32, number: u32, kind: u64) -> u128 {
     let mix = |seed: u64| {
-        let mut bits = (u64::from(what) << 32 | u64::from(number)) ^ seed.wrapping_add(kind << 7);
+        let mut bits = (u64::from(id) << 32 | u64::from(number)) ^ seed.wrapping_add(kind << 7);
         for _ in 0..2 {
             bits = (bits ^ bits >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             bits = (bits ^ bits >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9);

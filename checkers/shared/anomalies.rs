@@ -1,10 +1,10 @@
 //! Names the anomalies in a `register` history that is not linearizable.
 //!
-//! `linearizable` decides the verdict. This module tells its causes apart, so that one bug keeps
+//! `linearizable` decides the verdict. This module distinguishes its causes, so that one bug keeps
 //! one fingerprint and different bugs get different ones. An operation that sees an overwritten
 //! value shows a *lost write* if the newer value is gone while the server keeps accepting updates,
-//! and a *stale read* if the server is only behind. That distinction is a heuristic; that the
-//! operations shown violate linearizability is not.
+//! and a *stale read* if the server is only behind. That distinction is a heuristic, but the
+//! operations shown always violate linearizability.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ const REINTERPRETING: &[&str] = &[
     "cas_fail",
     "clock_error_ms",
 ];
-/// A server that accepts an update this soon after a read was not merely cut off.
+/// A server that accepts an update this soon after a read was not merely partitioned.
 const LIVE_WITHIN_NS: u64 = 500_000_000;
 const LOST_WRITE: &str = "Lost write";
 
@@ -54,19 +54,21 @@ pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
             .observers
             .extend((op.is_ok() && is_checked(op.f())).then_some(op));
     }
-    let sightings: Vec<AnomalousRead<'_>> =
-        registers.values().flat_map(Register::sightings).collect();
-    let servers = Servers::of(&registers, &sightings);
-    let mut named: Vec<_> = sightings
-        .iter()
-        .map(|sighting| (servers.kind(sighting), sighting))
+    let anomalous_reads: Vec<AnomalousRead<'_>> = registers
+        .values()
+        .flat_map(Register::anomalous_reads)
         .collect();
-    named.sort_by_key(|(_, sighting)| sighting.observer.end());
+    let servers = Servers::of(&registers, &anomalous_reads);
+    let mut named: Vec<_> = anomalous_reads
+        .iter()
+        .map(|anomaly| (servers.classify(anomaly), anomaly))
+        .collect();
+    named.sort_by_key(|(_, anomaly)| anomaly.observer.end());
     let mut seen = BTreeSet::new();
     named.retain(|(kind, _)| seen.insert(*kind));
     named
         .into_iter()
-        .map(|(kind, sighting)| sighting.explain(history, kind))
+        .map(|(kind, anomaly)| anomaly.explain(history, kind))
         .collect()
 }
 
@@ -86,40 +88,43 @@ struct AnomalousRead<'h> {
     writer: Option<Op<'h>>,
     /// An update that replaced the value; `None` if the value was never written.
     overwriter: Option<Op<'h>>,
-    /// Whether one of the updates that it missed is seen from then on.
+    /// Whether a later operation observes one of the updates that this one missed.
     survives: bool,
-    /// Whether no update of the key succeeded after it.
+    /// Whether no successful update of the key began after this operation.
     is_final: bool,
 }
 
-fn pair(op: Op<'_>, at: usize) -> Option<ValueRef<'_>> {
+fn cas_argument(op: Op<'_>, at: usize) -> Option<ValueRef<'_>> {
     op.input().as_list()?.nth(at)
 }
 
-fn written(op: Op<'_>) -> String {
-    words::value(pair(op, 1).unwrap_or(op.input()))
+fn written_value(op: Op<'_>) -> String {
+    words::value(cas_argument(op, 1).unwrap_or(op.input()))
 }
 
-fn observed(op: Op<'_>) -> String {
-    pair(op, 0)
+fn observed_value(op: Op<'_>) -> String {
+    cas_argument(op, 0)
         .or(op.output())
         .map_or_else(String::new, words::value)
 }
 
-fn acknowledged(op: Op<'_>) -> u64 {
+fn acknowledgement_time(op: Op<'_>) -> u64 {
     op.end().filter(|_| op.is_ok()).unwrap_or(u64::MAX)
 }
 
 impl<'h> Register<'h> {
-    fn sightings(&self) -> Vec<AnomalousRead<'h>> {
+    fn anomalous_reads(&self) -> Vec<AnomalousRead<'h>> {
         let mut writers: BTreeMap<String, Vec<Op<'h>>> = BTreeMap::new();
         for &update in &self.updates {
-            writers.entry(written(update)).or_default().push(update);
+            writers
+                .entry(written_value(update))
+                .or_default()
+                .push(update);
         }
         let mut observers: BTreeMap<String, Vec<Op<'h>>> = BTreeMap::new();
         for &observer in &self.observers {
             observers
-                .entry(observed(observer))
+                .entry(observed_value(observer))
                 .or_default()
                 .push(observer);
         }
@@ -127,21 +132,26 @@ impl<'h> Register<'h> {
         done.retain(|update| update.is_ok());
         let last_seen = |update: Op<'_>| {
             observers
-                .get(&written(update))
+                .get(&written_value(update))
                 .and_then(|all| Some(all.last()?.start()))
         };
-        let mut sightings = Vec::new();
+        let mut anomalous_reads = Vec::new();
         for (value, readers) in &observers {
             let writers = writers.get(value).map_or(&[][..], Vec::as_slice);
             let mut survives = None;
             let mut replaced_by = None;
             for &observer in readers {
-                let writers = &writers
-                    [..writers.partition_point(|writer| writer.start() < acknowledged(observer))];
+                let writers = &writers[..writers
+                    .partition_point(|writer| writer.start() < acknowledgement_time(observer))];
                 let written_by = match writers {
                     // A write without a reply has taken effect once its value is seen.
-                    [only] => acknowledged(*only).min(acknowledged(readers[0])),
-                    all => all.iter().copied().map(acknowledged).max().unwrap_or(0),
+                    [only] => acknowledgement_time(*only).min(acknowledgement_time(readers[0])),
+                    all => all
+                        .iter()
+                        .copied()
+                        .map(acknowledgement_time)
+                        .max()
+                        .unwrap_or(0),
                 };
                 let later = &done[done.partition_point(|update| update.start() <= written_by)..];
                 let until = |ns: u64| {
@@ -150,8 +160,8 @@ impl<'h> Register<'h> {
                         .copied()
                         .take_while(move |update| update.start() < ns)
                 };
-                let mut overwriter =
-                    until(observer.start()).find(|&update| acknowledged(update) < observer.start());
+                let mut overwriter = until(observer.start())
+                    .find(|&update| acknowledgement_time(update) < observer.start());
                 if observer.f() == "cas" && writers.len() == 1 {
                     overwriter = overwriter.or(replaced_by.replace(observer));
                 }
@@ -159,10 +169,10 @@ impl<'h> Register<'h> {
                 if is_unwritten || overwriter.is_some() {
                     let mut missed = until(readers[readers.len() - 1].start());
                     let is_seen = |update: Op<'_>| {
-                        acknowledged(update) < readers[readers.len() - 1].start()
+                        acknowledgement_time(update) < readers[readers.len() - 1].start()
                             && last_seen(update) > Some(observer.start())
                     };
-                    sightings.push(AnomalousRead {
+                    anomalous_reads.push(AnomalousRead {
                         observer,
                         writer: writers.last().copied(),
                         overwriter: overwriter.filter(|_| !is_unwritten),
@@ -174,16 +184,16 @@ impl<'h> Register<'h> {
                 }
             }
         }
-        sightings
+        anomalous_reads
     }
 }
 
-/// What the whole history shows about each server.
+/// Evidence about each server, used to tell lost writes from stale reads.
 #[derive(Default)]
 struct Servers<'h> {
-    /// When each acknowledged an update.
+    /// The server and time of each acknowledged update.
     accepted: BTreeSet<(Option<&'h str>, u64)>,
-    /// Those that missed updates which survived.
+    /// The servers that missed updates which were observed later.
     lagging: BTreeSet<Option<&'h str>>,
     /// A server that read its own write while it missed another's, that other server, and when.
     diverged: BTreeSet<(&'h str, &'h str, u64)>,
@@ -192,39 +202,39 @@ struct Servers<'h> {
 impl<'h> Servers<'h> {
     fn of(
         registers: &BTreeMap<Option<u32>, Register<'h>>,
-        sightings: &[AnomalousRead<'h>],
+        anomalous_reads: &[AnomalousRead<'h>],
     ) -> Servers<'h> {
         let updates = registers.values().flat_map(|register| &register.updates);
-        let surviving = sightings.iter().filter(|sighting| sighting.survives);
+        let surviving = anomalous_reads.iter().filter(|anomaly| anomaly.survives);
         Servers {
             accepted: updates
-                .map(|&update| (update.node(), acknowledged(update)))
+                .map(|&update| (update.node(), acknowledgement_time(update)))
                 .collect(),
-            lagging: surviving.map(|sighting| sighting.observer.node()).collect(),
-            diverged: sightings
+            lagging: surviving.map(|anomaly| anomaly.observer.node()).collect(),
+            diverged: anomalous_reads
                 .iter()
                 .filter_map(AnomalousRead::divergence)
                 .collect(),
         }
     }
 
-    fn kind(&self, sighting: &AnomalousRead<'h>) -> &'static str {
-        let (node, at) = (sighting.observer.node(), sighting.observer.start());
+    fn classify(&self, anomaly: &AnomalousRead<'h>) -> &'static str {
+        let (node, at) = (anomaly.observer.node(), anomaly.observer.start());
         let is_live = self
             .accepted
             .range((node, at)..(node, at + LIVE_WITHIN_NS))
             .next()
             .is_some();
-        let is_gone = !self.lagging.contains(&node) && (is_live || sighting.is_final);
+        let is_gone = !self.lagging.contains(&node) && (is_live || anomaly.is_final);
         // Two servers that miss each other's writes have forked, and one side will be discarded.
-        let is_fork = sighting.divergence().is_some_and(|(own, other, at)| {
+        let is_fork = anomaly.divergence().is_some_and(|(own, other, at)| {
             self.diverged
                 .range((other, own, at)..(other, own, at + LIVE_WITHIN_NS))
                 .next()
                 .is_some()
         });
-        match sighting.observer.f() {
-            _ if sighting.overwriter.is_none() => "Unwritten value",
+        match anomaly.observer.f() {
+            _ if anomaly.overwriter.is_none() => "Unwritten value",
             "read-serializable" => "Stale serializable read",
             f if f == "cas" || is_gone || is_fork => LOST_WRITE,
             _ => "Stale read",
@@ -239,7 +249,7 @@ impl<'h> AnomalousRead<'h> {
     }
 
     fn explain(&self, history: &History, kind: &str) -> Counterexample {
-        let (observer, value) = (self.observer, observed(self.observer));
+        let (observer, value) = (self.observer, observed_value(self.observer));
         let mut story = Story::default();
         let mut add = |op: Op<'_>, note: String| {
             story.add(
@@ -260,14 +270,17 @@ impl<'h> AnomalousRead<'h> {
         let is_denied = |op: &Op<'_>| {
             op.outcome() == Outcome::Fail
                 && op.key_id() == observer.key_id()
-                && written(*op) == value
+                && written_value(*op) == value
         };
         let contradiction = if let Some(update) = self.overwriter {
-            add(update, format!("replaces it with {}", written(update)));
+            add(
+                update,
+                format!("replaces it with {}", written_value(update)),
+            );
             format!(
                 "although {} had replaced it with {}",
                 words::who(update.invoke),
-                written(update)
+                written_value(update)
             )
         } else if let Some(failed) = history.ops().find(is_denied) {
             add(failed, "is reported as failed".to_owned());
@@ -307,7 +320,7 @@ mod tests {
 
     #[test]
     fn each_anomaly_has_one_name() {
-        for (rest, right) in [
+        for (rest, expected) in [
             ("5-6 A read x null -> 2 @n1", ""),
             ("3-6 A read x null -> 1 @n1", ""),
             (
@@ -344,7 +357,7 @@ mod tests {
                 .iter()
                 .filter_map(|found| found.summary.split(':').next())
                 .collect();
-            assert_eq!(kinds.join(", "), right, "{rest}");
+            assert_eq!(kinds.join(", "), expected, "{rest}");
         }
     }
 

@@ -6,40 +6,40 @@ use history::{History, MopKind, Op, ValueRef};
 use rustc_hash::FxHashSet;
 
 use crate::ident::{Ident, token};
-use crate::message_log::speaks_of_logs;
+use crate::message_log::has_log_operations;
 use crate::{Checker, find};
 
-/// Operations, and the checkers that check them.
-struct Suit {
-    /// All functions that may be called.
+/// A pattern of operations, and the checkers that apply to a history that matches it.
+struct Rule {
+    /// All functions that the history may call.
     functions: &'static [&'static str],
-    /// Of which one at least must be; any where there are none.
+    /// The history must call at least one of these, unless the list is empty.
     needed: &'static [&'static str],
-    /// What the values must look like besides.
+    /// A further condition on the operations' values.
     shape: fn(&History) -> bool,
     checkers: &'static [&'static str],
 }
 
-const SUITS: &[Suit] = &[
-    Suit {
+const RULES: &[Rule] = &[
+    Rule {
         functions: &["read", "write"],
         needed: &["write"],
         shape: reads_all_values,
         checkers: &["causal-reverse"],
     },
-    Suit {
+    Rule {
         functions: &["read", "write", "cas"],
         needed: &["write", "cas"],
-        shape: |history| !reads_lists_of_others(history),
+        shape: |history| !writes_scalars_but_reads_lists(history),
         checkers: &["linearizable"],
     },
-    Suit {
+    Rule {
         functions: &["get", "put", "append", "delete"],
         needed: &["put", "append"],
         shape: |_| true,
         checkers: &["linearizable"],
     },
-    Suit {
+    Rule {
         functions: &["acquire", "release", "renew"],
         needed: &["acquire"],
         shape: |history| {
@@ -48,13 +48,13 @@ const SUITS: &[Suit] = &[
         },
         checkers: &["linearizable"],
     },
-    Suit {
+    Rule {
         functions: &["acquire", "release", "renew"],
         needed: &["acquire"],
         shape: has_leases,
         checkers: &["mutual-exclusion"],
     },
-    Suit {
+    Rule {
         functions: &[
             "acquire", "release", "renew", "put", "get", "delete", "fence",
         ],
@@ -67,56 +67,60 @@ const SUITS: &[Suit] = &[
         },
         checkers: &["stale-writes"],
     },
-    Suit {
+    Rule {
         functions: &[],
         needed: &[],
         shape: |history| crate::shared::leaders::views(history).next().is_some(),
         checkers: &["split-brain"],
     },
-    Suit {
+    Rule {
         functions: &["add", "read", "final-read"],
         needed: &["add"],
-        shape: |history| adds_something(history) && reads(history, |read| read.as_list().is_some()),
+        shape: |history| {
+            adds_name_elements(history) && all_reads_match(history, |read| read.as_list().is_some())
+        },
         checkers: &["set-full"],
     },
-    Suit {
+    Rule {
         functions: &["add", "remove", "read", "final-read"],
         needed: &["add"],
-        shape: |history| adds_something(history) && reads(history, |read| read.as_list().is_some()),
+        shape: |history| {
+            adds_name_elements(history) && all_reads_match(history, |read| read.as_list().is_some())
+        },
         checkers: &["lost-writes"],
     },
-    Suit {
+    Rule {
         functions: &["add", "read", "final-read"],
         needed: &["add"],
-        shape: |history| reads(history, |read| read.as_i64().is_some()),
+        shape: |history| all_reads_match(history, |read| read.as_i64().is_some()),
         checkers: &["counter"],
     },
-    Suit {
+    Rule {
         functions: &["inc", "increment", "read"],
         needed: &["inc", "increment"],
-        shape: |history| reads(history, |read| read.as_map().is_some()),
+        shape: |history| all_reads_match(history, |read| read.as_map().is_some()),
         checkers: &["monotonic-counters"],
     },
-    Suit {
+    Rule {
         functions: &["transfer", "read"],
         needed: &[],
-        shape: |history| reads(history, |read| read.as_map().is_some()),
+        shape: |history| all_reads_match(history, |read| read.as_map().is_some()),
         checkers: &["bank"],
     },
-    // The balances of older tests stand in a vector.
-    Suit {
+    // Older Jepsen tests return the balances as a vector.
+    Rule {
         functions: &["transfer", "read"],
         needed: &["transfer"],
-        shape: |history| reads(history, |read| read.as_list().is_some()),
+        shape: |history| all_reads_match(history, |read| read.as_list().is_some()),
         checkers: &["bank"],
     },
-    Suit {
+    Rule {
         functions: &["enqueue", "dequeue", "drain"],
         needed: &["enqueue"],
         shape: |_| true,
         checkers: &["total-queue"],
     },
-    Suit {
+    Rule {
         functions: &[
             "send",
             "poll",
@@ -127,10 +131,10 @@ const SUITS: &[Suit] = &[
             "debug-topic-partitions",
         ],
         needed: &["send", "poll", "txn"],
-        shape: speaks_of_logs,
+        shape: has_log_operations,
         checkers: &["message-log"],
     },
-    Suit {
+    Rule {
         functions: &["generate"],
         needed: &["generate"],
         shape: |_| true,
@@ -138,19 +142,19 @@ const SUITS: &[Suit] = &[
     },
 ];
 
-/// The checkers that check what the clients of a history call; none where that is not clear.
+/// The checkers that apply to a history's operations; empty if the operations are ambiguous.
 pub fn suited(history: &History) -> Vec<&'static dyn Checker> {
     let model = history.header.param_str("model");
-    let names = match transactions(history) {
+    let names = match transaction_checker(history) {
         _ if model.is_some() => &["linearizable"][..],
         Some(name) => &[name][..],
         None => {
             let called: BTreeSet<&str> = history.ops().map(Op::f).collect();
-            let fits = |suit: &&Suit| suit.fits(&called, history);
-            SUITS
+            let matches_history = |rule: &&Rule| rule.matches_history(&called, history);
+            RULES
                 .iter()
-                .find(fits)
-                .map_or(&[][..], |suit| suit.checkers)
+                .find(matches_history)
+                .map_or(&[][..], |rule| rule.checkers)
         }
     };
     let is_lock = matches!(names, ["linearizable" | "mutual-exclusion"]);
@@ -164,32 +168,32 @@ pub fn suited(history: &History) -> Vec<&'static dyn Checker> {
         .collect()
 }
 
-impl Suit {
-    fn fits(&self, called: &BTreeSet<&str>, history: &History) -> bool {
+impl Rule {
+    fn matches_history(&self, called: &BTreeSet<&str>, history: &History) -> bool {
         called.iter().all(|name| self.functions.contains(name))
             && (self.needed.is_empty() || called.iter().any(|name| self.needed.contains(name)))
             && (self.shape)(history)
     }
 }
 
-/// What the reads that were answered returned.
-fn answers(history: &History) -> impl Iterator<Item = ValueRef<'_>> {
+/// The results of all successful reads.
+fn read_results(history: &History) -> impl Iterator<Item = ValueRef<'_>> {
     let reads = history.ops_of(&["read", "final-read"]);
     reads.filter_map(Op::output)
 }
 
-/// Whether there are such answers, and all of them look so.
-fn reads(history: &History, look_so: impl FnMut(ValueRef<'_>) -> bool) -> bool {
-    let mut answers = answers(history).peekable();
-    answers.peek().is_some() && answers.all(look_so)
+/// Whether there is a successful read, and every result satisfies the predicate.
+fn all_reads_match(history: &History, predicate: impl FnMut(ValueRef<'_>) -> bool) -> bool {
+    let mut read_results = read_results(history).peekable();
+    read_results.peek().is_some() && read_results.all(predicate)
 }
 
-/// Whether elements are named by whoever adds them, and not by the system.
-fn adds_something(history: &History) -> bool {
+/// Whether every `add` names its element, so that the system does not choose it.
+fn adds_name_elements(history: &History) -> bool {
     history.ops_of(&["add"]).all(|op| !op.input().is_null())
 }
 
-/// Whether locks end by themselves.
+/// Whether locks have a TTL.
 pub(crate) fn has_leases(history: &History) -> bool {
     let values = history
         .ops_of(&["acquire"])
@@ -205,23 +209,23 @@ pub(crate) fn has_tokens(history: &History) -> bool {
     !checks_fences && grants.any(|grant| token(grant).is_some())
 }
 
-/// Whether single values are written, and lists are read: whatever that is, it is no register.
-fn reads_lists_of_others(history: &History) -> bool {
+/// Whether scalars are written but lists are read, which rules out a register.
+fn writes_scalars_but_reads_lists(history: &History) -> bool {
     let mut writes = history.ops_of(&["write"]);
     let is_list = |value: ValueRef<'_>| value.as_list().is_some();
-    answers(history).any(is_list) && !writes.any(|op| is_list(op.input()))
+    read_results(history).any(is_list) && !writes.any(|op| is_list(op.input()))
 }
 
-/// Whether reads return all values that were ever written, as in CockroachDB's test of comments:
-/// lists of distinct written values, and in one of them at least there are two.
+/// Whether reads return all values written so far, as in CockroachDB's comments test: lists of
+/// distinct written values, at least one of which has two or more.
 pub(crate) fn reads_all_values(history: &History) -> bool {
-    if !reads_lists_of_others(history) {
+    if !writes_scalars_but_reads_lists(history) {
         return false;
     }
     let writes = history.ops_of(&["write"]);
     let written: FxHashSet<Ident> = writes.map(|op| Ident::of(op.input())).collect();
     let mut longest = 0;
-    let all = reads(history, |read| {
+    let all = all_reads_match(history, |read| {
         let items: Vec<Ident> = read
             .as_list()
             .into_iter()
@@ -238,8 +242,8 @@ pub(crate) fn reads_all_values(history: &History) -> bool {
     all && longest > 1
 }
 
-/// The checker of transactions, if all operations are such.
-fn transactions(history: &History) -> Option<&'static str> {
+/// The name of the transaction checker, if all operations are transactions with one kind of write.
+fn transaction_checker(history: &History) -> Option<&'static str> {
     let mut written = None;
     for op in history.ops() {
         for mop in op.input().as_txn()?.mops {
@@ -259,7 +263,7 @@ fn transactions(history: &History) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn suited_to(edn: &str) -> Vec<&'static str> {
+    fn detected_checkers(edn: &str) -> Vec<&'static str> {
         let read = history::read_bytes(edn.as_bytes()).expect("a history");
         suited(&read.history)
             .iter()
@@ -268,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_tell_who_checks_them() {
+    fn checkers_are_selected_by_the_operations() {
         let call =
             |f: &str, value: &str| format!("{{:type :invoke :process 0 :f {f} :value {value}}}");
         let done = |f: &str, value: &str| {
@@ -277,39 +281,42 @@ mod tests {
                 call(f, "nil")
             )
         };
-        assert_eq!(suited_to(&call(":write", "1")), ["linearizable"]);
+        assert_eq!(detected_checkers(&call(":write", "1")), ["linearizable"]);
         assert_eq!(
-            suited_to(&call(":txn", "[[:append 1 2] [:r 3 nil]]")),
+            detected_checkers(&call(":txn", "[[:append 1 2] [:r 3 nil]]")),
             ["append"]
         );
-        assert_eq!(suited_to(&call(":generate", "nil")), ["unique-ids"]);
+        assert_eq!(detected_checkers(&call(":generate", "nil")), ["unique-ids"]);
         assert_eq!(
-            suited_to(&(done(":read", "1") + &done(":no-such", "1"))),
+            detected_checkers(&(done(":read", "1") + &done(":no-such", "1"))),
             [""; 0]
         );
-        assert_eq!(suited_to(&done(":read", "1")), [""; 0]);
-        assert_eq!(suited_to(&done(":read", "{0 10, 1 10}")), ["bank"]);
-        assert_eq!(suited_to("[]"), [""; 0]);
+        assert_eq!(detected_checkers(&done(":read", "1")), [""; 0]);
+        assert_eq!(detected_checkers(&done(":read", "{0 10, 1 10}")), ["bank"]);
+        assert_eq!(detected_checkers("[]"), [""; 0]);
         let changed = |f: &str, value: &str| done(f, value).replacen("nil", value, 1);
         let comments = changed(":write", "1") + &changed(":write", "2");
-        for (read, suits) in [
+        for (read, expected) in [
             ("#{1 2}", &["causal-reverse"][..]),
-            // One row that is overwritten, all rows of a table, the parts of a key.
+            // These could be one overwritten row, all rows of a table, or the parts of a key.
             ("[2]", &[]),
             ("[2 2 2]", &[]),
             ("[7 [nil]]", &[]),
             ("2", &["linearizable"]),
         ] {
             assert_eq!(
-                suited_to(&(comments.clone() + &done(":read", read))),
-                suits,
+                detected_checkers(&(comments.clone() + &done(":read", read))),
+                expected,
                 "{read}"
             );
         }
         let set = changed(":add", "1") + &done(":read", "[1]");
-        assert_eq!(suited_to(&set), ["set-full"]);
-        assert_eq!(suited_to(&(set + &done(":remove", "1"))), ["lost-writes"]);
+        assert_eq!(detected_checkers(&set), ["set-full"]);
+        assert_eq!(
+            detected_checkers(&(set + &done(":remove", "1"))),
+            ["lost-writes"]
+        );
         let named_by_the_system = done(":add", "nil") + &done(":read", "[1]");
-        assert_eq!(suited_to(&named_by_the_system), [""; 0]);
+        assert_eq!(detected_checkers(&named_by_the_system), [""; 0]);
     }
 }

@@ -26,16 +26,17 @@ use crate::{Budget, Exhausted};
 pub(crate) use story::explain;
 pub(crate) use walk::Sessions;
 
-/// Why one access comes before another; all by their places.
+/// Why one access precedes another. Accesses are identified by index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The session went on to it.
+    /// The second access follows the first in their session.
     Session,
-    /// It is a read of that write.
-    Saw,
-    /// It is in its causal past.
+    /// The second access read the value that the first wrote.
+    ReadsFrom,
+    /// The first access is in the causal past of the second.
     Past,
-    /// It was in the past of this read, which saw the other write of the same key.
+    /// The first write was in the causal past of this read, which returned the second write to the
+    /// same key.
     Missed(u32),
 }
 
@@ -44,56 +45,55 @@ pub(crate) enum Link {
 pub(crate) enum Violation {
     /// A read saw the initial value, and a write of its key is in its past.
     Initial { write: u32, read: u32 },
-    /// Each of these comes before the next, and the last before the first.
+    /// A cycle of ordering constraints.
     Cycle(Vec<Before<Link>>),
 }
 
-/// How much is asked.
+/// The consistency model to check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Level {
-    /// No read returns a value of which an overwritten one is in the past of the overwriting one,
-    /// and that in its own: causal consistency.
+    /// Causal consistency: no read returns a value that was overwritten in its causal past.
     Causal,
-    /// One order of writes besides, for all sessions: causal convergence.
+    /// Causal convergence: in addition, all sessions agree on one order of writes.
     Convergent,
 }
 
 /// The ordering constraints that causality implies, and the first violation.
 pub(crate) struct CausalOrder {
-    /// All of it, by places; only with [`Level::Convergent`].
+    /// The constraints between accesses; only filled for [`Level::Convergent`].
     pub(crate) constraints: Constraints<Link>,
-    /// How many times a read told the order of two writes.
+    /// How many write-order constraints were inferred from reads.
     pub(crate) missed: u64,
-    /// What contradicts itself.
-    pub(crate) broken: Option<Violation>,
+    /// The first violation, if any.
+    pub(crate) violation: Option<Violation>,
 }
 
-/// Finds out what is before what: O(n s) for s sessions, and as much again for the writes of a key
-/// that a read looks at.
+/// Computes the causal order: O(n s) for s sessions, plus as much for comparing each read with the
+/// writes of its key.
 ///
 /// # Errors
-/// If the budget is used up.
-pub(crate) fn explore(
+/// If the budget is exhausted.
+pub(crate) fn causal_order(
     registers: &Registers,
     sessions: &Sessions,
     level: Level,
     budget: &Budget,
 ) -> Result<CausalOrder, Exhausted> {
     let mut found = walk::walk(registers, sessions, level, budget)?;
-    if found.broken.is_some() || level == Level::Causal {
+    if found.violation.is_some() || level == Level::Causal {
         return Ok(found);
     }
-    for (place, access) in (0u32..).zip(&registers.accesses) {
-        if let Some(next) = sessions.after(place) {
-            found.constraints.add(place, next, Link::Session);
+    for (index, access) in (0u32..).zip(&registers.accesses) {
+        if let Some(next) = sessions.next_in_session(index) {
+            found.constraints.add(index, next, Link::Session);
         }
         if let Some(write) = registers
             .write_of(access.version)
             .filter(|_| !access.is_write)
         {
-            found.constraints.add(write, place, Link::Saw);
+            found.constraints.add(write, index, Link::ReadsFrom);
         }
     }
-    found.broken = found.constraints.cycle(budget)?.map(Violation::Cycle);
+    found.violation = found.constraints.cycle(budget)?.map(Violation::Cycle);
     Ok(found)
 }

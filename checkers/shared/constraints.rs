@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{Budget, Exhausted};
 
-/// One constraint, with whatever its maker wants to find again.
+/// The constraint that node `from` precedes node `to`, with a caller-defined reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Before<W> {
     pub(crate) from: u32,
@@ -12,18 +12,18 @@ pub(crate) struct Before<W> {
     pub(crate) why: W,
 }
 
-/// Constraints between things that have numbers from 0.
+/// Ordering constraints between nodes that are numbered from 0.
 #[derive(Debug)]
 pub(crate) struct Constraints<W> {
     list: Vec<Before<W>>,
     count: u32,
 }
 
-/// So many constraints are looked at to find a shorter cycle than the first.
-const LOOKS_MAX: usize = 4_000_000;
+/// How many edges the search for a shorter cycle may visit.
+const VISITS_MAX: usize = 4_000_000;
 
 impl<W: Copy> Constraints<W> {
-    /// None yet, between so many things.
+    /// A graph with `count` nodes and no constraints.
     pub(crate) fn new(count: u32) -> Constraints<W> {
         Constraints {
             list: Vec::new(),
@@ -31,50 +31,52 @@ impl<W: Copy> Constraints<W> {
         }
     }
 
-    /// One more.
+    /// Adds the constraint that `from` precedes `to`.
     pub(crate) fn add(&mut self, from: u32, to: u32, why: W) {
         self.list.push(Before { from, to, why });
     }
 
-    /// One more thing; its number.
-    pub(crate) fn node(&mut self) -> u32 {
+    /// Adds a node, and returns its number.
+    pub(crate) fn add_node(&mut self) -> u32 {
         self.count += 1;
         self.count - 1
     }
 
-    /// All of them, in the order in which they were added.
+    /// All constraints, in insertion order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Before<W>> {
         self.list.iter()
     }
 
-    /// Bytes that they hold, and that the search for a cycle will.
+    /// The memory that the constraints and the cycle search need, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         (self.list.capacity() * size_of::<Before<W>>() + self.list.len() * 4) as u64
             + u64::from(self.count) * 12
     }
 
-    /// A cycle of these constraints, a shortest one as far as that can be found out at little
-    /// cost; `None` if there is an order that keeps them all. O(n) if there is.
+    /// Finds a cycle, and shortens it with bounded effort. Returns `None`, in O(n), if the graph is
+    /// acyclic.
     ///
     /// # Errors
-    /// If the budget is used up.
+    /// If the budget is exhausted.
     pub(crate) fn cycle(&self, budget: &Budget) -> Result<Option<Vec<Before<W>>>, Exhausted> {
         budget.spend(self.list.len() as u64 + u64::from(self.count))?;
         budget.hold(self.bytes())?;
-        let rows = Rows::of(self);
-        let left = rows.without_what_comes_first();
-        if !left.contains(&true) {
+        let adjacency = Adjacency::of(self);
+        let remaining = adjacency.nodes_after_cycles();
+        if !remaining.contains(&true) {
             return Ok(None);
         }
-        let first = rows.any_cycle(&left);
-        let mut looks = 0;
+        let first = adjacency.any_cycle(&remaining);
+        let mut visits = 0;
         let mut best = first.clone();
-        let rest = (0..self.count).filter(|&node| left[node as usize]);
+        let rest = (0..self.count).filter(|&node| remaining[node as usize]);
         for start in first.iter().map(|&at| self.list[at].from).chain(rest) {
-            if looks > LOOKS_MAX || best.len() <= 1 {
+            if visits > VISITS_MAX || best.len() <= 1 {
                 break;
             }
-            if let Some(shorter) = rows.cycle_through(start, best.len(), &left, &mut looks) {
+            if let Some(shorter) =
+                adjacency.cycle_through(start, best.len(), &remaining, &mut visits)
+            {
                 best = shorter;
             }
         }
@@ -82,16 +84,16 @@ impl<W: Copy> Constraints<W> {
     }
 }
 
-/// The constraints by where they begin.
-struct Rows<'c, W> {
+/// The outgoing edges of each node, in compressed sparse row form.
+struct Adjacency<'c, W> {
     list: &'c [Before<W>],
     starts: Vec<u32>,
-    /// Places in the list.
+    /// Indices into `list`.
     edges: Vec<u32>,
 }
 
-impl<'c, W: Copy> Rows<'c, W> {
-    fn of(constraints: &'c Constraints<W>) -> Rows<'c, W> {
+impl<'c, W: Copy> Adjacency<'c, W> {
+    fn of(constraints: &'c Constraints<W>) -> Adjacency<'c, W> {
         let count = constraints.count as usize;
         let mut starts = vec![0u32; count + 1];
         for edge in &constraints.list {
@@ -102,25 +104,26 @@ impl<'c, W: Copy> Rows<'c, W> {
         }
         let mut edges = vec![0u32; constraints.list.len()];
         let mut next = starts.clone();
-        for (place, edge) in (0u32..).zip(&constraints.list) {
+        for (index, edge) in (0u32..).zip(&constraints.list) {
             let at = &mut next[edge.from as usize];
-            edges[*at as usize] = place;
+            edges[*at as usize] = index;
             *at += 1;
         }
-        Rows {
+        Adjacency {
             list: &constraints.list,
             starts,
             edges,
         }
     }
 
-    fn from(&self, node: u32) -> &[u32] {
+    fn outgoing(&self, node: u32) -> &[u32] {
         let node = node as usize;
         &self.edges[self.starts[node] as usize..self.starts[node + 1] as usize]
     }
 
-    /// Takes away what nothing is before, again and again; what is left has cycles before it.
-    fn without_what_comes_first(&self) -> Vec<bool> {
+    /// Repeatedly removes nodes without predecessors. Returns which nodes remain: those reachable
+    /// from a cycle.
+    fn nodes_after_cycles(&self) -> Vec<bool> {
         let count = self.starts.len() - 1;
         let mut before = vec![0u32; count];
         for edge in self.list {
@@ -128,10 +131,10 @@ impl<'c, W: Copy> Rows<'c, W> {
         }
         let nodes = 0..u32::try_from(count).unwrap_or(u32::MAX);
         let mut open: Vec<u32> = nodes.filter(|&node| before[node as usize] == 0).collect();
-        let mut left = vec![true; count];
+        let mut remaining = vec![true; count];
         while let Some(node) = open.pop() {
-            left[node as usize] = false;
-            for &edge in self.from(node) {
+            remaining[node as usize] = false;
+            for &edge in self.outgoing(node) {
                 let to = self.list[edge as usize].to;
                 before[to as usize] -= 1;
                 if before[to as usize] == 0 {
@@ -139,20 +142,23 @@ impl<'c, W: Copy> Rows<'c, W> {
                 }
             }
         }
-        left
+        remaining
     }
 
-    /// Goes back from something left until it comes to where it was.
-    fn any_cycle(&self, left: &[bool]) -> Vec<usize> {
-        let mut back = vec![usize::MAX; left.len()];
-        for (place, edge) in self.list.iter().enumerate() {
+    /// Finds a cycle by following predecessors from a remaining node until a node repeats.
+    fn any_cycle(&self, remaining: &[bool]) -> Vec<usize> {
+        let mut back = vec![usize::MAX; remaining.len()];
+        for (index, edge) in self.list.iter().enumerate() {
             let known = &mut back[edge.to as usize];
-            if left[edge.from as usize] && *known == usize::MAX {
-                *known = place;
+            if remaining[edge.from as usize] && *known == usize::MAX {
+                *known = index;
             }
         }
-        let mut node = left.iter().position(|&left| left).unwrap_or(0);
-        let mut seen = vec![false; left.len()];
+        let mut node = remaining
+            .iter()
+            .position(|&remaining| remaining)
+            .unwrap_or(0);
+        let mut seen = vec![false; remaining.len()];
         while !std::mem::replace(&mut seen[node], true) {
             node = self.list[back[node]].from as usize;
         }
@@ -168,38 +174,38 @@ impl<'c, W: Copy> Rows<'c, W> {
         }
     }
 
-    /// A shortest cycle through this, if it is shorter than `limit`.
+    /// A shortest cycle through `start`, if it is shorter than `limit`.
     fn cycle_through(
         &self,
         start: u32,
         limit: usize,
-        left: &[bool],
-        looks: &mut usize,
+        remaining: &[bool],
+        visits: &mut usize,
     ) -> Option<Vec<usize>> {
-        let mut came_by: rustc_hash::FxHashMap<u32, (usize, usize)> =
+        let mut parents: rustc_hash::FxHashMap<u32, (usize, usize)> =
             rustc_hash::FxHashMap::default();
         let mut open = VecDeque::from([(start, 0)]);
         while let Some((node, depth)) = open.pop_front() {
             if depth + 1 >= limit {
                 return None;
             }
-            for &place in self.from(node) {
-                *looks += 1;
-                let place = place as usize;
-                let to = self.list[place].to;
+            for &index in self.outgoing(node) {
+                *visits += 1;
+                let index = index as usize;
+                let to = self.list[index].to;
                 if to == start {
-                    let mut cycle = vec![place];
+                    let mut cycle = vec![index];
                     let mut at = node;
                     while at != start {
-                        let (by, _) = came_by[&at];
+                        let (by, _) = parents[&at];
                         cycle.push(by);
                         at = self.list[by].from;
                     }
                     cycle.reverse();
                     return Some(cycle);
                 }
-                if left[to as usize] && !came_by.contains_key(&to) {
-                    came_by.insert(to, (place, depth));
+                if remaining[to as usize] && !parents.contains_key(&to) {
+                    parents.insert(to, (index, depth));
                     open.push_back((to, depth + 1));
                 }
             }
@@ -214,7 +220,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// The length of the shortest cycle, by trying all walks of each length.
-    fn shortest(count: usize, edges: &[(u32, u32)]) -> Option<usize> {
+    fn shortest_cycle_length(count: usize, edges: &[(u32, u32)]) -> Option<usize> {
         let mut walks: Vec<Vec<bool>> = (0..count)
             .map(|at| (0..count).map(|to| at == to).collect())
             .collect();
@@ -243,7 +249,7 @@ mod tests {
                 constraints.add(from, to, at);
             }
             let found = constraints.cycle(&Budget::unlimited()).expect("no limit");
-            prop_assert_eq!(found.as_ref().map(Vec::len), shortest(8, &edges));
+            prop_assert_eq!(found.as_ref().map(Vec::len), shortest_cycle_length(8, &edges));
             for (at, edge) in found.iter().flatten().enumerate() {
                 let cycle = found.as_ref().expect("there is one");
                 prop_assert_eq!(edge.to, cycle[(at + 1) % cycle.len()].from);
@@ -253,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_cycle_needs_no_stack() {
+    fn a_long_cycle_does_not_overflow_the_stack() {
         let mut constraints = Constraints::new(1_000_000);
         for node in 0..1_000_000 {
             constraints.add(node, (node + 1) % 1_000_000, ());

@@ -58,7 +58,7 @@ impl<'h> DamagedNodes<'h> {
 
     /// Whether a node lost data between two status responses. Any node counts: one that forgot its
     /// vote can elect another in a term that already had a leader.
-    pub(crate) fn is_between(&self, earlier: EventRef<'_>, later: EventRef<'_>) -> bool {
+    pub(crate) fn lost_data_between(&self, earlier: EventRef<'_>, later: EventRef<'_>) -> bool {
         self.0.iter().any(|(fault, complete)| {
             View::of(earlier).asked <= *complete && fault.begin_time() <= later.time()
         })

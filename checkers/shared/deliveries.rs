@@ -7,13 +7,13 @@ use crate::shared::elements::{self, Elements};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Counterexample, ties};
 
-/// Functions that work on queues.
+/// The client functions of a queue.
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
 
-/// Rows of one kind in a story.
-const TOLD_MAX: usize = 4;
+/// The most enqueue rows, and the most delivery rows, in a counterexample.
+const ROWS_PER_KIND_MAX: usize = 4;
 
-/// What a queue promises of each element.
+/// The parameter that declares a queue's delivery guarantee.
 pub(crate) const DELIVERY: Param = Param {
     name: "delivery",
     takes: Takes::Word(&["exactly-once", "at-most-once", "at-least-once"]),
@@ -31,14 +31,14 @@ pub(crate) enum Anomaly {
 }
 
 impl Anomaly {
-    /// Whether a check for `only` one kind, or else for all, reports it.
-    pub(crate) fn is_in(self, only: Option<Anomaly>) -> bool {
+    /// Whether this kind passes the filter `only`; `None` selects all kinds.
+    pub(crate) fn is_selected_by(self, only: Option<Anomaly>) -> bool {
         only.is_none_or(|only| only == self)
     }
 }
 
 /// One counterexample for each kind that `check` finds.
-pub(crate) fn each_kind(
+pub(crate) fn violations_by_kind(
     history: &History,
     budget: &Budget,
     check: fn(&History, Option<Anomaly>) -> Checked,
@@ -58,7 +58,7 @@ pub(crate) struct DeliveryGuarantees {
     pub(crate) no_loss: bool,
     /// No element is delivered more often than it was enqueued.
     pub(crate) no_repeat: bool,
-    /// What failed did not happen.
+    /// Whether a failed enqueue definitely had no effect.
     fail_is_certain: bool,
 }
 
@@ -72,20 +72,20 @@ impl DeliveryGuarantees {
         }
     }
 
-    /// Whether an invoked enqueue may have happened.
-    pub(crate) fn may_count(self, invoke: EventRef<'_>) -> bool {
+    /// Whether an invoked enqueue may have taken effect.
+    pub(crate) fn may_have_effect(self, invoke: EventRef<'_>) -> bool {
         !(self.fail_is_certain && invoke.op().outcome() == Outcome::Fail)
     }
 }
 
-/// Calls `each` for every element that this answer to a client delivers.
-pub(crate) fn delivered<'h>(answer: EventRef<'h>, mut each: impl FnMut(ValueRef<'h>)) {
-    if answer.kind() != Kind::Ok {
+/// Calls `each` for every element that a response delivers.
+pub(crate) fn delivered<'h>(response: EventRef<'h>, mut each: impl FnMut(ValueRef<'h>)) {
+    if response.kind() != Kind::Ok {
         return;
     }
-    match answer.f() {
-        "dequeue" if !answer.value().is_null() => each(answer.value()),
-        "drain" => answer
+    match response.f() {
+        "dequeue" if !response.value().is_null() => each(response.value()),
+        "drain" => response
             .value()
             .as_list()
             .into_iter()
@@ -95,8 +95,7 @@ pub(crate) fn delivered<'h>(answer: EventRef<'h>, mut each: impl FnMut(ValueRef<
     }
 }
 
-/// Tells what happened to one element, up to an event: the enqueues that may have put it there,
-/// and the last deliveries.
+/// Adds rows for one element up to event `until`: its first enqueues and its last deliveries.
 pub(crate) fn explain(
     story: &mut Story,
     history: &History,
@@ -104,25 +103,26 @@ pub(crate) fn explain(
     element: usize,
     until: usize,
 ) {
-    let mut asked: Vec<EventRef<'_>> = Vec::new();
-    let mut got: Vec<EventRef<'_>> = Vec::new();
+    let mut enqueues: Vec<EventRef<'_>> = Vec::new();
+    let mut deliveries: Vec<EventRef<'_>> = Vec::new();
     for event in history.events().take(until + 1) {
         let key = elements::key(event).unwrap_or(NONE);
         if event.kind() == Kind::Invoke && event.f() == "enqueue" {
-            if asked.len() < TOLD_MAX && elements.number(key, event.value()) == element {
-                asked.push(event);
+            if enqueues.len() < ROWS_PER_KIND_MAX && elements.number(key, event.value()) == element
+            {
+                enqueues.push(event);
             }
         } else {
-            let mut is_here = false;
+            let mut delivers_element = false;
             delivered(event, |value| {
-                is_here |= elements.number(key, value) == element;
+                delivers_element |= elements.number(key, value) == element;
             });
-            if is_here {
-                got.push(event);
+            if delivers_element {
+                deliveries.push(event);
             }
         }
     }
-    for event in asked {
+    for event in enqueues {
         let value = words::value(event.value());
         let note = match event.op().outcome() {
             Outcome::Ok => "which is acknowledged",
@@ -135,7 +135,7 @@ pub(crate) fn explain(
             format!("{who} invokes an enqueue of {value}, {note}"),
         );
     }
-    for event in got.iter().rev().take(TOLD_MAX) {
+    for event in deliveries.iter().rev().take(ROWS_PER_KIND_MAX) {
         let who = words::who(*event);
         let note = match event.f() {
             "drain" => format!("a drain by {who} returns it"),

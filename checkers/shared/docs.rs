@@ -8,14 +8,14 @@ use crate::{Checker, Example, Metric, Unit};
 
 /// The overview and every reference page as one document.
 pub fn markdown() -> String {
-    let mut page = index(|name| format!("#{name}"));
+    let mut page = render_overview(|name| format!("#{name}"));
     page.extend(sections().map(|(_, text)| text));
     page
 }
 
 /// The overview: one row per checker, linked to its reference page.
 pub fn overview() -> String {
-    index(|name| format!("checkers/{name}.md"))
+    render_overview(|name| format!("checkers/{name}.md"))
 }
 
 /// The name and text of each reference page.
@@ -28,7 +28,7 @@ const LEVELS: &str = "isolation-levels";
 fn sections() -> impl Iterator<Item = (&'static str, String)> {
     let checkers = CHECKERS.iter().map(|checker| {
         let mut text = String::new();
-        section(&mut text, *checker);
+        write_section(&mut text, *checker);
         (checker.name(), text)
     });
     let mut levels = String::new();
@@ -36,7 +36,7 @@ fn sections() -> impl Iterator<Item = (&'static str, String)> {
     checkers.chain([(LEVELS, levels)])
 }
 
-fn index(link: fn(&str) -> String) -> String {
+fn render_overview(link: fn(&str) -> String) -> String {
     let mut page = String::from(
         "# Checkers\n\n\
          Each checker tests a history for one property and returns `valid`, `invalid` with a \
@@ -56,7 +56,7 @@ fn index(link: fn(&str) -> String) -> String {
             page,
             "| [`{name}`]({}) | {} |",
             link(name),
-            cell(checker.promise())
+            escape_cell(checker.promise())
         );
     }
     let _ = writeln!(
@@ -67,7 +67,7 @@ fn index(link: fn(&str) -> String) -> String {
     page
 }
 
-fn section(page: &mut String, checker: &dyn Checker) {
+fn write_section(page: &mut String, checker: &dyn Checker) {
     let _ = writeln!(page, "\n## {}\n\n{}\n", checker.name(), checker.promise());
     if !checker.aliases().is_empty() {
         let _ = writeln!(
@@ -89,21 +89,21 @@ fn section(page: &mut String, checker: &dyn Checker) {
             page,
             "| `{}` | {} | {} | {} |",
             param.name,
-            cell(&param.takes.describe()),
-            cell(param.default),
-            cell(param.about)
+            escape_cell(&param.takes.describe()),
+            escape_cell(param.default),
+            escape_cell(param.about)
         );
     }
     counts(page, checker.counts());
     evidence(page, checker);
     example(page, &checker.example());
     if checker.name() == "linearizable" {
-        models(page);
+        write_models(page);
     }
 }
 
-/// What `linearizable` can be held against.
-fn models(page: &mut String) {
+/// Appends the section on the models of `linearizable`.
+fn write_models(page: &mut String) {
     page.push_str(
         "\n### Models\n\nChosen by the parameter `model`. `register`, also called `cas-register`: `read`, \
          `write` of a value, `cas` of `[old, new]`, as described above.\n",
@@ -132,18 +132,18 @@ fn counts(page: &mut String, metrics: &[Metric]) {
             page,
             "| `{}`{each}{unit} | {} |",
             metric.name,
-            cell(metric.about)
+            escape_cell(metric.about)
         );
     }
 }
 
-/// What it takes for a pass.
+/// Appends the minimum counts that a pass requires.
 fn evidence(page: &mut String, checker: &dyn Checker) {
-    let wanted = checker.evidence().iter();
-    let wanted =
-        wanted.map(|wanted| format!("{} (at least {})", wanted.about(checker), wanted.least));
-    let wanted: Vec<String> = wanted.collect();
-    let _ = writeln!(page, "\nA pass requires {}.", wanted.join(", and "));
+    let required = checker.evidence().iter();
+    let required = required
+        .map(|required| format!("{} (at least {})", required.about(checker), required.least));
+    let required: Vec<String> = required.collect();
+    let _ = writeln!(page, "\nA pass requires {}.", required.join(", and "));
 }
 
 fn example(page: &mut String, example: &Example) {
@@ -162,8 +162,8 @@ fn example(page: &mut String, example: &Example) {
     page.push_str("```\n");
 }
 
-/// Text within a table: a bar would end the cell.
-fn cell(text: &str) -> String {
+/// Escapes text for a Markdown table cell.
+fn escape_cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
 

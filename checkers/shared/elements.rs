@@ -8,42 +8,43 @@ use rustc_hash::FxHashMap;
 
 use verdict::numbers::Numbers;
 
-/// Numbers elements from 0, nearly without gaps, in order of first use.
+/// Numbers elements almost densely from 0, in order of first use.
 pub(crate) struct Elements {
     values: Numbers,
-    /// Of several collections; one alone needs no second numbers.
-    several: Option<KeyedIndices>,
+    /// The second level of numbering, needed only if there are several collections.
+    keyed: Option<KeyedIndices>,
 }
 
-/// The numbers of values in several collections.
+/// Assigns numbers to pairs of collection and value.
 #[derive(Default)]
 struct KeyedIndices {
     count: u32,
-    /// By value, one more than the first collection that had it, and its number there.
+    /// For each value: the key of the first collection that held it, plus one, and its element
+    /// number there.
     first: Vec<(u64, u32)>,
-    /// The number of a value in any other collection.
+    /// The element numbers of values in further collections.
     others: FxHashMap<(u32, u32), u32>,
 }
 
 impl Elements {
-    /// For the collections that these functions work on.
+    /// An empty numbering for the collections that these functions operate on.
     pub(crate) fn of(history: &History, functions: &[&str]) -> Elements {
         let mut keys = history.ops_of(functions).map(|op| op.key_id());
         let first = keys.next();
         let are_several = keys.any(|key| Some(key) != first);
         Elements {
             values: Numbers::default(),
-            several: are_several.then(KeyedIndices::default),
+            keyed: are_several.then(KeyedIndices::default),
         }
     }
 
-    /// The number of a value in the collection with this key, [`history::NONE`] for one without a
-    /// key.
+    /// The element number of a value in the collection `key`; [`history::NONE`] is the unkeyed
+    /// collection.
     pub(crate) fn number(&mut self, key: u32, value: ValueRef<'_>) -> usize {
         let value = self.values.of(value);
-        let number = match &mut self.several {
+        let number = match &mut self.keyed {
             None => value,
-            Some(several) => several.number(key, value),
+            Some(keyed) => keyed.number(key, value),
         };
         number as usize
     }
@@ -67,7 +68,7 @@ impl KeyedIndices {
     }
 }
 
-/// The entry of a table that grows as needed.
+/// The table's entry at this index. The table grows as needed.
 pub(crate) fn at<T: Clone + Default>(table: &mut Vec<T>, number: usize) -> &mut T {
     if number >= table.len() {
         table.resize(number + 1, T::default());
@@ -75,7 +76,7 @@ pub(crate) fn at<T: Clone + Default>(table: &mut Vec<T>, number: usize) -> &mut 
     &mut table[number]
 }
 
-/// The key of the operation that an event belongs to: an answer need not repeat it.
+/// The key of an event's operation. A completion need not repeat the key of its invocation.
 pub(crate) fn key(event: EventRef<'_>) -> Option<u32> {
     match event.kind() {
         Kind::Invoke => event.key_id(),
@@ -83,8 +84,8 @@ pub(crate) fn key(event: EventRef<'_>) -> Option<u32> {
     }
 }
 
-/// The place of a collection in tables by collection: one without a key comes first.
-pub(crate) fn place(key: Option<u32>) -> usize {
+/// The index of a key in per-key tables; 0 for operations without a key.
+pub(crate) fn key_index(key: Option<u32>) -> usize {
     key.map_or(0, |key| key as usize + 1)
 }
 
@@ -99,7 +100,7 @@ mod tests {
     use crate::script;
 
     #[test]
-    fn a_value_is_another_element_in_another_collection() {
+    fn equal_values_in_different_collections_are_different_elements() {
         let text = "0-1 A add x 7 -> 7\n2-3 A add x 8 -> 8\n4-5 A add x 7 -> 7";
         let numbers = |text: &str| -> Vec<usize> {
             let history = script::history("set", text);

@@ -22,7 +22,8 @@ pub(crate) fn error_code<'h>(op: &Op<'h>) -> Option<&'h str> {
     op.error()?.split(':').next()
 }
 
-/// Whether the service decided on a write: it happened, or its condition did not hold.
+/// Whether a write got a definite decision from the service: it succeeded, or its precondition did
+/// not hold.
 pub(crate) fn is_decided(op: &Op<'_>) -> bool {
     match op.outcome() {
         Outcome::Ok => true,

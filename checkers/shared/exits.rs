@@ -9,7 +9,7 @@ use crate::shared::host_problems;
 use crate::shared::spans::covered;
 use crate::words;
 
-/// How long after a fault has ended its victim's exit may still be recorded, in nanoseconds.
+/// How long after a fault's end the exit of its target may still be recorded, in nanoseconds.
 const RECORDING_DELAY_MAX: u64 = 1_000_000_000;
 
 /// The exit that stands for a panic or a crash signal in the `exits` of a fault.
@@ -18,30 +18,31 @@ const CRASH: &str = "crash";
 /// Why a process exited.
 #[derive(Clone, Copy)]
 pub(crate) enum Cause<'h> {
-    /// A fault stopped it, in a way that the fault lists.
+    /// A fault stopped the process, in a way that the fault lists.
     Stopped,
-    /// It exited by itself, which this fault allows.
+    /// The process exited by itself, which this fault allows.
     Excused(Fault<'h>),
-    /// Its data was damaged.
+    /// The node's data was damaged.
     Damage,
-    /// It got a crash signal after it had accepted outdated data, which it may have replaced since.
+    /// The process got a crash signal after accepting outdated data, which it may have replaced
+    /// since.
     PossibleDamage,
     Unexplained,
 }
 
 /// The exits that neither a fault nor damaged data explains.
 pub(crate) fn unexplained(history: &History) -> Vec<EventRef<'_>> {
-    select(history, |cause| matches!(cause, Cause::Unexplained))
+    exits_with_cause(history, |cause| matches!(cause, Cause::Unexplained))
 }
 
 /// The exits that only damaged data explains.
 pub(crate) fn on_damaged_data(history: &History) -> Vec<EventRef<'_>> {
-    select(history, |cause| {
+    exits_with_cause(history, |cause| {
         matches!(cause, Cause::Damage | Cause::PossibleDamage)
     })
 }
 
-fn select(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<EventRef<'_>> {
+fn exits_with_cause(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<EventRef<'_>> {
     let wanted = causes(history)
         .into_iter()
         .filter(|(_, cause)| is_wanted(*cause));
@@ -51,7 +52,7 @@ fn select(history: &History, is_wanted: fn(Cause<'_>) -> bool) -> Vec<EventRef<'
 /// Every exit with its cause.
 pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let damaged = DamagedNodes::of(history);
-    let mut exits = by_faults(history);
+    let mut exits = attribute_to_faults(history);
     let mut refused: FxHashSet<(&str, u64)> = FxHashSet::default();
     for (exit, cause) in &mut exits {
         let (Cause::Unexplained, Some(node), time) = (*cause, exit.node(), exit.time()) else {
@@ -72,7 +73,7 @@ pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
             }
             let may_be_repaired = damage.restored_ns.is_none()
                 && damage.outdated_ns.is_some_and(|since| since < time);
-            if !may_be_repaired || !is_crash_signal(text(*exit, "how")) {
+            if !may_be_repaired || !is_crash_signal(text_field(*exit, "how")) {
                 *cause = Cause::Damage;
                 break;
             }
@@ -82,15 +83,15 @@ pub(crate) fn causes(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     exits
 }
 
-/// Whether a fault names this among its `exits`.
-fn lists(fault: &Fault<'_>, how: &str) -> bool {
+/// Whether a fault lists this exit in its `exits`.
+fn lists_exit(fault: &Fault<'_>, how: &str) -> bool {
     let exits = fault.begin.value().get("exits").and_then(ValueRef::as_list);
     exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
 }
 
 /// Every exit with the fault that explains it. A fault explains at most one exit of each service
 /// that it targets.
-fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
+fn attribute_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let faults = faults(history);
     let stalls = host_problems::stalls(history);
     let mut ends: FxHashMap<&str, Vec<&Fault<'_>>> = FxHashMap::default();
@@ -100,13 +101,13 @@ fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
         .filter(|event| event.is_observer() && event.f() == "exit");
     exits
         .map(|event| {
-            let (node, service) = (event.node().unwrap_or("?"), text(event, "service"));
+            let (node, service) = (event.node().unwrap_or("?"), text_field(event, "service"));
             let of_node = ends.entry(node).or_insert_with(|| {
                 let of_node = faults
                     .iter()
                     .filter(|fault| fault.was_attempted())
                     .filter(|fault| {
-                        fault.may_end(node) || fault.degrades() && fault.involves(node)
+                        fault.may_kill(node) || fault.degrades() && fault.involves(node)
                     });
                 of_node.collect()
             });
@@ -114,7 +115,7 @@ fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
             let is_recent = |end: u64| {
                 time <= end || time - end - covered(&stalls, end, time) <= RECORDING_DELAY_MAX
             };
-            let how = text(event, "how");
+            let how = text_field(event, "how");
             let is_crash = is_crash_signal(how) && history.header.rules() >= 2;
             let mut causes = of_node.iter().filter(|fault| {
                 fault.begin_time() <= time
@@ -122,7 +123,7 @@ fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
                     && fault.targets_service(service)
                     && fault.may_exit(how)
                     // The `end` follows the last disk error by more than the recording delay.
-                    && (!is_crash || lists(fault, how) || lists(fault, CRASH) && time <= fault.end_time())
+                    && (!is_crash || lists_exit(fault, how) || lists_exit(fault, CRASH) && time <= fault.end_time())
             });
             // A fault without an end lasts until the next one on the same service.
             let last = causes.next_back();
@@ -137,7 +138,7 @@ fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
                 .find(|fault| explained.insert((node, service, fault.begin.index())));
             let cause = match fault {
                 None => Cause::Unexplained,
-                Some(fault) if how == "signal 9" || lists(fault, how) => Cause::Stopped,
+                Some(fault) if how == "signal 9" || lists_exit(fault, how) => Cause::Stopped,
                 Some(fault) => Cause::Excused(**fault),
             };
             (event, cause)
@@ -145,15 +146,15 @@ fn by_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
         .collect()
 }
 
-/// An entry of the event's value as text.
-pub(crate) fn text<'h>(event: EventRef<'h>, name: &str) -> &'h str {
+/// A string field of the event's value; `?` if it is missing.
+pub(crate) fn text_field<'h>(event: EventRef<'h>, name: &str) -> &'h str {
     let entry = event.value().get(name);
     entry.and_then(ValueRef::as_str).unwrap_or("?")
 }
 
-/// An exit that nothing explains, in a sentence.
+/// Describes an unexplained exit in one sentence.
 pub(crate) fn describe(exit: EventRef<'_>) -> String {
-    let (service, how) = (text(exit, "service"), text(exit, "how"));
+    let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     let at = words::at(exit.time());
     format!("Unexpected exit of {service} on {node} at {at}: {how}")

@@ -17,25 +17,25 @@ use crate::shared::spans::{Spans, covered, join};
 /// The header parameter with the system's longest election timeout.
 pub(crate) const ELECTION_TIMEOUT: &str = "election_timeout_ms";
 
-/// Names of faults that freeze programs, in histories that do not say what a fault does.
+/// Names of faults that pause processes, for histories that do not declare a fault's effect.
 const FREEZES: &[&str] = &["freeze", "pause"];
-/// Names of faults that kill programs, in such histories.
+/// Names of faults that kill processes, for histories that do not declare a fault's effect.
 const KILLS: &[&str] = &["kill", "die", "crash"];
-/// Stands for every way in which a program may end.
+/// The wildcard in a fault's `exits`.
 const ANY_EXIT: &str = "any";
-/// How programs end that were killed.
+/// The exit of a killed process.
 const KILLED: &str = "signal 9";
 
-/// What a fault does to the programs of its targets.
+/// A fault's effect on the processes of its targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProcessEffect {
-    /// They go on.
+    /// The processes keep running.
     Run,
-    /// They stand still until it is over.
+    /// The processes are paused until the fault ends.
     Frozen,
-    /// They end.
+    /// The processes are killed or stopped.
     Ended,
-    /// They may be slow, unresponsive or restarted at any time, but may also keep leading.
+    /// The processes may be slow, unresponsive or restarted at any time, but may also keep leading.
     Degraded,
 }
 
@@ -45,22 +45,22 @@ pub(crate) enum Effect<'h> {
     Paused(&'h str),
     Killed(&'h str),
     Degraded(&'h str),
-    /// It lost synced data. Unlike the other effects, this outlasts the fault.
+    /// The node lost synced data. Unlike the other effects, this outlasts the fault.
     Damaged(&'h str),
     Cut(&'h str, &'h str),
     Impaired(&'h str, &'h str),
 }
 
-/// One fault.
+/// A recorded fault with its interpreted effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Fault<'h> {
     recorded: RecordedFault<'h>,
-    /// Whether a majority of servers was connected all the time, as far as that is known: the
-    /// beginning says it of the moment, the end of all the time.
+    /// Whether a majority of servers stayed connected, if known. The `begin` event reports this for
+    /// its own moment, and the `end` event for the whole duration.
     pub(crate) majority: Option<bool>,
-    /// Whether it landed: a fault without evidence does not count as done.
+    /// Whether the nemesis verified that the fault took effect.
     pub(crate) verified: bool,
-    /// Whether its targets may include a server or a link between two servers.
+    /// Whether the fault's targets may include a server or a link between two servers.
     targets_servers: bool,
 }
 
@@ -73,7 +73,7 @@ impl<'h> Deref for Fault<'h> {
 }
 
 impl<'h> Fault<'h> {
-    /// When its effect was over; `u64::MAX` if it never was. An instant fault is over after one
+    /// When the fault's effect ended; `u64::MAX` if it never did. An instant fault ends after one
     /// election timeout at the latest.
     pub(crate) fn end_time(&self) -> u64 {
         let instant = self
@@ -89,17 +89,17 @@ impl<'h> Fault<'h> {
         self.recorded.end_time().min(over)
     }
 
-    /// Whether it may have ended the programs of this node, verified or not.
-    pub(crate) fn may_end(&self, node: &str) -> bool {
-        self.programs() == ProcessEffect::Ended && self.targets().contains(&node)
+    /// Whether the fault, verified or not, may have killed or stopped this node's processes.
+    pub(crate) fn may_kill(&self, node: &str) -> bool {
+        self.process_effect() == ProcessEffect::Ended && self.targets().contains(&node)
     }
 
-    /// Whether its targets may be slow, unresponsive or restarted while it lasts.
+    /// Whether the fault's targets may be slow, unresponsive or restarted while it lasts.
     pub(crate) fn degrades(&self) -> bool {
-        self.programs() == ProcessEffect::Degraded && self.was_attempted()
+        self.process_effect() == ProcessEffect::Degraded && self.was_attempted()
     }
 
-    /// Whether it declares that its targets keep serving, so that it excuses nothing.
+    /// Whether the fault declares that its targets keep serving, so that it excuses nothing.
     pub(crate) fn is_transparent(&self) -> bool {
         self.begin
             .value()
@@ -108,7 +108,7 @@ impl<'h> Fault<'h> {
             == Some("running")
     }
 
-    /// The time by which its targets had lost synced data; `None` if they lost none.
+    /// The time by which the fault's targets had lost synced data; `None` if they lost none.
     pub(crate) fn damage_time(&self) -> Option<u64> {
         let mut events = std::iter::once(self.begin).chain(self.end);
         let event = events.find(|event| {
@@ -117,8 +117,8 @@ impl<'h> Fault<'h> {
         self.was_attempted().then(|| event.time())
     }
 
-    /// Whether programs that it ends may exit like this: `signal 9`, unless it names its `exits`,
-    /// of which `any` is one.
+    /// Whether the fault permits this exit: one of its `exits`, where `any` is a wildcard. Without
+    /// `exits`, a non-degrading fault permits `signal 9`.
     pub(crate) fn may_exit(&self, how: &str) -> bool {
         let exits = self.begin.value().get("exits").and_then(ValueRef::as_list);
         match exits {
@@ -128,7 +128,7 @@ impl<'h> Fault<'h> {
         }
     }
 
-    /// Whether it targets this service on its nodes: all services, unless it lists `services`.
+    /// Whether the fault targets this service on its nodes. Without `services`, it targets all.
     pub(crate) fn targets_service(&self, service: &str) -> bool {
         let listed = self
             .begin
@@ -153,35 +153,35 @@ impl<'h> Fault<'h> {
         ["programs", "links", "clock"].into_iter().any(has)
     }
 
-    /// The nodes that it stops and the links that it disturbs.
-    pub(crate) fn harms(&self) -> impl Iterator<Item = Effect<'h>> {
+    /// The fault's effects on individual nodes and links.
+    pub(crate) fn effects(&self) -> impl Iterator<Item = Effect<'h>> {
         let links = self.begin.value().get("links").and_then(ValueRef::as_str);
         let targets = self.targets().into_iter();
         let damaged = self
             .damage_time()
             .map(|_| targets.clone().map(Effect::Damaged));
-        let temporary = targets.filter_map(move |target| match self.programs() {
+        let temporary = targets.filter_map(move |target| match self.process_effect() {
             ProcessEffect::Degraded => Some(Effect::Degraded(target)),
             ProcessEffect::Frozen => Some(Effect::Paused(target)),
             ProcessEffect::Ended => Some(Effect::Killed(target)),
             ProcessEffect::Run if self.is_transparent() => None,
             ProcessEffect::Run if links == Some("impaired") => {
-                link(target).map(|(a, b)| Effect::Impaired(a, b))
+                parse_link(target).map(|(a, b)| Effect::Impaired(a, b))
             }
-            ProcessEffect::Run => link(target).map(|(a, b)| Effect::Cut(a, b)),
+            ProcessEffect::Run => parse_link(target).map(|(a, b)| Effect::Cut(a, b)),
         });
         temporary.chain(damaged.into_iter().flatten())
     }
 
-    /// Whether it targets this node or one of its links.
+    /// Whether the fault targets this node or one of its links.
     pub(crate) fn involves(&self, node: &str) -> bool {
         let mut targets = self.targets().into_iter();
         targets.any(|target| {
-            target == node || link(target).is_some_and(|(a, b)| a == node || b == node)
+            target == node || parse_link(target).is_some_and(|(a, b)| a == node || b == node)
         })
     }
 
-    /// Whether it may have affected a server or a link between two servers.
+    /// Whether the fault may have affected a server or a link between two servers.
     pub(crate) fn affects_servers(&self) -> bool {
         self.targets_servers && self.was_attempted() && !self.is_transparent()
     }
@@ -189,16 +189,17 @@ impl<'h> Fault<'h> {
     fn may_target(&self, servers: &[&str]) -> bool {
         let is_server = |name: &str| servers.contains(&name);
         let is_hit = |target: &str| {
-            is_server(target) || link(target).is_some_and(|(a, b)| is_server(a) && is_server(b))
+            is_server(target)
+                || parse_link(target).is_some_and(|(a, b)| is_server(a) && is_server(b))
         };
         let targets = self.targets();
         servers.is_empty() || targets.is_empty() || targets.into_iter().any(is_hit)
     }
 
-    fn programs(&self) -> ProcessEffect {
+    fn process_effect(&self) -> ProcessEffect {
         let name = self.begin.f();
-        let said = self.begin.value().get("programs");
-        match said.and_then(ValueRef::as_str) {
+        let declared = self.begin.value().get("programs");
+        match declared.and_then(ValueRef::as_str) {
             Some("frozen") => ProcessEffect::Frozen,
             Some("ended") => ProcessEffect::Ended,
             Some("degraded") => ProcessEffect::Degraded,
@@ -211,12 +212,12 @@ impl<'h> Fault<'h> {
 }
 
 /// The sorted ends of a target such as `n1-n2` or `n2>c1`.
-fn link(target: &str) -> Option<(&str, &str)> {
+fn parse_link(target: &str) -> Option<(&str, &str)> {
     let (a, b) = target.split_once('>').or_else(|| target.split_once('-'))?;
     Some((a.min(b), a.max(b)))
 }
 
-/// All faults, in the order of their beginnings.
+/// All faults of a history, in order of their `begin` events.
 pub(crate) fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
     let interpret = |recorded: RecordedFault<'h>| {
         let lost = recorded.end.and_then(|end| majority(end.value()));
@@ -244,8 +245,8 @@ pub(crate) fn majority(value: ValueRef<'_>) -> Option<bool> {
     value.get("majority").and_then(ValueRef::as_bool)
 }
 
-/// When no majority of servers was connected. Faults that were not verified are included: they
-/// may have landed, and an outage is an excuse.
+/// The periods without a connected majority of servers. Unverified faults are included, because
+/// they may have taken effect and an outage can only excuse the system.
 pub(crate) fn outages(faults: &[Fault<'_>]) -> Spans {
     join(
         faults
@@ -261,22 +262,22 @@ pub(crate) fn outages(faults: &[Fault<'_>]) -> Spans {
 #[derive(Debug, Default)]
 pub(crate) struct ClientFaults {
     frozen: FxHashMap<u32, Spans>,
-    /// Whose program was ended, in the order of the history: event and thread.
+    /// The event index and thread of each client kill, in history order.
     pub(crate) ended: Vec<(usize, u32)>,
 }
 
 impl ClientFaults {
-    /// Reads them off the faults. A fault hits a thread if it targets its process by name, or its
-    /// node.
+    /// Collects the pauses and kills of each thread. A fault affects a thread if it targets the
+    /// thread's node, or one of its processes by name.
     pub(crate) fn of(history: &History, actors: &Actors, faults: &[Fault<'_>]) -> ClientFaults {
-        let mut fates = ClientFaults::default();
+        let mut client_faults = ClientFaults::default();
         if faults.is_empty() {
-            return fates;
+            return client_faults;
         }
         let by_target = actors.by_target(history);
         // A client that was signalled may release its locks even if its exit is not verified.
         let was_signalled = |fault: &Fault<'_>| {
-            fault.programs() == ProcessEffect::Ended
+            fault.process_effect() == ProcessEffect::Ended
                 && fault.begin.value().get("since_ns").is_some()
         };
         for fault in faults
@@ -289,34 +290,35 @@ impl ClientFaults {
                 .filter_map(|target| by_target.get(*target))
                 .flatten()
             {
-                match fault.programs() {
+                match fault.process_effect() {
                     ProcessEffect::Run => {}
                     ProcessEffect::Frozen | ProcessEffect::Degraded => {
                         let span = (fault.begin_time(), fault.end_time());
-                        fates.frozen.entry(actor).or_default().push(span);
+                        client_faults.frozen.entry(actor).or_default().push(span);
                     }
-                    ProcessEffect::Ended => fates.ended.push((fault.begin.index(), actor)),
+                    ProcessEffect::Ended => client_faults.ended.push((fault.begin.index(), actor)),
                 }
             }
         }
-        for spans in fates.frozen.values_mut() {
+        for spans in client_faults.frozen.values_mut() {
             *spans = join(std::mem::take(spans));
         }
-        fates
+        client_faults
     }
 
-    /// How much of `from..to` the thread could run, nanoseconds, without what is left `out` anyway.
-    pub(crate) fn awake(&self, actor: u32, (from, to): (u64, u64), out: &Spans) -> u64 {
+    /// How long the thread was not paused during `from..to`, in nanoseconds, not counting the
+    /// `excluded` spans.
+    pub(crate) fn running_time(&self, actor: u32, (from, to): (u64, u64), excluded: &Spans) -> u64 {
         let frozen = self.frozen.get(&actor);
-        let not_awake = match frozen {
-            None => covered(out, from, to.max(from)),
-            Some(frozen) if out.is_empty() => covered(frozen, from, to.max(from)),
+        let lost_ns = match frozen {
+            None => covered(excluded, from, to.max(from)),
+            Some(frozen) if excluded.is_empty() => covered(frozen, from, to.max(from)),
             Some(frozen) => {
-                let both = frozen.iter().chain(out).copied();
+                let both = frozen.iter().chain(excluded).copied();
                 covered(&join(both.collect()), from, to.max(from))
             }
         };
-        to.saturating_sub(from) - not_awake
+        to.saturating_sub(from) - lost_ns
     }
 }
 
@@ -326,7 +328,7 @@ mod tests {
     use crate::script;
 
     #[test]
-    fn phases_make_spans_and_targets_make_fates() {
+    fn phased_faults_yield_outages_and_client_faults() {
         let history = script::history(
             "lock",
             r#"
@@ -343,14 +345,17 @@ mod tests {
         let found = faults(&history);
         assert_eq!(found.len(), 4);
         assert_eq!(outages(&found), [(200_000_000, 400_000_000)]);
-        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
-        assert_eq!(fates.ended, [(7, 0)]);
-        assert_eq!(fates.awake(0, (0, 350_000_000), &Spans::new()), 150_000_000);
+        let client_faults = ClientFaults::of(&history, &Actors::of(&history), &found);
+        assert_eq!(client_faults.ended, [(7, 0)]);
+        assert_eq!(
+            client_faults.running_time(0, (0, 350_000_000), &Spans::new()),
+            150_000_000
+        );
         assert!(!found[2].verified && found[3].end.is_none());
     }
 
     #[test]
-    fn a_fault_is_there_before_it_was_looked_whether_it_landed() {
+    fn a_fault_begins_at_since_ns_not_at_its_verification() {
         let history = script::history(
             "lock",
             r#"
@@ -362,12 +367,15 @@ mod tests {
         );
         let found = faults(&history);
         assert_eq!(outages(&found), [(50_000_000, 300_000_000)]);
-        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
-        assert_eq!(fates.awake(0, (0, 350_000_000), &Spans::new()), 100_000_000);
+        let client_faults = ClientFaults::of(&history, &Actors::of(&history), &found);
+        assert_eq!(
+            client_faults.running_time(0, (0, 350_000_000), &Spans::new()),
+            100_000_000
+        );
     }
 
     #[test]
-    fn faults_without_phases_last_until_something_ends_them() {
+    fn faults_without_phases_last_until_resumed_or_healed() {
         let history = script::history(
             "lock",
             r#"
@@ -384,9 +392,15 @@ mod tests {
             .map(|fault| fault.end_time() / 1_000_000)
             .collect();
         assert_eq!(ends, [200, 300]);
-        let fates = ClientFaults::of(&history, &Actors::of(&history), &found);
+        let client_faults = ClientFaults::of(&history, &Actors::of(&history), &found);
         let span = (90_000_000, 210_000_000);
-        assert_eq!(fates.awake(0, span, &Spans::new()), 20_000_000);
-        assert_eq!(fates.awake(0, span, &vec![(0, 95_000_000)]), 15_000_000);
+        assert_eq!(
+            client_faults.running_time(0, span, &Spans::new()),
+            20_000_000
+        );
+        assert_eq!(
+            client_faults.running_time(0, span, &vec![(0, 95_000_000)]),
+            15_000_000
+        );
     }
 }

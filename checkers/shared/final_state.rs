@@ -1,4 +1,4 @@
-//! What the faults left of a cluster at the end of a run.
+//! The state of the cluster at the end of a run, after all healable faults were healed.
 
 use std::collections::BTreeSet;
 
@@ -16,13 +16,13 @@ pub(crate) struct FinalState<'h> {
     pub(crate) first_fault_ns: u64,
     /// When the last fault was healed, or the last permanent one began.
     pub(crate) healed_ns: u64,
-    /// The servers that are down, removed or damaged for good.
+    /// The servers that are permanently down, removed or damaged.
     pub(crate) down: Vec<&'h str>,
-    /// Whether every node is as it was.
-    pub(crate) is_whole: bool,
-    /// Whether every group has a quorum, and nothing else that it may need is down.
+    /// Whether no fault has a lasting effect on any node or link.
+    pub(crate) is_intact: bool,
+    /// Whether every group has a quorum, and no other node that the workload may need is down.
     pub(crate) can_serve: bool,
-    /// Whether it is also known to do without the servers that are down.
+    /// Whether the system is also required to tolerate the servers that are down.
     pub(crate) must_serve: bool,
     pub(crate) retired_groups: Vec<&'h str>,
 }
@@ -63,9 +63,9 @@ impl<'h> FinalState<'h> {
         FinalState {
             first_fault_ns: begins.min().unwrap_or(u64::MAX),
             healed_ns,
-            is_whole: topology.is_whole(),
+            is_intact: topology.is_intact(),
             can_serve,
-            must_serve: topology.is_whole() || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
+            must_serve: topology.is_intact() || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
             down,
             retired_groups: groups.retired(),
         }

@@ -20,7 +20,7 @@ const SELF_ELECTING_MIN: usize = 3;
 pub(crate) struct GroupNames<'h> {
     /// The group that was last named for each key.
     by_key: FxHashMap<u32, &'h str>,
-    /// All of them.
+    /// The names of all groups.
     pub(crate) names: BTreeSet<&'h str>,
 }
 
@@ -28,7 +28,10 @@ impl<'h> GroupNames<'h> {
     pub(crate) fn of(history: &'h History) -> GroupNames<'h> {
         let (mut by_key, mut names) = (FxHashMap::default(), BTreeSet::new());
         if history.functions().any(|f| f == SERVED_BY_GROUP) {
-            for (op, group) in history.ops().filter_map(|op| Some((op, named(op)?))) {
+            for (op, group) in history
+                .ops()
+                .filter_map(|op| Some((op, group_in_reply(op)?)))
+            {
                 by_key.extend(op.invoke.key_id().map(|key| (key, group)));
                 names.insert(group);
             }
@@ -41,11 +44,11 @@ impl<'h> GroupNames<'h> {
         if self.names.is_empty() {
             return None;
         }
-        named(op).or_else(|| self.by_key.get(&op.invoke.key_id()?).copied())
+        group_in_reply(op).or_else(|| self.by_key.get(&op.invoke.key_id()?).copied())
     }
 }
 
-fn named(op: Op<'_>) -> Option<&str> {
+fn group_in_reply(op: Op<'_>) -> Option<&str> {
     let (history, next) = (op.invoke.history(), op.completion?.index() + 1);
     let event = (next < history.len()).then(|| history.event(next))?;
     let key = event.key()?.as_str();
@@ -125,8 +128,8 @@ impl<'h> Groups<'h> {
         only.voters.as_deref()
     }
 
-    /// The topology whose members are those that elect the leader of a group. Without a list of
-    /// voters, these are its replicas, or the leaders of all groups if it has too few.
+    /// A topology whose members are the voters of a group. Without a list of voters, these are the
+    /// group's replicas, or the leaders of all groups if it has too few.
     pub(crate) fn electorate(&self, name: &str, topology: &Topology<'h>) -> Topology<'h> {
         match self.0.get(&Some(name)) {
             Some(group) => self.electorate_of(group, topology),
@@ -151,7 +154,7 @@ impl<'h> Groups<'h> {
         }
     }
 
-    /// Whether the group of this name, or else some group, cannot be expected to serve.
+    /// Whether the named group, or else any group, lacks a working quorum.
     pub(crate) fn lack_quorum(&self, name: Option<&str>, topology: &Topology<'h>) -> bool {
         let lacks = |group: &Group<'h>| {
             let voters = self.electorate_of(group, topology);
@@ -170,7 +173,7 @@ pub(crate) struct Period<'h> {
     pub(crate) from: u64,
     pub(crate) to: u64,
     pub(crate) topology: Topology<'h>,
-    /// The groups when it began.
+    /// The groups at the start of the period.
     pub(crate) groups: Groups<'h>,
 }
 
@@ -202,7 +205,7 @@ impl<'h> Period<'h> {
         &periods[periods[1..].partition_point(|period| period.from <= time)]
     }
 
-    /// The time of the periods that meet a condition.
+    /// The time spans of the periods that satisfy a predicate.
     pub(crate) fn spans(periods: &[Period<'h>], is_wanted: impl Fn(&Period<'h>) -> bool) -> Spans {
         let wanted = periods.iter().filter(|period| is_wanted(period));
         wanted.map(|period| (period.from, period.to)).collect()

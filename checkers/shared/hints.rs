@@ -24,7 +24,8 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("dequeue", &["pop"]),
 ];
 
-/// Advice on the functions of a history that no checker knows; `None` if there are none.
+/// Suggests `--map` rules for the functions of a history that no checker knows; `None` if there are
+/// none.
 pub fn mapping_hint(history: &History) -> Option<String> {
     let header = &history.header;
     if header.is_of_run() || header.workload == "etcd" {
@@ -48,7 +49,7 @@ pub fn mapping_hint(history: &History) -> Option<String> {
     })
 }
 
-/// Rules for these functions, with a placeholder where there is no guess.
+/// The `--map` rules for these functions, with a placeholder where there is no guess.
 pub(crate) fn rules(history: &History, functions: &[&str]) -> String {
     const RULES_MAX: usize = 12;
     let mut rules = Vec::new();

@@ -28,7 +28,7 @@ use crate::shared::intervals::{Furthest, Interval};
 use crate::ties::CLOCK_ERROR;
 use crate::{Checked, Reason, words};
 
-/// The time to live of a lease that names none.
+/// The parameter with the default TTL of leases.
 pub(crate) const TTL: Param = Param {
     name: "ttl_ms",
     takes: Takes::Ms,
@@ -36,7 +36,7 @@ pub(crate) const TTL: Param = Param {
     about: "lease TTL if the acquire specifies none",
 };
 
-/// Who renews leases.
+/// The parameter that says whether leases are renewed on request or in the background.
 pub(crate) const RENEWS: Param = Param {
     name: "renews",
     takes: Takes::Word(&["asked", "background"]),
@@ -48,17 +48,17 @@ pub(crate) const RENEWS: Param = Param {
 /// Why a hold ended, as its holder saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// It asked for the release.
+    /// The holder invoked a release.
     Released,
-    /// It said that the lock is lost.
+    /// The holder reported the lock as lost.
     Lost,
     /// A renewal was refused because the lock is not held.
     RenewRefused,
-    /// The resource refused its token.
+    /// The resource refused the holder's token.
     TokenRefused,
-    /// It was granted the same lock once more.
+    /// The holder was granted the same lock again.
     Replaced,
-    /// It was killed.
+    /// The holder was killed.
     Died,
 }
 
@@ -71,61 +71,60 @@ pub(crate) struct Renewal<'h> {
 
 /// One hold of one lock by one thread.
 pub(crate) struct Hold<'h> {
-    /// The number of the lock's key, [`history::NONE`] for a single lock without a name.
+    /// The lock's key id; [`history::NONE`] for a single unnamed lock.
     pub(crate) key: u32,
-    /// The thread that was granted it, see [`crate::actors`].
+    /// The holder's thread; see [`crate::actors`].
     pub(crate) owner: u32,
-    /// The request.
+    /// The acquire operation.
     pub(crate) acquire: Op<'h>,
-    /// The grant.
+    /// The completion that granted the lock.
     pub(crate) granted: EventRef<'h>,
     /// The fencing token.
     pub(crate) token: Option<i128>,
-    /// The term, where a grant of a leadership tells one.
+    /// The term, if the grant of a leadership reports one.
     pub(crate) term: Option<i128>,
-    /// Time to live as granted or asked, nanoseconds; `None` if it does not expire.
+    /// The granted, or else requested, TTL in nanoseconds; `None` if the hold does not expire.
     pub(crate) ttl: Option<u64>,
-    /// When the service began to count it, at the earliest.
+    /// The earliest time at which the service may have started the lease timer.
     pub(crate) begun: u64,
-    /// The hold, by its place among all, that had to end before this one could begin; only where
-    /// the lock was waited for longer than its ttl.
+    /// The index of the hold that had to end before this one could begin. Set only if the acquire
+    /// waited longer than its TTL.
     pub(crate) after: Option<usize>,
     /// Acknowledged renewals, in order.
     pub(crate) renewals: Vec<Renewal<'h>>,
-    /// A later request of its owner for a lease that is not acknowledged as a renewal, but may have
-    /// taken effect at any time since: when it was asked for, and its ttl. Of several, the one that
-    /// would be over first.
+    /// The invocation time and TTL of a later lease request by the owner that was not acknowledged
+    /// as a renewal, but may have taken effect since. Of several, the one that expires first.
     pub(crate) shortened: Option<(u64, u64)>,
-    /// When the last attempt to renew that may have worked was over; `u64::MAX` if one never was.
+    /// When the last renewal that may have taken effect completed; `u64::MAX` if one never
+    /// completed.
     pub(crate) last_attempt: u64,
-    /// A renewal that the service refused as not held, before anything else ended the hold; the
-    /// client may have said `lost` in the same moment.
+    /// The response that refused a renewal as not held before anything else ended the hold. The
+    /// client may have reported `lost` concurrently.
     pub(crate) refused: Option<EventRef<'h>>,
-    /// Where its holder gave it up, even if that was after it ended for the holder: it asked for
-    /// the release, or was killed.
+    /// The holder's release or kill, even if the hold had already ended for another reason.
     pub(crate) given_up: Option<EventRef<'h>>,
-    /// Where and why it ended for its holder.
+    /// The event that ended the hold for its holder, and the reason.
     pub(crate) end: Option<(EventRef<'h>, End)>,
-    /// The last thing that the holder began to do as a holder, and that did not fail.
+    /// The last guarded operation that the holder invoked and that did not fail.
     pub(crate) last_act: Option<Op<'h>>,
     /// The last guarded operation that the holder certainly carried out: it succeeded, or the
     /// resource refused its token.
     pub(crate) last_certain_act: Option<Op<'h>>,
     /// The operation that was open when the hold ended and whose failure reported the loss.
     pub(crate) ended_by: Option<(Op<'h>, End)>,
-    /// Whether the grant arrived after its thread had released the lock or acquired it anew. Such a
-    /// hold ends where it begins.
+    /// Whether the grant arrived after its thread had released or reacquired the lock. Such a hold
+    /// has zero length.
     pub(crate) is_superseded: bool,
 }
 
 impl<'h> Hold<'h> {
-    /// When the lease ends at the earliest, given the last acknowledged renewal; `None` if it
-    /// does not expire.
+    /// The earliest time at which the lease can expire, given the last acknowledged renewal; `None`
+    /// if it does not expire.
     pub(crate) fn deadline(&self, drift: Drift) -> Option<u64> {
         self.deadline_after(self.renewals.last(), drift)
     }
 
-    /// When the lease ends at the earliest if this was its last renewal.
+    /// The earliest time at which the lease can expire if `renewal` was its last.
     pub(crate) fn deadline_after(
         &self,
         renewal: Option<&Renewal<'h>>,
@@ -141,11 +140,10 @@ impl<'h> Hold<'h> {
             .min()
     }
 
-    /// When the lease has ended at the latest, if nobody renewed it: ttl and drift after the last
-    /// attempt that may have worked.
-    pub(crate) fn expired(&self, drift: Drift) -> Option<u64> {
-        // What was left of a lease when it was granted says less of its end than what was asked
-        // for.
+    /// The latest time at which the lease can expire: TTL plus drift after the last renewal that
+    /// may have taken effect.
+    pub(crate) fn latest_expiry(&self, drift: Drift) -> Option<u64> {
+        // A grant may report only the remaining time, so the requested TTL counts if it is longer.
         let own = self.ttl.max(ttl_of(self.acquire.input()));
         let ttl = self.renewals.last().map_or(own, |renewal| renewal.ttl)?;
         let from = self.last_attempt.max(self.granted.time());
@@ -158,47 +156,47 @@ impl<'h> Hold<'h> {
         if let Some(granted) = request.output().and_then(ttl_of) {
             return Some(granted);
         }
-        let asked = ttl_of(request.input())?;
+        let requested = ttl_of(request.input())?;
         let granted = self
             .ttl
-            .filter(|_| ttl_of(self.acquire.input()) == Some(asked));
+            .filter(|_| ttl_of(self.acquire.input()) == Some(requested));
         // After a slow acquire, clients report what is left of the lease, in whole milliseconds.
         let elapsed = self.granted.time().saturating_sub(self.acquire.start());
-        let remainders = asked.saturating_sub(elapsed).saturating_sub(1_000_000)..asked;
+        let remainders = requested.saturating_sub(elapsed).saturating_sub(1_000_000)..requested;
         granted
             .filter(|ttl| !remainders.contains(ttl))
-            .or(Some(asked))
+            .or(Some(requested))
     }
 
     /// Whether the allowances for clocks leave any time in which the lease was certainly valid.
     fn is_checkable(&self, drift: Drift, clocks: ClockError) -> bool {
         let ttl = self.renewals.last().map_or(self.ttl, |renewal| renewal.ttl);
         let deadline = self.deadline(drift).unwrap_or(u64::MAX);
-        ttl.is_none_or(|ttl| drift.of(ttl) < ttl) && clocks.sooner(deadline) > self.granted.time()
+        ttl.is_none_or(|ttl| drift.of(ttl) < ttl) && clocks.earliest(deadline) > self.granted.time()
     }
 
-    /// Its ttl without the drift, if the lock was waited for so long that a lease which began with
-    /// the request was over.
-    fn waited(&self, drift: Drift) -> Option<u64> {
+    /// The TTL minus drift, if the acquire waited so long that a lease started at its invocation
+    /// would have expired.
+    fn ttl_after_long_wait(&self, drift: Drift) -> Option<u64> {
         let ttl = self.ttl?;
         let waited = self.granted.time().saturating_sub(self.acquire.start());
         let longest = ttl.saturating_add(drift.of(ttl));
         (waited > longest).then(|| ttl.saturating_sub(drift.of(ttl)))
     }
 
-    /// When it ended for its holder; the end of time if it never did.
+    /// When the hold ended for its holder; `u64::MAX` if it never did.
     pub(crate) fn end_time(&self) -> u64 {
         self.end.map_or(u64::MAX, |(event, _)| event.time())
     }
 
-    /// The end of the time in which the holder certainly had the lock; it begins at the grant.
+    /// The end of the period, starting at the grant, in which the holder certainly had the lock.
     pub(crate) fn certain_end(&self, drift: Drift) -> u64 {
         self.end_time()
             .min(self.deadline(drift).unwrap_or(u64::MAX))
     }
 
-    /// Like [`Hold::certain_end`], but if the event that ends an observed hold may have happened as
-    /// late as its `until_ns`, by that time.
+    /// Like [`Hold::certain_end`], but uses the ending event's `until_ns`, the latest time at which
+    /// an observed hold may have ended.
     pub(crate) fn latest_end(&self, drift: Drift) -> u64 {
         let until = self
             .end
@@ -209,12 +207,12 @@ impl<'h> Hold<'h> {
     }
 }
 
-/// How far clocks and timers of holder and service may disagree over the time of one lease.
+/// How far the timers of holder and service may drift apart during one lease.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Drift(Option<u64>);
 
 impl Drift {
-    /// The header parameter.
+    /// The header parameter that sets the drift.
     pub(crate) const PARAM: Param = Param {
         name: "drift_ms",
         takes: Takes::Ms,
@@ -233,8 +231,8 @@ impl Drift {
     }
 }
 
-/// How far the clocks that stamped the times of different processes may have been apart. What one
-/// process did is never compared with itself by it.
+/// The maximum offset between the clocks of different processes. It does not apply to two events of
+/// one process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClockError(u64);
 
@@ -244,49 +242,49 @@ impl ClockError {
         ClockError(history.header.param_ms(CLOCK_ERROR.name).unwrap_or(0))
     }
 
-    /// The earliest that a time of another process may have been by one's own clock.
-    pub(crate) fn sooner(self, time: u64) -> u64 {
+    /// The earliest local time that another process's timestamp may correspond to.
+    pub(crate) fn earliest(self, time: u64) -> u64 {
         if time == u64::MAX {
             return time;
         }
         time.saturating_sub(self.0)
     }
 
-    /// Whether one event may have been before another, which is of another process.
+    /// Whether `one` may have happened before `other`, an event of a different process.
     pub(crate) fn may_precede(self, one: EventRef<'_>, other: EventRef<'_>) -> bool {
-        one.index() < other.index() || self.0 > 0 && one.time() <= self.later(other.time())
+        one.index() < other.index() || self.0 > 0 && one.time() <= self.latest(other.time())
     }
 
-    /// The latest that it may have been.
-    pub(crate) fn later(self, time: u64) -> u64 {
+    /// The latest local time that another process's timestamp may correspond to.
+    pub(crate) fn latest(self, time: u64) -> u64 {
         time.saturating_add(self.0)
     }
 }
 
-/// All holds of a history, in the order of their grants, and what belongs to none.
+/// All holds of a history in order of their grants, and the lock operations outside of holds.
 pub(crate) struct Holds<'h> {
     pub(crate) holds: Vec<Hold<'h>>,
-    /// Acts that happened, each with the thread that did it.
+    /// The successful `act` operations, each with its thread.
     pub(crate) acts: Vec<(Op<'h>, u32)>,
     /// Releases that were acknowledged to a thread that held nothing.
     pub(crate) releases_not_owned: u64,
-    /// What was done to the threads.
-    pub(crate) fates: ClientFaults,
+    /// The pauses and kills of client threads.
+    pub(crate) client_faults: ClientFaults,
 }
 
 impl<'h> Holds<'h> {
-    /// Reads the holds off a history: one pass.
+    /// Reconstructs the holds of a history.
     pub(crate) fn of(history: &'h History) -> Holds<'h> {
         let mut holds = reader::read(history);
-        holds.begin(Drift::of_header(history), ClockError::of_header(history));
+        holds.infer_lease_starts(Drift::of_header(history), ClockError::of_header(history));
         holds
     }
 
-    /// Finds out when the leases began of the locks that were waited for. A thread waits for one at
-    /// a time: O(n) for each thread at most.
-    fn begin(&mut self, drift: Drift, clocks: ClockError) {
+    /// Infers the lease start of each acquire that waited longer than its TTL. A thread waits for
+    /// one lock at a time, so this takes at most O(n) per thread.
+    fn infer_lease_starts(&mut self, drift: Drift, clocks: ClockError) {
         for group in self.by_key() {
-            let waited = |&index: &usize| self.holds[index].waited(drift).is_some();
+            let waited = |&index: &usize| self.holds[index].ttl_after_long_wait(drift).is_some();
             if !group.iter().any(waited) {
                 continue;
             }
@@ -294,8 +292,8 @@ impl<'h> Holds<'h> {
             let mut furthest = Furthest::default();
             for index in group {
                 let hold = &mut self.holds[index];
-                if let Some(ttl) = hold.waited(drift) {
-                    (hold.begun, hold.after) = begun(hold, ttl, &before, clocks);
+                if let Some(ttl) = hold.ttl_after_long_wait(drift) {
+                    (hold.begun, hold.after) = earliest_lease_start(hold, ttl, &before, clocks);
                 }
                 let certain = Interval {
                     start: hold.granted.time(),
@@ -337,11 +335,11 @@ impl<'h> Holds<'h> {
     /// The indices of the holds of each key, keys in order of first grant, holds in order of
     /// their grants.
     pub(crate) fn by_key(&self) -> Vec<Vec<usize>> {
-        let mut place: FxHashMap<u32, usize> = FxHashMap::default();
+        let mut group_by_key: FxHashMap<u32, usize> = FxHashMap::default();
         let mut groups: Vec<Vec<usize>> = Vec::new();
         for (index, hold) in self.holds.iter().enumerate() {
             let next = groups.len();
-            let at = *place.entry(hold.key).or_insert(next);
+            let at = *group_by_key.entry(hold.key).or_insert(next);
             if at == next {
                 groups.push(Vec::new());
             }
@@ -351,20 +349,20 @@ impl<'h> Holds<'h> {
     }
 }
 
-/// When a lease began at the earliest, and after which hold, given the certain holds of the lock
-/// that were told of before, each with the furthest up to it. It lasts for `ttl` at least.
+/// The earliest start of a lease that lasts at least `ttl`, and the hold that it had to follow.
+/// `before` lists the lock's certain holds that were granted earlier, each with the latest-ending
+/// holds up to it.
 ///
-/// Whoever certainly had the lock had it before this lease or after it. It was not after it where
-/// the lease was still on when that one was told of its own; so this lease began when that hold was
-/// over.
-fn begun(
+/// Another certain hold lies either before or after this lease. If it was granted while this lease
+/// would still be active, it cannot lie after it, so this lease began after that hold ended.
+fn earliest_lease_start(
     hold: &Hold<'_>,
     ttl: u64,
     before: &[(Interval, Furthest)],
     clocks: ClockError,
 ) -> (u64, Option<usize>) {
     let (mut begun, mut after) = (hold.acquire.start(), None);
-    let since = before.partition_point(|(other, _)| clocks.later(other.start) < begun);
+    let since = before.partition_point(|(other, _)| clocks.latest(other.start) < begun);
     let (earlier, later) = before.split_at(since);
     let earlier = earlier
         .last()
@@ -372,10 +370,10 @@ fn begun(
     let later = later.iter().map(|&(other, _)| other);
     let others = later.filter(|other| other.owner != hold.owner);
     for other in earlier.into_iter().chain(others) {
-        if clocks.later(other.start) >= begun.saturating_add(ttl) {
+        if clocks.latest(other.start) >= begun.saturating_add(ttl) {
             break;
         }
-        let end = clocks.sooner(other.end);
+        let end = clocks.earliest(other.end);
         if end > begun {
             begun = end;
             after = Some(other.tag)
@@ -386,16 +384,17 @@ fn begun(
     (begun.min(hold.granted.time()), after)
 }
 
-/// Whether this answer says that the lock is somebody else's, as opposed to "ask another".
-pub(crate) fn says_held(op: &Op<'_>) -> bool {
+/// Whether a response says that another client holds the lock, as opposed to a redirect or another
+/// error.
+pub(crate) fn is_refused_as_held(op: &Op<'_>) -> bool {
     match op.outcome() {
-        Outcome::Ok => op.output().is_some_and(|answer| !is_grant(answer)),
+        Outcome::Ok => op.output().is_some_and(|output| !is_grant(output)),
         Outcome::Fail => matches!(error_code(op), None | Some("held" | "busy" | "locked")),
         Outcome::Info => false,
     }
 }
 
-/// The time to live that a value names, nanoseconds.
+/// The `ttl_ms` field of a value, in nanoseconds.
 pub(crate) fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
     let ms = value.get("ttl_ms").and_then(ValueRef::as_u64)?;
     Some(ms.saturating_mul(1_000_000))

@@ -22,37 +22,37 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, MemberRead, ValueRef};
 
 use crate::shared::exits::unexplained;
-use crate::shared::host_problems::{troubles, workload_end};
+use crate::shared::host_problems::{problems, workload_end};
 use crate::shared::spans::{Spans, covered, join};
 use crate::{Checked, Counterexample, Reason, Verdict, words};
 
-/// From this length on a pause may cost a leader its place, so that a service needs time after it.
-const LONG: u64 = 300_000_000;
-/// Somebody who stood still for so long at a stretch was stopped. Shorter pauses may as well be
-/// those of one who gets too little processor, and runs in between.
+/// A stall of this length may depose a leader, so the service needs time to recover from it.
+const DISRUPTIVE_STALL: u64 = 300_000_000;
+/// A single stall of this length means that the process was stopped. Shorter ones may be CPU
+/// starvation, with progress in between.
 const STANDSTILL: u64 = 1_000_000_000;
-/// For how long after such trouble elections may be its consequence.
+/// How long after a host problem elections may still be caused by it.
 pub(crate) const AFTERMATH: u64 = 3_000_000_000;
 
-/// An exit may be recorded so much later than it is known what the kernel did.
-const TOLD_WITHIN: u64 = 1_000_000_000;
+/// How long after an out-of-memory event the exit that it caused may be recorded.
+const OOM_EXIT_DELAY_MAX: u64 = 1_000_000_000;
 
-/// What a check with a bound in real time has to know of the machine.
+/// The host problems that a real-time bound must allow for.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
-    /// When the machine was in the way, so that bounds begin anew afterwards; sorted and disjoint.
-    pub(crate) troubles: Spans,
-    /// Time that does not count, sorted and disjoint.
-    out: Spans,
+    /// The host problems after which bounds restart; sorted and disjoint.
+    pub(crate) problems: Spans,
+    /// The time that does not count toward bounds; sorted and disjoint.
+    excluded: Spans,
     /// When the harness or an agent did not run; sorted and disjoint.
     stalls: Spans,
-    /// In order of their start.
+    /// The CPU waits, in order of their start.
     waits: Vec<Wait>,
-    /// When the harness stopped asking.
+    /// When the workload stopped sending requests.
     end: Option<u64>,
 }
 
-/// A period in which the programs of a node sometimes waited for a CPU.
+/// A period in which a node's processes waited for a CPU for part of the time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Wait {
     from: u64,
@@ -62,7 +62,7 @@ struct Wait {
 }
 
 impl Wait {
-    /// How much of the waiting may have fallen into this stretch.
+    /// How much of the waiting may fall within `from..to`.
     fn within(&self, from: u64, to: u64) -> u64 {
         let overlap = self.until.min(to).saturating_sub(self.from.max(from));
         self.waited.min(overlap)
@@ -70,88 +70,92 @@ impl Wait {
 }
 
 impl Host {
-    /// What bounds may not span: the troubles, and what came after the harness stopped asking.
+    /// The periods that a bound may not span: host problems, and the time after the workload
+    /// stopped.
     pub(crate) fn breaks(&self) -> Spans {
         let after = self.end.map(|end| (end, u64::MAX));
-        join(self.troubles.iter().copied().chain(after).collect())
+        join(self.problems.iter().copied().chain(after).collect())
     }
 
-    /// The time that does not count.
-    pub(crate) fn out(&self) -> &Spans {
-        &self.out
+    /// The time that does not count toward bounds.
+    pub(crate) fn excluded(&self) -> &Spans {
+        &self.excluded
     }
 
-    /// How much of this stretch counts, in nanoseconds.
+    /// How much of `from..to` counts toward a bound, in nanoseconds.
     pub(crate) fn counted(&self, from: u64, to: u64) -> u64 {
         to.saturating_sub(from) - self.uncounted(from, to)
     }
 
-    /// How much of this stretch follows the last trouble in it and counts, in nanoseconds. Unlike
+    /// How much of `from..to` counts after the last host problem in it, in nanoseconds. Unlike
     /// [`Host::counted`], it includes time after the workload's time limit.
     pub(crate) fn undisturbed(&self, from: u64, to: u64) -> u64 {
-        let earlier = self.troubles.iter().filter(|span| span.0 < to);
+        let earlier = self.problems.iter().filter(|span| span.0 < to);
         let from = earlier.map(|span| span.1).fold(from, u64::max).min(to);
         let end = self.end.unwrap_or(u64::MAX).clamp(from, to);
         self.counted(from, end) + (to - end).saturating_sub(self.waited(end, to))
     }
 
-    /// For how much of this stretch the slowest node ran, outside troubles and their aftermath. It
-    /// suits a server that answers promptly: the delays of other nodes do not add to its own.
+    /// How long the slowest node ran during `from..to`, excluding host problems and their
+    /// aftermath. Use it for a server that responds promptly, where the delays of different nodes
+    /// do not add up.
     pub(crate) fn running(&self, from: u64, to: u64) -> u64 {
-        let troubles = self.troubles.iter();
-        let troubles = troubles.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
-        let out = join(troubles.chain(self.stalls.iter().copied()).collect());
+        let problems = self.problems.iter();
+        let problems = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
+        let excluded = join(problems.chain(self.stalls.iter().copied()).collect());
         let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
         for wait in &self.waits {
             let total = by_node.entry(&wait.node).or_default();
             *total = total.saturating_add(wait.within(from, to));
         }
-        let lost = covered(&out, from, to).saturating_add(by_node.into_values().max().unwrap_or(0));
+        let lost =
+            covered(&excluded, from, to).saturating_add(by_node.into_values().max().unwrap_or(0));
         to.saturating_sub(from).saturating_sub(lost)
     }
 
-    /// How much of this stretch does not count.
+    /// How much of `from..to` does not count toward a bound.
     pub(crate) fn uncounted(&self, from: u64, to: u64) -> u64 {
         let to = to.max(from);
         let waited = self.waited(from, to);
-        covered(&self.out, from, to)
+        covered(&self.excluded, from, to)
             .saturating_add(waited)
             .min(to - from)
     }
 
-    /// How long one may have waited for the other in this stretch, if each waited for a processor.
+    /// The sum of all nodes' CPU waits within `from..to`, since each may have delayed the others.
     fn waited(&self, from: u64, to: u64) -> u64 {
         let begun = self.waits.partition_point(|wait| wait.from < to);
         let waits = self.waits[..begun].iter().map(|wait| wait.within(from, to));
         waits.fold(0, u64::saturating_add)
     }
 
-    /// Whether an election seen at this time may be a consequence of trouble.
-    pub(crate) fn may_elect(&self, time: u64) -> bool {
-        let begun = self.troubles.partition_point(|span| span.0 <= time);
-        let last = begun.checked_sub(1).map(|at| self.troubles[at].1);
+    /// Whether a host problem may have caused an election observed at this time.
+    pub(crate) fn may_cause_election(&self, time: u64) -> bool {
+        let begun = self.problems.partition_point(|span| span.0 <= time);
+        let last = begun.checked_sub(1).map(|at| self.problems[at].1);
         last.is_some_and(|until| time <= until.saturating_add(AFTERMATH))
     }
 }
 
-/// Checks bounds in real time, and says `unknown` where the machine may explain what was seen.
+/// Runs a check of real-time bounds, and returns `unknown` if a host problem may explain its
+/// violation.
 ///
-/// The check is made with all excuses first: what is a violation even then is one. If it is none,
-/// it is made again with only that left out in which nothing ran at all. If that finds a violation,
-/// nobody can say whose fault it is.
+/// The check first runs with all host problems excused; a violation then is real. If it passes, it
+/// runs again, excluding only the time in which nothing ran at all. A violation in the second run
+/// cannot be attributed to the system or to the host.
 pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
-    let seen = HostTimeline::of(history);
-    let excused = check(&seen.excusing());
-    if excused.verdict != Verdict::Valid || seen.is_quiet() {
+    let timeline = HostTimeline::of(history);
+    let excused = check(&timeline.excusing());
+    if excused.verdict != Verdict::Valid || timeline.is_quiet() {
         return excused;
     }
-    let strict = check(&seen.counting());
+    let strict = check(&timeline.strict());
     match &strict.counterexample {
-        Some(told) if strict.verdict == Verdict::Invalid => Checked {
+        Some(violation) if strict.verdict == Verdict::Invalid => Checked {
             verdict: Verdict::Unknown(Reason::Host(format!(
                 "{}; but {}",
-                told.summary,
-                seen.describe()
+                violation.summary,
+                timeline.describe()
             ))),
             counterexample: None,
             ..strict
@@ -160,44 +164,45 @@ pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Chec
     }
 }
 
-/// The host with every excuse applied: a bound that is exceeded even then is violated.
+/// The [`Host`] that excuses all problems: a bound that is exceeded even then is violated.
 pub(crate) fn excusing(history: &History) -> Host {
     HostTimeline::of(history).excusing()
 }
 
-/// Host trouble with the elections that may follow it, and the time after the workload stopped.
+/// The periods of host problems, extended by [`AFTERMATH`], and the time after the workload
+/// stopped.
 pub(crate) fn disturbed(history: &History) -> Spans {
     let host = excusing(history);
-    let troubles = host.troubles.iter();
-    let extended = troubles.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
-    join(extended.chain(host.out).collect())
+    let problems = host.problems.iter();
+    let extended = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
+    join(extended.chain(host.excluded).collect())
 }
 
-/// Why the machine may have ended this program, if it may have.
-pub(crate) fn why_ended(history: &History, exit: EventRef<'_>) -> Option<&'static str> {
+/// The host problem that may have caused this exit, if any.
+pub(crate) fn exit_cause(history: &History, exit: EventRef<'_>) -> Option<&'static str> {
     let killed = exit.value().get("how").and_then(ValueRef::as_str) == Some("signal 9");
-    let troubles = troubles(history).filter(|trouble| trouble.from <= exit.time());
-    troubles
-        .filter(|trouble| match trouble.why {
+    let problems = problems(history).filter(|problem| problem.from <= exit.time());
+    problems
+        .filter(|problem| match problem.why {
             "disk-full" => true,
-            "out-of-memory" => killed && exit.time() <= trouble.until + TOLD_WITHIN,
+            "out-of-memory" => killed && exit.time() <= problem.until + OOM_EXIT_DELAY_MAX,
             _ => false,
         })
-        .map(|trouble| match trouble.why {
+        .map(|problem| match problem.why {
             "disk-full" => "the disk was full",
             _ => "the kernel killed a process because the host ran out of memory",
         })
         .next()
 }
 
-/// A result that rests on what servers do when their disk is full says nothing about them.
+/// Turns a violation into `unknown` if the host's disk was full.
 pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Checked {
-    let was_full = || troubles(history).any(|trouble| trouble.why == "disk-full");
+    let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
-        Some(told) if checked.verdict == Verdict::Invalid && was_full() => Checked {
+        Some(violation) if checked.verdict == Verdict::Invalid && was_full() => Checked {
             verdict: Verdict::Unknown(Reason::Host(format!(
                 "{}; but the disk was full",
-                told.summary
+                violation.summary
             ))),
             counterexample: None,
             ..checked
@@ -211,28 +216,28 @@ pub(crate) fn unless_disk_was_full(history: &History, checked: Checked) -> Check
 /// fifths of the time since the workload stopped.
 pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checked {
     let end = workload_end(history).unwrap_or(0);
-    let may_lag = |told: &Counterexample| {
-        let shown = told.rows.iter().map(|row| history.event(row.event));
+    let may_lag = |violation: &Counterexample| {
+        let shown = violation.rows.iter().map(|row| history.event(row.event));
         let reads = shown.filter(|event| matches!(event.f(), "final-read" | "read"));
         let invoked = reads.map(|read| read.partner().unwrap_or(read).time().min(read.time()));
         let read_ns = invoked.min().unwrap_or(0);
         let needed_ns = AFTERMATH.max(read_ns.saturating_sub(end) / 5 * 4);
         // A departing member is read while the workload runs.
         let is_departing = read_ns < end && !MemberRead::all(history).is_empty();
-        let mut late = troubles(history).filter(|trouble| trouble.until >= end && !is_departing);
-        late.any(|trouble| match trouble.why {
+        let mut late = problems(history).filter(|problem| problem.until >= end && !is_departing);
+        late.any(|problem| match problem.why {
             "waited" => false,
             "stopped" | "suspended" | "starved" => {
-                read_ns.saturating_sub(trouble.until) < needed_ns
+                read_ns.saturating_sub(problem.until) < needed_ns
             }
             _ => true,
         })
     };
     match &checked.counterexample {
-        Some(told) if checked.verdict == Verdict::Invalid && may_lag(told) => Checked {
+        Some(violation) if checked.verdict == Verdict::Invalid && may_lag(violation) => Checked {
             verdict: Verdict::Unknown(Reason::Host(format!(
                 "{}; but a recent host problem may have kept nodes from catching up",
-                told.summary
+                violation.summary
             ))),
             counterexample: None,
             ..checked
@@ -245,103 +250,106 @@ pub(crate) fn unless_nodes_lagged(history: &History, checked: Checked) -> Checke
 #[derive(Default)]
 struct HostTimeline {
     stopped: Spans,
-    /// Those of them in which nothing ran at all.
+    /// The stalls in which nothing ran at all.
     standstills: Spans,
-    /// Those after which a service needs time.
-    shaken: Spans,
+    /// The stalls after which a service needs time to recover.
+    disruptive_stalls: Spans,
     starved: Spans,
     waits: Vec<Wait>,
-    /// Since when the system is not what it was, and why.
+    /// When and why the host permanently disrupted the system.
     broken: Option<(u64, &'static str)>,
     end: Option<u64>,
 }
 
 impl HostTimeline {
     fn of(history: &History) -> HostTimeline {
-        let mut seen = HostTimeline::default();
+        let mut timeline = HostTimeline::default();
         let mut out_of_memory = false;
-        for trouble in troubles(history) {
-            match trouble.why {
-                "starved" => seen.starved.push(trouble.span()),
-                "waited" => seen.waits.push(Wait {
-                    from: trouble.from,
-                    until: trouble.until,
-                    waited: trouble.waited,
-                    node: trouble.node.unwrap_or_default().to_owned(),
+        for problem in problems(history) {
+            match problem.why {
+                "starved" => timeline.starved.push(problem.span()),
+                "waited" => timeline.waits.push(Wait {
+                    from: problem.from,
+                    until: problem.until,
+                    waited: problem.waited,
+                    node: problem.node.unwrap_or_default().to_owned(),
                 }),
-                "disk-full" => seen.break_at(trouble.from, "the disk was full"),
+                "disk-full" => timeline.mark_broken(problem.from, "the disk was full"),
                 "out-of-memory" => out_of_memory = true,
                 why => {
-                    seen.stopped.push(trouble.span());
+                    timeline.stopped.push(problem.span());
                     if why == "suspended" {
-                        seen.shaken.push(trouble.span());
+                        timeline.disruptive_stalls.push(problem.span());
                     }
                 }
             }
         }
         if out_of_memory {
             for exit in unexplained(history) {
-                if let Some(why) = why_ended(history, exit) {
-                    seen.break_at(exit.time(), why);
+                if let Some(why) = exit_cause(history, exit) {
+                    timeline.mark_broken(exit.time(), why);
                 }
             }
         }
-        seen.end = workload_end(history);
-        let pauses = std::mem::take(&mut seen.stopped);
-        seen.stopped = join(pauses.clone());
-        seen.standstills = standstills(&seen.stopped, pauses);
-        let long = seen.stopped.iter().filter(|span| span.1 - span.0 >= LONG);
-        seen.shaken.extend(long);
-        seen.shaken = join(seen.shaken);
-        seen.starved = join(seen.starved);
-        seen.waits.sort_unstable();
-        seen
+        timeline.end = workload_end(history);
+        let pauses = std::mem::take(&mut timeline.stopped);
+        timeline.stopped = join(pauses.clone());
+        timeline.standstills = standstills(&timeline.stopped, pauses);
+        let long = timeline
+            .stopped
+            .iter()
+            .filter(|span| span.1 - span.0 >= DISRUPTIVE_STALL);
+        timeline.disruptive_stalls.extend(long);
+        timeline.disruptive_stalls = join(timeline.disruptive_stalls);
+        timeline.starved = join(timeline.starved);
+        timeline.waits.sort_unstable();
+        timeline
     }
 
-    fn break_at(&mut self, time: u64, why: &'static str) {
+    fn mark_broken(&mut self, time: u64, why: &'static str) {
         if self.broken.is_none_or(|(earliest, _)| time < earliest) {
             self.broken = Some((time, why));
         }
     }
 
-    /// Whether there is nothing that could excuse anybody.
+    /// Whether there was no host problem that could excuse a violation.
     fn is_quiet(&self) -> bool {
-        self.troubles().next().is_none() && self.waits.is_empty()
+        self.problems().next().is_none() && self.waits.is_empty()
     }
 
-    fn troubles(&self) -> impl Iterator<Item = (u64, u64)> {
+    fn problems(&self) -> impl Iterator<Item = (u64, u64)> {
         let broken = self.broken.map(|(from, _)| (from, u64::MAX));
-        let spans = self.shaken.iter().chain(&self.starved).copied();
+        let spans = self.disruptive_stalls.iter().chain(&self.starved).copied();
         spans.chain(broken)
     }
 
-    /// With every excuse that there is.
+    /// The [`Host`] that excuses all problems.
     fn excusing(&self) -> Host {
-        let troubles = join(self.troubles().collect());
+        let problems = join(self.problems().collect());
         let after = self.end.map(|end| (end, u64::MAX));
-        let out = self.stopped.iter().chain(&troubles).copied().chain(after);
+        let excluded = self.stopped.iter().chain(&problems).copied().chain(after);
         Host {
-            out: join(out.collect()),
-            troubles,
+            excluded: join(excluded.collect()),
+            problems,
             stalls: self.stopped.clone(),
             waits: self.waits.clone(),
             end: self.end,
         }
     }
 
-    /// Without the time in which nothing ran, or nobody asked.
-    fn counting(&self) -> Host {
+    /// The [`Host`] that excludes only standstills and the time after the workload stopped.
+    fn strict(&self) -> Host {
         let after = self.end.map(|end| (end, u64::MAX));
         Host {
-            troubles: Spans::new(),
-            out: join(self.standstills.iter().copied().chain(after).collect()),
+            problems: Spans::new(),
+            excluded: join(self.standstills.iter().copied().chain(after).collect()),
             stalls: self.standstills.clone(),
             waits: Vec::new(),
             end: self.end,
         }
     }
 
-    /// What the machine did, in words.
+    /// Describes the host problems.
     fn describe(&self) -> String {
         let sum = |spans: &Spans| spans.iter().map(|span| span.1 - span.0).sum::<u64>();
         let mut parts = Vec::new();
@@ -366,9 +374,9 @@ impl HostTimeline {
     }
 }
 
-/// Of stretches without a break, those that are in the main one long pause: whoever gets too little
-/// processor is late again and again.
-fn standstills(stretches: &Spans, mut pauses: Spans) -> Spans {
+/// The merged stalls that consist mostly of one long pause. A CPU-starved process has many short
+/// pauses instead.
+fn standstills(stalls: &Spans, mut pauses: Spans) -> Spans {
     pauses.sort_unstable();
     let mut pauses = pauses.into_iter().peekable();
     let is_one = |&&(from, until): &&(u64, u64)| {
@@ -378,7 +386,7 @@ fn standstills(stretches: &Spans, mut pauses: Spans) -> Spans {
         }
         longest >= STANDSTILL.max((until - from) / 10 * 9)
     };
-    stretches.iter().filter(is_one).copied().collect()
+    stalls.iter().filter(is_one).copied().collect()
 }
 
 #[cfg(test)]
@@ -387,7 +395,7 @@ mod tests {
     use crate::availability::AVAILABILITY;
     use crate::{Budget, Checker, script};
 
-    /// A gap of four seconds, where two are allowed.
+    /// A write gap of about 4 s with a bound of 2 s.
     const GAP: &str = r#"
         param bound_ms 2000
         0-100 A write x 1 -> 1
@@ -395,62 +403,64 @@ mod tests {
         1100-5200 A write x 3 -> 3
         6000-6100 A write x 4 -> 4"#;
 
-    fn with(events: &str) -> Checked {
+    fn check_gap_with(events: &str) -> Checked {
         let history = script::history("register", &format!("{GAP}\n{events}"));
         AVAILABILITY.check(&history, &Budget::unlimited())
     }
 
-    fn trouble(why: &str, from_ms: u64, until_ms: u64) -> String {
+    fn host_event(why: &str, from_ms: u64, until_ms: u64) -> String {
         format!(
             "{until_ms} observer host - {{\"why\":\"{why}\",\"from_ns\":{from_ms}000000,\
              \"until_ns\":{until_ms}000000}}"
         )
     }
 
-    fn is_the_hosts(checked: &Checked) -> bool {
+    fn is_blamed_on_host(checked: &Checked) -> bool {
         matches!(checked.verdict, Verdict::Unknown(Reason::Host(_)))
     }
 
     #[test]
-    fn what_stood_still_is_left_out() {
-        assert_eq!(with("").verdict, Verdict::Invalid);
-        let found = with(&trouble("stopped", 1200, 5000));
+    fn stalled_time_is_excluded_from_a_gap() {
+        assert_eq!(check_gap_with("").verdict, Verdict::Invalid);
+        let found = check_gap_with(&host_event("stopped", 1200, 5000));
         assert_eq!(found.verdict, Verdict::Valid);
         assert_eq!(
-            with(&trouble("stopped", 1200, 2500)).verdict,
+            check_gap_with(&host_event("stopped", 1200, 2500)).verdict,
             Verdict::Invalid
         );
-        // Here each of the two parts is short enough, but both together are not.
-        assert!(is_the_hosts(&with(&trouble("stopped", 3000, 3400))));
+        // The parts before and after the stall are each within the bound, but their sum is not.
+        assert!(is_blamed_on_host(&check_gap_with(&host_event(
+            "stopped", 3000, 3400
+        ))));
         assert_eq!(
-            with(&trouble("stopped", 3000, 3200)).verdict,
+            check_gap_with(&host_event("stopped", 3000, 3200)).verdict,
             Verdict::Invalid,
             "nobody loses a leader by this"
         );
     }
 
-    /// Else a run in which the harness is always late would pass whatever happens.
+    /// Otherwise a run whose harness is always late would pass regardless of the system.
     #[test]
-    fn pauses_one_after_the_other_are_no_standstill() {
+    fn many_short_pauses_are_not_a_standstill() {
         let late: Vec<String> = (12..50)
-            .map(|tenth| trouble("stopped", tenth * 100, tenth * 100 + 100))
+            .map(|tenth| host_event("stopped", tenth * 100, tenth * 100 + 100))
             .collect();
-        assert!(is_the_hosts(&with(&late.join("\n"))));
+        assert!(is_blamed_on_host(&check_gap_with(&late.join("\n"))));
     }
 
     #[test]
-    fn too_little_processor_explains_a_gap_and_proves_nothing() {
-        let found = with(&trouble("starved", 1200, 5000));
-        assert!(is_the_hosts(&found));
+    fn cpu_starvation_during_a_gap_makes_it_unknown() {
+        let found = check_gap_with(&host_event("starved", 1200, 5000));
+        assert!(is_blamed_on_host(&found));
         assert_eq!(found.counted("longest_gap"), Some(4_100));
         assert!(found.counterexample.is_none());
-        let elsewhere = with(&trouble("starved", 5300, 6000));
+        let elsewhere = check_gap_with(&host_event("starved", 5300, 6000));
         assert_eq!(elsewhere.verdict, Verdict::Invalid);
     }
 
-    /// Each server may have kept the others waiting: what they waited adds up.
+    /// Each server may have delayed the others, so their waits add up.
     #[test]
-    fn short_waits_explain_as_much_as_they_took() {
+    fn cpu_waits_excuse_only_their_total_length() {
         let waited = |each_ms: u64| {
             let wait = |from: u64| {
                 format!(
@@ -460,36 +470,40 @@ mod tests {
                 )
             };
             let waits: Vec<String> = [1100, 2100, 3100, 3100, 4100].map(wait).into();
-            with(&waits.join("\n"))
+            check_gap_with(&waits.join("\n"))
         };
-        // A foreign history may say anything.
-        assert!(is_the_hosts(&waited(9_000_000_000_000)));
-        // The gap is of 4.1 s, and 2 s are allowed.
-        assert!(is_the_hosts(&waited(421)));
+        // An imported history may contain arbitrary values.
+        assert!(is_blamed_on_host(&waited(9_000_000_000_000)));
+        // The gap is 4.1 s, and the bound is 2 s.
+        assert!(is_blamed_on_host(&waited(421)));
         assert_eq!(waited(419).verdict, Verdict::Invalid);
     }
 
     #[test]
-    fn nobody_answers_for_a_full_disk() {
-        assert!(is_the_hosts(&with(&trouble("disk-full", 500, 600))));
+    fn a_full_disk_or_an_oom_kill_makes_a_gap_unknown() {
+        assert!(is_blamed_on_host(&check_gap_with(&host_event(
+            "disk-full",
+            500,
+            600
+        ))));
         let killed = format!(
             "0 observer start - {{\"service\":\"db\"}} @n1
              700 observer exit - {{\"service\":\"db\",\"how\":\"signal 9\"}} @n1
              {}",
-            trouble("out-of-memory", 500, 1000)
+            host_event("out-of-memory", 500, 1000)
         );
-        assert!(is_the_hosts(&with(&killed)));
+        assert!(is_blamed_on_host(&check_gap_with(&killed)));
         assert_eq!(
-            with(&trouble("out-of-memory", 500, 1000)).verdict,
+            check_gap_with(&host_event("out-of-memory", 500, 1000)).verdict,
             Verdict::Invalid,
             "memory ran out elsewhere on this machine"
         );
     }
 
     #[test]
-    fn nothing_is_checked_after_the_last_question() {
+    fn no_bound_is_checked_after_the_workload_stopped() {
         let asked = |until: u64| {
-            with(&format!(
+            check_gap_with(&format!(
                 "9000 observer asked - {{\"until_ns\":{until}000000}}"
             ))
         };

@@ -36,21 +36,21 @@ impl<'h> HostProblem<'h> {
     }
 }
 
-pub(crate) fn troubles(history: &History) -> impl Iterator<Item = HostProblem<'_>> {
+pub(crate) fn problems(history: &History) -> impl Iterator<Item = HostProblem<'_>> {
     history.events().filter_map(HostProblem::of)
 }
 
 /// When the harness or an agent did not run, so that events were recorded late.
 pub(crate) fn stalls(history: &History) -> Spans {
-    let stalls = troubles(history).filter(|trouble| matches!(trouble.why, "stopped" | "suspended"));
-    join(stalls.map(|trouble| trouble.span()).collect())
+    let stalls = problems(history).filter(|problem| matches!(problem.why, "stopped" | "suspended"));
+    join(stalls.map(|problem| problem.span()).collect())
 }
 
-/// When the machine was suspended, if this event says so: clocks that go on meanwhile show more
-/// time than that of the run.
+/// The start of a host suspension, if this event reports one. Other clocks keep running during it,
+/// while the run's clock does not.
 pub(crate) fn suspended_at(event: EventRef<'_>) -> Option<u64> {
-    let trouble = HostProblem::of(event).filter(|trouble| trouble.why == "suspended")?;
-    Some(trouble.from)
+    let problem = HostProblem::of(event).filter(|problem| problem.why == "suspended")?;
+    Some(problem.from)
 }
 
 /// The last `asked` event, which records that the workload stopped.

@@ -13,13 +13,13 @@ pub(crate) struct Unwritten {
     pub value: Value,
 }
 
-/// All such values, in the order of the history.
+/// The values that were read before any write of them was invoked, in history order.
 pub(crate) fn unwritten(history: &History) -> Vec<Unwritten> {
     let (mut known, mut found) = (FxHashSet::default(), Vec::new());
     for event in history.events() {
         let is_ok = event.kind() == Kind::Ok;
-        let may_happen = event.kind() == Kind::Invoke && event.op().outcome() != Outcome::Fail;
-        if !is_ok && !may_happen {
+        let may_take_effect = event.kind() == Kind::Invoke && event.op().outcome() != Outcome::Fail;
+        if !is_ok && !may_take_effect {
             continue;
         }
         let invoke = event
@@ -29,7 +29,7 @@ pub(crate) fn unwritten(history: &History) -> Vec<Unwritten> {
             .to_event();
         for (part, value, is_write) in accesses(&event.to_event(), &invoke) {
             let counts = if is_write {
-                may_happen
+                may_take_effect
             } else {
                 is_ok && !value.is_null()
             };

@@ -2,13 +2,13 @@
 
 use rustc_hash::FxHashMap;
 
-/// A stretch of time, in nanoseconds, `start` before `end`, that belongs to `owner`.
+/// A half-open time interval, in nanoseconds, that belongs to `owner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Interval {
     pub(crate) start: u64,
     pub(crate) end: u64,
     pub(crate) owner: u32,
-    /// Whatever the caller wants to find again.
+    /// A caller-defined identifier.
     pub(crate) tag: usize,
 }
 
@@ -17,14 +17,14 @@ pub(crate) struct Interval {
 pub(crate) struct Overlap {
     /// Time during which at least two owners had an interval, nanoseconds.
     pub(crate) ns: u64,
-    /// Maximal stretches of such time.
+    /// The number of maximal periods of overlap.
     pub(crate) episodes: u64,
-    /// The longest of them, from when to when.
+    /// The start and end of the longest period of overlap.
     pub(crate) longest: (u64, u64),
 }
 
 impl Overlap {
-    /// Adds what was found elsewhere at the same time: on another key.
+    /// Adds the overlap measured on another key.
     pub(crate) fn add(&mut self, other: Overlap) {
         self.ns += other.ns;
         self.episodes += other.episodes;
@@ -44,7 +44,7 @@ pub(crate) fn overlap(intervals: &[Interval]) -> Overlap {
         ends.push((interval.start, true, interval.owner));
         ends.push((interval.end, false, interval.owner));
     }
-    // At one instant, what ends comes before what begins: touching is not overlapping.
+    // At equal times, ends sort before starts, so touching intervals do not overlap.
     ends.sort_unstable();
     let mut open: FxHashMap<u32, u32> = FxHashMap::default();
     let mut found = Overlap::default();
@@ -72,9 +72,11 @@ pub(crate) fn overlap(intervals: &[Interval]) -> Overlap {
     found
 }
 
-/// Each interval that overlaps one of another owner that began before it, after the one of those
-/// that lasts longest. `intervals` are sorted by start.
-pub(crate) fn clashes(intervals: &[Interval]) -> impl Iterator<Item = (Interval, Interval)> {
+/// Pairs `(earlier, later)` of overlapping intervals with different owners: for each `later`, the
+/// `earlier` that ends last. `intervals` must be sorted by start.
+pub(crate) fn overlapping_pairs(
+    intervals: &[Interval],
+) -> impl Iterator<Item = (Interval, Interval)> {
     let mut furthest = Furthest::default();
     let lasting = intervals
         .iter()
@@ -86,7 +88,7 @@ pub(crate) fn clashes(intervals: &[Interval]) -> impl Iterator<Item = (Interval,
     })
 }
 
-/// The interval that reaches furthest, and the one that reaches furthest among other owners.
+/// The latest-ending interval, and the latest-ending one with a different owner.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Furthest {
     first: Option<Interval>,
@@ -94,7 +96,7 @@ pub(crate) struct Furthest {
 }
 
 impl Furthest {
-    /// Takes an interval into account.
+    /// Adds an interval.
     pub(crate) fn add(&mut self, interval: Interval) {
         match self.first {
             Some(first) if interval.end <= first.end => {
@@ -111,7 +113,7 @@ impl Furthest {
         }
     }
 
-    /// The interval that reaches furthest among those of other owners.
+    /// The latest-ending interval that does not belong to `owner`.
     pub(crate) fn other_than(&self, owner: u32) -> Option<Interval> {
         self.first
             .filter(|first| first.owner != owner)
@@ -143,7 +145,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn overlap_is_what_counting_instants_says(all in intervals()) {
+        fn overlap_agrees_with_counting_instants(all in intervals()) {
             let busy: Vec<bool> = (0..40u64).map(|instant| {
                 let mut owners: Vec<u32> = all.iter()
                     .filter(|interval| interval.start <= instant && instant < interval.end)
@@ -159,11 +161,11 @@ mod tests {
             let found = overlap(&all);
             prop_assert_eq!(found.ns, ns);
             prop_assert!(found.episodes >= episodes);
-            prop_assert_eq!(clashes(&all).next().is_some(), ns > 0);
+            prop_assert_eq!(overlapping_pairs(&all).next().is_some(), ns > 0);
         }
 
         #[test]
-        fn furthest_keeps_the_best_of_two_owners(all in intervals(), owner in 0u32..3) {
+        fn furthest_finds_the_latest_end_among_other_owners(all in intervals(), owner in 0u32..3) {
             let mut furthest = Furthest::default();
             for &interval in &all {
                 furthest.add(interval);

@@ -20,26 +20,27 @@ use crate::shared::membership::{Membership, servers};
 use crate::shared::spans::Spans;
 use crate::words;
 
-/// An answer says nothing about what was so many usual intervals later, ...
-const KNOWN_INTERVALS: u64 = 5;
-/// ... or a second, if that is longer.
-const KNOWN_MIN_NS: u64 = 1_000_000_000;
+/// A status response stays valid for this many polling intervals.
+const VALIDITY_INTERVALS: u64 = 5;
+/// A status response stays valid for at least this long.
+const VALIDITY_MIN_NS: u64 = 1_000_000_000;
 
-/// How the error of a `leader` event starts when the node answered with a malformed status.
+/// The prefix of a `leader` event's error when the node returned a malformed status.
 pub const MALFORMED_STATUS: &str = "`status` is not understood";
 
-/// What one node said about who leads.
+/// One node's report of the current leader.
 pub struct View<'h> {
-    /// The answer.
+    /// The status response.
     pub event: EventRef<'h>,
-    /// When the node was asked, in ns: what it says was so at some time from then until the answer.
+    /// When the status was requested, in ns. The report was true at some time between then and the
+    /// response.
     pub asked: u64,
-    /// The leader; `None` if the node knew none or did not answer.
+    /// The leader; `None` if the node knew none or did not respond.
     pub leader: Option<Ident>,
-    /// The term, where the node told one.
+    /// The term, if the node reported one.
     pub term: Option<i128>,
-    /// The term of the last entry that the node applied, where it told only that: there was such a
-    /// term, but the leader that the node names may be of a later one.
+    /// The term of the node's last applied entry, if it reports only that. The leader that it names
+    /// may belong to a later term.
     pub applied_term: Option<i128>,
 }
 
@@ -49,24 +50,24 @@ impl<'h> View<'h> {
         let leader = value.get("leader").filter(|leader| !leader.is_null());
         View {
             event,
-            asked: asked(event),
+            asked: request_time(event),
             leader: leader.filter(|_| event.error().is_none()).map(Ident::of),
             term: integer_at(value, "term"),
             applied_term: integer_at(value, "applied_term"),
         }
     }
 
-    /// The node that was asked; empty where the history does not say.
+    /// The polled node; empty if the history does not name it.
     pub fn node(&self) -> &'h str {
         self.event.node().unwrap_or("")
     }
 
-    /// Whether the node could not be asked or did not answer.
+    /// Whether the node was unreachable or did not respond.
     pub fn is_silent(&self) -> bool {
         self.event.error().is_some()
     }
 
-    /// Whether the node says that it leads itself.
+    /// Whether the node reports itself as the leader.
     pub fn is_claim(&self) -> bool {
         let named = self.event.value().get("leader").and_then(ValueRef::as_str);
         self.leader.is_some() && named.is_some() && named == self.event.node()
@@ -87,22 +88,24 @@ impl<'h> View<'h> {
             == Some(false)
     }
 
-    /// A term that there was: that of the leader, or one that is no later.
+    /// The reported term, or else the applied term, which is a lower bound on it.
     pub fn known_term(&self) -> Option<i128> {
         self.term.or(self.applied_term)
     }
 }
 
-fn asked(event: EventRef<'_>) -> u64 {
+fn request_time(event: EventRef<'_>) -> u64 {
     let asked = event.value().get("asked_ns").and_then(ValueRef::as_u64);
     event.time().min(asked.unwrap_or(u64::MAX))
 }
 
-/// What nodes said about who leads, in the order in which they were asked.
+/// All leader reports of a history, in order of request.
 pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
     let seen = history.events();
     let seen = seen.filter(|event| event.is_observer() && event.f() == "leader");
-    let mut order: Vec<(u64, usize)> = seen.map(|event| (asked(event), event.index())).collect();
+    let mut order: Vec<(u64, usize)> = seen
+        .map(|event| (request_time(event), event.index()))
+        .collect();
     order.sort_unstable();
     let events = order.into_iter().map(|(_, index)| history.event(index));
     events.map(View::of)
@@ -124,7 +127,7 @@ pub(crate) fn groups(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
     groups
 }
 
-/// Selects the answers that prove who led in a term.
+/// Selects the status responses that prove who led in a term.
 ///
 /// A follower may learn a new term before it forgets the old leader, as in MongoDB, so a node's
 /// own claim is needed. A report about a node that is not polled is the best evidence available,
@@ -136,7 +139,7 @@ pub(crate) struct TermProof<'h> {
 }
 
 impl<'h> TermProof<'h> {
-    /// Whether this answer is proof. Call it for every answer, in the order of [`views`].
+    /// Whether this response is proof. Call it for every response, in the order of [`views`].
     pub(crate) fn accepts(&mut self, view: &View<'h>) -> bool {
         if self.polled.is_empty() {
             self.polled.extend(servers(view.event.history()));
@@ -155,8 +158,8 @@ impl<'h> TermProof<'h> {
     }
 }
 
-/// For how long an answer is believed after it was given, in ns, and the usual time between two
-/// questions to one node, the median; 0 if nobody was asked twice.
+/// How long a status response stays valid, and the median polling interval of a node, both in ns.
+/// The interval is 0 if no node was polled twice.
 pub fn sampling(history: &History) -> (u64, u64) {
     let mut last: FxHashMap<(&str, Option<u32>), u64> = FxHashMap::default();
     let mut steps: Vec<u64> = Vec::new();
@@ -166,28 +169,30 @@ pub fn sampling(history: &History) -> (u64, u64) {
         }
     }
     let middle = steps.len() / 2;
-    let usual = match steps.len() {
+    let median = match steps.len() {
         0 => 0,
         _ => *steps.select_nth_unstable(middle).1,
     };
-    let believed = usual.saturating_mul(KNOWN_INTERVALS).max(KNOWN_MIN_NS);
-    (believed, usual)
+    let validity = median
+        .saturating_mul(VALIDITY_INTERVALS)
+        .max(VALIDITY_MIN_NS);
+    (validity, median)
 }
 
-/// A stretch of time in which a node said whenever it was asked that it leads.
+/// A period in which a node reported itself as leader at every poll.
 pub(crate) struct Claim<'h> {
-    /// Its first answer, by which it did.
+    /// The first response of the period.
     pub(crate) first: EventRef<'h>,
-    /// Its last answer.
+    /// The last response of the period.
     pub(crate) last: EventRef<'h>,
-    /// When that was asked for, in ns: until then it did.
+    /// When the last response was requested, in ns. The node claimed to lead at least until then.
     pub(crate) until: u64,
 }
 
-/// The stretches in which nodes said that they lead. One ends where the node says something else,
-/// or nothing, or was not asked for so long that nobody knows.
+/// The periods in which nodes claimed to lead. A claim ends when the node reports anything else,
+/// does not respond, or is not polled before its last response expires.
 pub(crate) fn claims(history: &History) -> Vec<Claim<'_>> {
-    let (believed, _) = sampling(history);
+    let (validity, _) = sampling(history);
     let mut claims: Vec<Claim<'_>> = Vec::new();
     let mut open: FxHashMap<(&str, Option<u32>), usize> = FxHashMap::default();
     for view in views(history) {
@@ -197,7 +202,7 @@ pub(crate) fn claims(history: &History) -> Vec<Claim<'_>> {
             continue;
         }
         let claim = open.get(&who).map(|&at| &mut claims[at]);
-        match claim.filter(|claim| view.asked.saturating_sub(claim.last.time()) <= believed) {
+        match claim.filter(|claim| view.asked.saturating_sub(claim.last.time()) <= validity) {
             Some(claim) => (claim.last, claim.until) = (view.event, view.asked),
             None => {
                 open.insert(who, claims.len());
@@ -212,15 +217,15 @@ pub(crate) fn claims(history: &History) -> Vec<Claim<'_>> {
     claims
 }
 
-/// A node that led, in one term where terms are told.
+/// One node's period as leader; one per term, if nodes report terms.
 pub struct Leadership<'h> {
     /// The leader.
     pub leader: Ident,
-    /// Its term, where nodes tell one.
+    /// The leader's term, if nodes report one.
     pub term: Option<i128>,
-    /// Since when it was seen to lead, in ns.
+    /// When the node was first observed to lead, in ns.
     pub from: u64,
-    /// The answer that left no doubt.
+    /// The status response that established the leadership.
     pub event: EventRef<'h>,
 }
 
@@ -232,31 +237,31 @@ impl Leadership<'_> {
     }
 }
 
-/// A term higher than all before.
+/// An increase of the highest reported term.
 pub struct Rise<'h> {
-    /// When it was first seen, in ns.
+    /// When the new term was first observed, in ns.
     pub at: u64,
-    /// How many terms had begun since the last one that was seen; the first counts as one.
+    /// The size of the increase; the first observed term counts as one.
     pub by: u64,
-    /// The answer that told it.
+    /// The status response that reported the new term.
     pub event: EventRef<'h>,
 }
 
-/// Who led one consensus group, and when.
+/// The leaders and terms of one consensus group over time.
 #[derive(Default)]
 pub struct Leaders<'h> {
     /// The leaderships, in order. One lasts until the next.
     pub leaderships: Vec<Leadership<'h>>,
-    /// The rises of the term, in order.
+    /// The term increases, in order.
     pub terms: Vec<Rise<'h>>,
-    /// When it is certain that no leader was named by a majority of the members that were ever
-    /// asked, in ns. Who did not answer may have named any.
+    /// The periods, in ns, in which certainly no leader was named by a majority of the polled
+    /// members. A node that did not respond may have named any leader.
     pub leaderless: Vec<(u64, u64)>,
     /// The key of the group.
     group: Option<u32>,
-    /// The first leader of each term that was told.
+    /// The first proven leader of each reported term.
     by_term: FxHashMap<i128, (Ident, EventRef<'h>)>,
-    /// Terms for which another leader was named too, and since when, in ns.
+    /// The terms with a second proven leader, and when it was first observed, in ns.
     split: FxHashMap<i128, u64>,
 }
 
@@ -289,29 +294,29 @@ impl<'h> Leaders<'h> {
         events: &[usize],
     ) -> Leaders<'h> {
         let views = || events.iter().map(|&index| View::of(history.event(index)));
-        let mut places: FxHashMap<&str, usize> = FxHashMap::default();
+        let mut slots: FxHashMap<&str, usize> = FxHashMap::default();
         for view in views() {
-            let next = places.len();
-            places.entry(view.node()).or_insert(next);
+            let next = slots.len();
+            slots.entry(view.node()).or_insert(next);
         }
-        let mut election = Election {
-            seats: places.iter().map(|_| NodeStatus::default()).collect(),
+        let mut tracker = LeaderTracker {
+            statuses: slots.iter().map(|_| NodeStatus::default()).collect(),
             damaged: DamagedNodes::of(history),
-            ..Election::default()
+            ..LeaderTracker::default()
         };
         let mut departed: Vec<usize> = Vec::new();
         for view in views() {
-            let place = places[view.node()];
-            departed.retain(|&other| other != place);
-            departed.extend(view.has_left().then_some(place));
+            let slot = slots[view.node()];
+            departed.retain(|&other| other != slot);
+            departed.extend(view.has_left().then_some(slot));
             let absent = membership
                 .absent_at(view.asked)
-                .filter_map(|node| places.get(node).copied())
+                .filter_map(|node| slots.get(node).copied())
                 .filter(|other| !departed.contains(other));
-            election.set_absent(absent.chain(departed.iter().copied()).collect());
-            election.hear(place, view);
+            tracker.set_absent(absent.chain(departed.iter().copied()).collect());
+            tracker.observe(slot, view);
         }
-        election.finish(history.end())
+        tracker.finish(history.end())
     }
 
     /// Whether an observation is about this group.
@@ -319,7 +324,7 @@ impl<'h> Leaders<'h> {
         view.event.key_id() == self.group
     }
 
-    /// The leaderships of a node other than the one that led before.
+    /// The leaderships whose leader differs from the previous one.
     pub fn changes(&self) -> impl Iterator<Item = &Leadership<'h>> {
         let pairs = self.leaderships.windows(2);
         pairs
@@ -327,7 +332,8 @@ impl<'h> Leaders<'h> {
             .map(|pair| &pair[1])
     }
 
-    /// The parts of a fault in which one of its targets led; all of it if no leader is known.
+    /// The parts of a fault's duration in which one of its targets led; the whole duration if no
+    /// leader is known.
     pub(crate) fn led_by_target(&self, fault: &Fault<'_>) -> Spans {
         let (begin, end) = (fault.begin_time(), fault.end_time());
         if self.leaderships.is_empty() {
@@ -342,8 +348,10 @@ impl<'h> Leaders<'h> {
         self.leaderships
             .iter()
             .zip(ends)
-            .filter(|&(led, until)| led.from < end && begin < until && fault.involves(&led.name()))
-            .map(|(led, until)| (led.from.max(begin), until.min(end)))
+            .filter(|&(leadership, until)| {
+                leadership.from < end && begin < until && fault.involves(&leadership.name())
+            })
+            .map(|(leadership, until)| (leadership.from.max(begin), until.min(end)))
             .collect()
     }
 
@@ -356,39 +364,39 @@ impl<'h> Leaders<'h> {
 /// A node's latest reported status.
 #[derive(Default)]
 struct NodeStatus {
-    /// Whether it answered at all.
+    /// Whether the node responded to its latest poll.
     answered: bool,
-    /// Whom it named, and in which term.
+    /// The leader and term that the node reported.
     named: Option<(Ident, Option<i128>)>,
     asked: u64,
-    /// When it was first asked and said the same, without saying anything else in between.
+    /// When the node was first polled in its current run of identical reports.
     since: u64,
 }
 
-/// Follows the answers in the order of the questions.
+/// Derives the leaders of one group from its status responses, in order of request.
 #[derive(Default)]
-struct Election<'h> {
+struct LeaderTracker<'h> {
     proof: TermProof<'h>,
     damaged: DamagedNodes<'h>,
-    seats: Vec<NodeStatus>,
-    /// The seats of nodes that are not members now. They stay empty.
+    statuses: Vec<NodeStatus>,
+    /// The indices of the nodes that are not members now. Their statuses stay empty.
     absent: Vec<usize>,
     votes: FxHashMap<Ident, usize>,
-    /// The highest term that was told.
+    /// The highest reported term.
     term_max: Option<i128>,
-    /// The highest term that was told together with a leader.
+    /// The highest term that was reported together with a leader.
     led_term_max: Option<i128>,
-    /// When the answer came that left no doubt about the newest leader: who was asked before that
-    /// says nothing against it.
+    /// When the response that established the newest leader arrived. Polls sent earlier cannot
+    /// contradict it.
     settled: u64,
     leaderless_since: Option<u64>,
     found: Leaders<'h>,
 }
 
-impl<'h> Election<'h> {
+impl<'h> LeaderTracker<'h> {
     fn set_absent(&mut self, absent: Vec<usize>) {
-        for &place in &absent {
-            if let Some((named, _)) = std::mem::take(&mut self.seats[place]).named
+        for &slot in &absent {
+            if let Some((named, _)) = std::mem::take(&mut self.statuses[slot]).named
                 && let Some(votes) = self.votes.get_mut(&named)
             {
                 *votes -= 1;
@@ -397,22 +405,22 @@ impl<'h> Election<'h> {
         self.absent = absent;
     }
 
-    fn members(&self) -> usize {
-        self.seats.len() - self.absent.len()
+    fn member_count(&self) -> usize {
+        self.statuses.len() - self.absent.len()
     }
 
-    fn hear(&mut self, place: usize, view: View<'h>) {
-        self.raise(&view);
-        if !self.absent.contains(&place) {
-            self.seat(place, &view);
+    fn observe(&mut self, slot: usize, view: View<'h>) {
+        self.record_term(&view);
+        if !self.absent.contains(&slot) {
+            self.update_status(slot, &view);
         }
-        self.watch_majority(&view);
+        self.track_leaderless(&view);
         let is_proof = self.proof.accepts(&view);
         let Some(leader) = &view.leader else { return };
         if let Some(term) = view.term.filter(|_| is_proof) {
             let first = self.found.by_term.entry(term);
             let first = first.or_insert_with(|| (leader.clone(), view.event));
-            if first.0 != *leader && self.damaged.is_between(first.1, view.event) {
+            if first.0 != *leader && self.damaged.lost_data_between(first.1, view.event) {
                 *first = (leader.clone(), view.event);
             } else if first.0 != *leader {
                 self.found.split.entry(term).or_insert(view.asked);
@@ -422,14 +430,14 @@ impl<'h> Election<'h> {
         let is_other = current.is_none_or(|current| current.leader != *leader);
         let is_newer = view.known_term() > self.led_term_max;
         self.led_term_max = self.led_term_max.max(view.known_term());
-        // A leader may be elected again, which only its own term tells.
+        // Only a newer term shows that the same leader was re-elected.
         let is_elected = is_newer && (is_other || view.term.is_some());
-        if is_elected || (is_other && self.is_backed(leader)) {
-            self.lead(view);
+        if is_elected || (is_other && self.has_majority_support(leader)) {
+            self.start_leadership(view);
         }
     }
 
-    fn raise(&mut self, view: &View<'h>) {
+    fn record_term(&mut self, view: &View<'h>) {
         let Some(term) = view.known_term().filter(|&term| Some(term) > self.term_max) else {
             return;
         };
@@ -442,11 +450,11 @@ impl<'h> Election<'h> {
         self.term_max = Some(term);
     }
 
-    fn seat(&mut self, place: usize, view: &View<'h>) {
-        let seat = &mut self.seats[place];
+    fn update_status(&mut self, slot: usize, view: &View<'h>) {
+        let status = &mut self.statuses[slot];
         let named = view.leader.clone().map(|leader| (leader, view.term));
-        if seat.named != named {
-            if let Some((old, _)) = &seat.named
+        if status.named != named {
+            if let Some((old, _)) = &status.named
                 && let Some(votes) = self.votes.get_mut(old)
             {
                 *votes -= 1;
@@ -454,36 +462,42 @@ impl<'h> Election<'h> {
             if let Some((new, _)) = &named {
                 *self.votes.entry(new.clone()).or_default() += 1;
             }
-            seat.named = named;
-            seat.since = view.asked;
+            status.named = named;
+            status.since = view.asked;
         }
-        seat.asked = view.asked;
-        seat.answered = !view.is_silent();
+        status.asked = view.asked;
+        status.answered = !view.is_silent();
     }
 
-    /// Whether a majority of the nodes, asked since the newest leader was settled, names this one.
-    /// Of two nodes, or four, half are enough where nobody names another: the rest may be dead.
-    fn is_backed(&self, leader: &Ident) -> bool {
-        let names =
-            |seat: &&NodeStatus| seat.named.as_ref().is_some_and(|(name, _)| name == leader);
-        let backing = self.seats.iter().filter(names);
-        let backing = backing.filter(|seat| seat.asked >= self.settled).count();
-        let naming = self.seats.iter().filter(|seat| seat.named.is_some());
+    /// Whether a majority of the nodes, polled since the newest leader was established, names this
+    /// leader. Exactly half suffices if no node names another, because the rest may be down.
+    fn has_majority_support(&self, leader: &Ident) -> bool {
+        let names = |status: &&NodeStatus| {
+            status
+                .named
+                .as_ref()
+                .is_some_and(|(name, _)| name == leader)
+        };
+        let backing = self.statuses.iter().filter(names);
+        let backing = backing
+            .filter(|status| status.asked >= self.settled)
+            .count();
+        let naming = self.statuses.iter().filter(|status| status.named.is_some());
         let is_undisputed = || naming.count() == backing;
-        match (backing * 2).cmp(&self.members()) {
+        match (backing * 2).cmp(&self.member_count()) {
             std::cmp::Ordering::Greater => true,
             std::cmp::Ordering::Equal => is_undisputed(),
             std::cmp::Ordering::Less => false,
         }
     }
 
-    /// Another leadership begins: when the first of those who name it now was asked, unless that
-    /// was in the days of the leader before.
-    fn lead(&mut self, view: View<'h>) {
+    /// Starts a leadership at the earliest poll of the nodes that now name this leader, ignoring
+    /// polls from before the previous leader was established.
+    fn start_leadership(&mut self, view: View<'h>) {
         let Some(leader) = view.leader else { return };
-        let said = Some((leader.clone(), view.term));
-        let same = self.seats.iter().filter(|seat| seat.named == said);
-        let since = same.map(|seat| seat.since);
+        let report = Some((leader.clone(), view.term));
+        let same = self.statuses.iter().filter(|status| status.named == report);
+        let since = same.map(|status| status.since);
         let from = since.filter(|&since| since >= self.settled).min();
         self.settled = view.event.time();
         self.found.leaderships.push(Leadership {
@@ -494,10 +508,15 @@ impl<'h> Election<'h> {
         });
     }
 
-    fn watch_majority(&mut self, view: &View<'h>) {
-        let unknown = self.seats.iter().filter(|seat| !seat.answered).count() - self.absent.len();
+    fn track_leaderless(&mut self, view: &View<'h>) {
+        let unknown = self
+            .statuses
+            .iter()
+            .filter(|status| !status.answered)
+            .count()
+            - self.absent.len();
         let most = self.votes.values().max().copied().unwrap_or(0);
-        if (most + unknown) * 2 > self.members() {
+        if (most + unknown) * 2 > self.member_count() {
             self.end_leaderless(view.asked);
         } else {
             self.leaderless_since.get_or_insert(view.event.time());

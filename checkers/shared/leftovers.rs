@@ -11,31 +11,32 @@ use serde_json::{Value, json};
 
 use crate::shared::initial_values::Unwritten;
 
-/// An operation that leaves something.
-struct Put {
+/// An operation that creates part of the initial state.
+struct SetupOp {
     process: Option<Process>,
     f: &'static str,
     key: Option<Value>,
     value: Value,
 }
 
-/// The history with what was there, and how many events say so; nothing if nothing was there.
-pub(crate) fn put_first(history: &History) -> Option<(History, usize)> {
+/// The history with operations prepended that create its inferred initial state, and the number of
+/// prepended events; `None` if it started empty.
+pub(crate) fn prepend_initial_state(history: &History) -> Option<(History, usize)> {
     prepend(history, &Leftovers::of(history).found)
 }
 
-fn prepend(history: &History, found: &[Put]) -> Option<(History, usize)> {
+fn prepend(history: &History, found: &[SetupOp]) -> Option<(History, usize)> {
     if found.is_empty() {
         return None;
     }
     let mut builder = HistoryBuilder::new(history.header.clone());
     let mut time = 0;
-    for put in found {
-        let process = put.process.clone();
+    for setup in found {
+        let process = setup.process.clone();
         let process = process.unwrap_or_else(|| Process::Name("before".to_owned()));
         for kind in [Kind::Invoke, Kind::Ok] {
-            let mut event = Event::new(time, process.clone(), kind, put.f, put.value.clone());
-            event.key.clone_from(&put.key);
+            let mut event = Event::new(time, process.clone(), kind, setup.f, setup.value.clone());
+            event.key.clone_from(&setup.key);
             builder.push(&event).ok()?;
             time += 1;
         }
@@ -48,13 +49,13 @@ fn prepend(history: &History, found: &[Put]) -> Option<(History, usize)> {
     Some((builder.finish(), 2 * found.len()))
 }
 
-/// Like [`put_first`] for registers: writes the first value that each was seen to hold before any
-/// operation could have written it.
-pub(crate) fn write_first(history: &History) -> Option<(History, usize)> {
+/// Like [`prepend_initial_state`] for registers: writes the first value that each was seen to hold
+/// before any operation could have written it.
+pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usize)> {
     let mut registers = FxHashSet::default();
     let mut unwritten = crate::shared::initial_values::unwritten(history);
     unwritten.retain(|seen| registers.insert(format!("{:?} {}", seen.key, seen.part)));
-    let write = |seen: Unwritten| Put {
+    let write = |seen: Unwritten| SetupOp {
         process: None,
         f: if seen.part.is_null() { "write" } else { "txn" },
         value: match seen.part {
@@ -69,11 +70,11 @@ pub(crate) fn write_first(history: &History) -> Option<(History, usize)> {
     )
 }
 
-/// What is found by going through a history.
+/// The initial state inferred so far.
 #[derive(Default)]
 struct Leftovers {
-    found: Vec<Put>,
-    /// What somebody has asked for, or was found to be there, by key and part.
+    found: Vec<SetupOp>,
+    /// The elements already written or inferred, by key and part.
     known: FxHashSet<String>,
 }
 
@@ -82,10 +83,10 @@ impl Leftovers {
         let mut all = Leftovers::default();
         for event in history.events() {
             match event.kind() {
-                Kind::Invoke => all.ask(&event.to_event()),
+                Kind::Invoke => all.record_invocation(&event.to_event()),
                 Kind::Ok => {
-                    let asked = event.partner().unwrap_or(event).to_event();
-                    all.look(&event.to_event().value, &asked);
+                    let invoke = event.partner().unwrap_or(event).to_event();
+                    all.record_response(&event.to_event().value, &invoke);
                 }
                 _ => {}
             }
@@ -93,64 +94,65 @@ impl Leftovers {
         all
     }
 
-    fn ask(&mut self, asked: &Event) {
-        match asked.f.as_str() {
+    fn record_invocation(&mut self, invoke: &Event) {
+        match invoke.f.as_str() {
             "add" | "enqueue" | "put" | "append" => {
-                self.is_new(asked, &Value::Null, &asked.value);
+                self.is_new(invoke, &Value::Null, &invoke.value);
             }
-            "cas" => _ = self.is_new(asked, &Value::Null, &asked.value[1]),
-            "acquire" => _ = self.is_new(asked, &Value::Null, &holder(asked)),
+            "cas" => _ = self.is_new(invoke, &Value::Null, &invoke.value[1]),
+            "acquire" => _ = self.is_new(invoke, &Value::Null, &holder_marker(invoke)),
             "txn" => {
-                for part in parts(&asked.value, "append") {
-                    self.is_new(asked, &part[1], &part[2]);
+                for part in micro_ops(&invoke.value, "append") {
+                    self.is_new(invoke, &part[1], &part[2]);
                 }
             }
             _ => {}
         }
     }
 
-    /// Looks at an answer.
-    fn look(&mut self, answer: &Value, asked: &Event) {
-        match asked.f.as_str() {
+    /// Infers initial state from a successful operation.
+    fn record_response(&mut self, output: &Value, invoke: &Event) {
+        match invoke.f.as_str() {
             "read" | "final-read" => {
-                items(answer).for_each(|item| self.element(asked, "add", item))
+                items(output).for_each(|item| self.infer_element(invoke, "add", item))
             }
-            "dequeue" if !answer.is_null() => self.element(asked, "enqueue", answer),
-            "drain" => items(answer).for_each(|item| self.element(asked, "enqueue", item)),
+            "dequeue" if !output.is_null() => self.infer_element(invoke, "enqueue", output),
+            "drain" => items(output).for_each(|item| self.infer_element(invoke, "enqueue", item)),
             "txn" => {
-                for part in parts(answer, "r") {
+                for part in micro_ops(output, "r") {
                     for element in items(&part[2]) {
-                        if self.is_new(asked, &part[1], element) {
-                            self.put(asked, "txn", json!([["append", part[1], element]]));
+                        if self.is_new(invoke, &part[1], element) {
+                            self.add_setup(invoke, "txn", json!([["append", part[1], element]]));
                         }
                     }
                 }
             }
-            "get" => self.text(asked, answer),
-            "cas" => self.text(asked, &asked.value[0]),
-            "release" if self.is_new(asked, &Value::Null, &holder(asked)) => {
-                self.put(asked, "acquire", asked.value.clone());
+            "get" => self.infer_string(invoke, output),
+            "cas" => self.infer_string(invoke, &invoke.value[0]),
+            "release" if self.is_new(invoke, &Value::Null, &holder_marker(invoke)) => {
+                self.add_setup(invoke, "acquire", invoke.value.clone());
             }
             _ => {}
         }
     }
 
-    /// Whether this is heard of for the first time in the object of an operation.
-    fn is_new(&mut self, asked: &Event, part: &Value, element: &Value) -> bool {
-        self.known.insert(name(asked, part, element))
+    /// Records an element of the operation's object, and returns whether it is new.
+    fn is_new(&mut self, invoke: &Event, part: &Value, element: &Value) -> bool {
+        self.known.insert(element_id(invoke, part, element))
     }
 
-    fn element(&mut self, asked: &Event, f: &'static str, element: &Value) {
-        if self.is_new(asked, &Value::Null, element) {
-            self.put(asked, f, element.clone());
+    fn infer_element(&mut self, invoke: &Event, f: &'static str, element: &Value) {
+        if self.is_new(invoke, &Value::Null, element) {
+            self.add_setup(invoke, f, element.clone());
         }
     }
 
-    /// The value of a key, without what was appended since.
-    fn text(&mut self, asked: &Event, value: &Value) {
+    /// Infers a key's initial value by removing the suffixes that are known to have been written.
+    fn infer_string(&mut self, invoke: &Event, value: &Value) {
         let is_known = |text: &str| {
             let text = Value::from(text);
-            self.known.contains(&name(asked, &Value::Null, &text))
+            self.known
+                .contains(&element_id(invoke, &Value::Null, &text))
         };
         let left = match value.as_str() {
             Some(mut text) => {
@@ -166,16 +168,16 @@ impl Leftovers {
             None => value.clone(),
         };
         if !left.is_null() && left != "" {
-            self.element(asked, "put", &left);
+            self.infer_element(invoke, "put", &left);
         }
     }
 
-    fn put(&mut self, asked: &Event, f: &'static str, value: Value) {
-        self.found.push(Put {
-            // Who gives a lock back had it.
-            process: (f == "acquire").then(|| asked.process.clone()),
+    fn add_setup(&mut self, invoke: &Event, f: &'static str, value: Value) {
+        self.found.push(SetupOp {
+            // A process that releases a lock must have held it.
+            process: (f == "acquire").then(|| invoke.process.clone()),
             f,
-            key: asked.key.clone(),
+            key: invoke.key.clone(),
             value,
         });
     }
@@ -185,16 +187,16 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// The parts of a transaction that do this.
-fn parts<'v>(txn: &'v Value, f: &'static str) -> impl Iterator<Item = &'v Value> {
+/// The micro-operations of a transaction with function `f`.
+fn micro_ops<'v>(txn: &'v Value, f: &'static str) -> impl Iterator<Item = &'v Value> {
     items(txn).filter(move |part| part[0] == f)
 }
 
-/// Who has a lock.
-fn holder(asked: &Event) -> Value {
-    format!("held by {:?}", asked.process).into()
+/// A pseudo-element that stands for this process holding the lock.
+fn holder_marker(invoke: &Event) -> Value {
+    format!("held by {:?}", invoke.process).into()
 }
 
-fn name(asked: &Event, part: &Value, element: &Value) -> String {
-    format!("{:?} {part} {element}", asked.key)
+fn element_id(invoke: &Event, part: &Value, element: &Value) -> String {
+    format!("{:?} {part} {element}", invoke.key)
 }

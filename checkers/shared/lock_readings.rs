@@ -34,7 +34,7 @@ const TTL_MS_MIN: f64 = 100.0;
 /// A lock with fencing tokens is usually a lease. It is assumed to last at least this long.
 const UNSTATED_TTL_MS: u64 = 1000;
 
-/// Checks a history, and compares the result with that of its other readings.
+/// Checks a history, and compares the result with those of its other interpretations.
 pub(crate) fn check(
     checker: &dyn Checker,
     history: &History,
@@ -59,29 +59,31 @@ pub(crate) fn check(
         ));
     }
     let settle = |history: &History, found: Checked| {
-        let doubt = match found.verdict {
-            Verdict::Invalid if is_model => other_owners(history, check)
-                .or_else(|| call_ids(history, check))
-                .or_else(|| refused_release(history, check))
-                .or_else(|| is_guessed(history, "mutex").then(|| expiry(history, budget))?),
+        let ambiguity = match found.verdict {
+            Verdict::Invalid if is_model => ownership_ambiguity(history, check)
+                .or_else(|| call_id_ambiguity(history, check))
+                .or_else(|| refused_release_ambiguity(history, check))
+                .or_else(|| {
+                    is_inferred_model(history, "mutex")
+                        .then(|| expiry_ambiguity(history, budget))?
+                }),
             Verdict::Invalid
                 if checker.name() == MUTUAL_EXCLUSION.name() && with_ttl(history).is_some() =>
             {
-                expiry(history, budget)
+                expiry_ambiguity(history, budget)
             }
-            Verdict::Valid if is_model && is_guessed(history, "lease") => {
-                with_ttl(history).and_then(|(leased, why)| overlaps(&leased, budget).then_some(why))
-            }
+            Verdict::Valid if is_model && is_inferred_model(history, "lease") => with_ttl(history)
+                .and_then(|(leased, why)| has_overlapping_holds(&leased, budget).then_some(why)),
             _ => None,
         };
-        match doubt {
+        match ambiguity {
             Some(why) => found.open(why),
             None => found,
         }
     };
     let mut found = settle(history, found);
     for path in key_paths(history, &|op| op.invoke.meaning()) {
-        let Some(keyed) = mapped(history, &format!("{path}=key")) else {
+        let Some(keyed) = with_mapping(history, &format!("{path}=key")) else {
             continue;
         };
         let by_key = settle(&keyed, check(&keyed));
@@ -91,13 +93,13 @@ pub(crate) fn check(
                  does, or --map {path}=ignore"
             ));
         }
-        // Operations on one key are a counterexample under both readings.
+        // Operations on one key are a counterexample under both interpretations.
         found.counterexample = by_key.counterexample;
     }
     found
 }
 
-fn mapped(history: &History, rules: &str) -> Option<History> {
+fn with_mapping(history: &History, rules: &str) -> Option<History> {
     let mut other = history.clone();
     rules.parse::<Mapping>().ok()?.apply(&mut other).ok()?;
     Some(other)
@@ -107,18 +109,22 @@ fn model(history: &History) -> &'static str {
     linearizable::models::of_header(&history.header).name
 }
 
-/// Whether this is the model, and the user did not choose it.
-fn is_guessed(history: &History, name: &str) -> bool {
+/// Whether `name` is the model, and was inferred rather than chosen by the user.
+fn is_inferred_model(history: &History, name: &str) -> bool {
     model(history) == name && !history.header.params.contains_key("model")
 }
 
-fn holds_as(model: &str, history: &History, check: &dyn Fn(&History) -> Checked) -> bool {
+fn is_valid_with_model(
+    model: &str,
+    history: &History,
+    check: &dyn Fn(&History) -> Checked,
+) -> bool {
     let mut other = history.clone();
     other.header.params.insert("model".to_owned(), model.into());
     check(&other).verdict == Verdict::Valid
 }
 
-fn overlaps(history: &History, budget: &Budget) -> bool {
+fn has_overlapping_holds(history: &History, budget: &Budget) -> bool {
     verdict::find(&MUTUAL_EXCLUSION, history, budget).verdict == Verdict::Invalid
 }
 
@@ -163,11 +169,12 @@ pub(crate) fn key_paths(
         .collect()
 }
 
-/// Whether the violation vanishes if clients own the lock instead of processes, or may reenter it.
-fn other_owners(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
+/// A hint, if the violation vanishes when clients own the lock instead of processes, or may reenter
+/// it.
+fn ownership_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
     for path in [".value.client", ".value.owner"] {
         if !history.is_mapped(path)
-            && mapped(history, &format!("{path}=owner"))
+            && with_mapping(history, &format!("{path}=owner"))
                 .is_some_and(|other| check(&other).verdict == Verdict::Valid)
         {
             return Some(format!(
@@ -176,9 +183,9 @@ fn other_owners(history: &History, check: &dyn Fn(&History) -> Checked) -> Optio
             ));
         }
     }
-    (is_guessed(history, "fenced-mutex")
-        && !holds_as("owner-aware-mutex", history, check)
-        && holds_as("reentrant-mutex", history, check))
+    (is_inferred_model(history, "fenced-mutex")
+        && !is_valid_with_model("owner-aware-mutex", history, check)
+        && is_valid_with_model("reentrant-mutex", history, check))
     .then(|| {
         "a holder acquired the lock again: use --model reentrant-mutex if that is allowed, or \
          --model fenced-mutex"
@@ -186,31 +193,40 @@ fn other_owners(history: &History, check: &dyn Fn(&History) -> Checked) -> Optio
     })
 }
 
-/// Whether the violation vanishes if the distinct numeric arguments of a semaphore are call ids.
-fn call_ids(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
+/// A hint, if the violation vanishes when the distinct numeric arguments of a semaphore are call
+/// ids.
+fn call_id_ambiguity(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
     let mut seen = FxHashSet::default();
     let is_new = |op: Op<'_>| op.input().as_u64().is_some_and(|id| seen.insert(id));
     let may_be_ids = model(history) == "semaphore" && history.ops_of(&["acquire"]).all(is_new);
-    (may_be_ids && check(&mapped(history, ".value=ignore")?).verdict == Verdict::Valid).then(|| {
+    (may_be_ids && check(&with_mapping(history, ".value=ignore")?).verdict == Verdict::Valid).then(|| {
         "the verdict depends on whether `.value` counts permits: use --map .value=permits if it \
          does, or --map .value=ignore"
             .to_owned()
     })
 }
 
-/// Whether the violation vanishes if a release that returned `false` found its lease expired.
-fn refused_release(history: &History, check: &dyn Fn(&History) -> Checked) -> Option<String> {
+/// A hint, if the violation vanishes when a release that returned `false` means that its lease had
+/// expired.
+fn refused_release_ambiguity(
+    history: &History,
+    check: &dyn Fn(&History) -> Checked,
+) -> Option<String> {
     let mut results = history
         .ops_of(&["release"])
         .filter_map(|op| op.completion?.field(".value"));
     let is_refused = results.any(|result| result.as_bool() == Some(false) || result == "false");
-    (is_refused && is_guessed(history, "mutex") && holds_as("lease", history, check)).then(|| {
+    (is_refused
+        && is_inferred_model(history, "mutex")
+        && is_valid_with_model("lease", history, check))
+    .then(|| {
         "holds overlap unless locks expire: use --model lease if they do, or --model mutex"
             .to_owned()
     })
 }
 
-/// The history with an unmapped field taken as the time to live, and how to say so.
+/// The history with an unmapped field interpreted as the TTL, and a hint that names the `--map`
+/// options.
 fn with_ttl(history: &History) -> Option<(History, String)> {
     TTLS.iter().filter(|path| !history.is_mapped(path)).find_map(|path| {
         let ttl = history.ops().find_map(|op| field(op, path)?.as_f64())?;
@@ -219,13 +235,13 @@ fn with_ttl(history: &History) -> Option<(History, String)> {
             "the verdict depends on when leases expire: use --map {path}=ttl_s, {path}=ttl_ms or \
              {path}=ignore"
         );
-        Some((mapped(history, &format!("{path}={role}"))?, why))
+        Some((with_mapping(history, &format!("{path}={role}"))?, why))
     })
 }
 
-/// Whether overlapping holds are explained by leases that expired.
-fn expiry(history: &History, budget: &Budget) -> Option<String> {
-    if autodetect::has_leases(history) || !overlaps(history, budget) {
+/// A hint, if expired leases would explain the overlapping holds.
+fn expiry_ambiguity(history: &History, budget: &Budget) -> Option<String> {
+    if autodetect::has_leases(history) || !has_overlapping_holds(history, budget) {
         return None;
     }
     let (leased, why) = with_ttl(history).or_else(|| {
@@ -238,5 +254,5 @@ fn expiry(history: &History, budget: &Budget) -> Option<String> {
             "holds overlap unless leases expire: use --param ttl_ms=N if they do, or --model mutex";
         Some((leased, why.to_owned()))
     })?;
-    (!overlaps(&leased, budget)).then_some(why)
+    (!has_overlapping_holds(&leased, budget)).then_some(why)
 }

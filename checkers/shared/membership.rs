@@ -8,10 +8,10 @@ use history::{History, MemberRead, ValueRef};
 use crate::shared::host_problems;
 use crate::shared::spans::{covered, join};
 
-/// The header parameter that lists the system's nodes beside its servers.
+/// The header parameter that lists the system's nodes other than its servers.
 pub const ROLE_NODES: &str = "role_nodes";
 
-/// The system's nodes beside its servers.
+/// The system's nodes other than its servers.
 pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
     let nodes = history
         .header
@@ -45,7 +45,7 @@ pub struct Membership<'h> {
 }
 
 impl<'h> Membership<'h> {
-    /// Reads them from the header and the nemesis events.
+    /// Reads the configurations from the header and the nemesis events.
     pub fn of(history: &'h History) -> Membership<'h> {
         let mut servers: Vec<&str> = history.header.nodes.iter().map(String::as_str).collect();
         let mut configurations = vec![(0, servers.clone())];

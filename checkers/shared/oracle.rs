@@ -9,19 +9,18 @@ use testing::script;
 
 use crate::{Budget, Checker, Verdict};
 
-/// Tries a checker on random histories made of what is done in its example: it must report a
-/// violation where the definition says that there is one, and only there.
+/// Asserts that a checker reports a violation exactly when the oracle `is_broken` does, on random
+/// histories built from the operations of its example.
 ///
-/// The definition looks at all pairs, all instants or all orders, and shares no code with the
-/// checker.
+/// The oracle should enumerate all pairs, instants or orders, and share no code with the checker.
 ///
 /// # Panics
-/// If they disagree; the message has the smallest such history.
+/// If checker and oracle disagree; the message shows the smallest such history.
 pub(crate) fn agrees(checker: &dyn Checker, is_broken: impl Fn(&History) -> bool) {
     agrees_on(checker, &[], is_broken);
 }
 
-/// The same with what else is done in these scripts.
+/// Like [`agrees`], but also draws operations from these scripts.
 ///
 /// # Panics
 /// As [`agrees`].

@@ -13,10 +13,10 @@ pub use verdict::params::{
     CAS_FAIL, FAILS, INITIAL, NIL_READS, Param, ParamError, READS, STARTS_EMPTY, Takes, check,
 };
 
-/// Whether some checker declares this parameter, and takes the value.
+/// Checks that some checker declares this parameter and accepts the value.
 ///
 /// # Errors
-/// As [`find`], or if the value does not fit.
+/// As [`find`], or if the value has the wrong type.
 pub fn take(name: &str, value: &Value) -> Result<(), ParamError> {
     find(CHECKERS, name)?;
     let mut declared = CHECKERS.iter().flat_map(|checker| checker.params());
@@ -24,12 +24,12 @@ pub fn take(name: &str, value: &Value) -> Result<(), ParamError> {
     param.map_or(Ok(()), |param| param.check(value))
 }
 
-/// Whether every parameter of a header has a name that some checker declares, or one of `others`
-/// that belong there besides. Where `None` is known of those, because somebody else wrote the
-/// header, only what is nearly the name of a declared one is refused.
+/// Checks that each parameter of a header is declared by a checker or listed in `others`. If
+/// `others` is `None`, as for a header from another tool, only near misses of declared names are
+/// rejected.
 ///
 /// # Errors
-/// The first name that is none, with the closest one that is.
+/// The first unknown name, with the closest declared one.
 pub fn names(header: &Header, others: Option<&[String]>) -> Result<(), ParamError> {
     for name in header.params.keys() {
         match find(CHECKERS, name) {
@@ -43,10 +43,11 @@ pub fn names(header: &Header, others: Option<&[String]>) -> Result<(), ParamErro
     Ok(())
 }
 
-/// Whether one of these checkers declares a parameter of this name.
+/// Checks that one of the selected checkers declares a parameter of this name.
 ///
 /// # Errors
-/// If none does, with the closest name that one does, or else with a checker that would read it.
+/// If none does. The error suggests the closest declared name, or a checker that reads the
+/// parameter.
 pub fn find(selected: &[&dyn Checker], name: &str) -> Result<(), ParamError> {
     let mut names = selected
         .iter()
@@ -64,25 +65,26 @@ pub fn find(selected: &[&dyn Checker], name: &str) -> Result<(), ParamError> {
     })
 }
 
-/// Whether one of these checkers reads a parameter of this name where the header is this.
+/// Checks that one of the selected checkers uses this parameter for a history with this header.
 ///
 /// # Errors
-/// As [`find`], or if those that declare it do not use it: `initial` means nothing to a lock.
+/// As [`find`], or if the checkers that declare the parameter do not use it here, such as `initial`
+/// for a lock.
 pub fn find_used(selected: &[&dyn Checker], name: &str, header: &Header) -> Result<(), ParamError> {
     find(selected, name)?;
     let reads = |params: &[Param]| params.iter().any(|param| param.name == name);
-    let declare = selected.iter().filter(|checker| reads(checker.params()));
-    let declare: Vec<&&dyn Checker> = declare.collect();
-    if declare
+    let declaring = selected.iter().filter(|checker| reads(checker.params()));
+    let declaring: Vec<&&dyn Checker> = declaring.collect();
+    if declaring
         .iter()
         .any(|checker| reads(&checker.params_of(header)))
     {
         return Ok(());
     }
-    let used = declare[0].params_of(header);
+    let used = declaring[0].params_of(header);
     Err(ParamError::Unused {
         name: name.to_owned(),
-        checker: declare[0].name(),
+        checker: declaring[0].name(),
         used: used.iter().map(|param| param.name).collect(),
     })
 }
@@ -93,51 +95,52 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_that_nobody_declares_are_refused() {
+    fn undeclared_names_are_rejected() {
         let selected = [crate::find("linearizable").expect("a checker of this name")];
-        let says = |name: &str| find(&selected, name).unwrap_err().to_string();
+        let error_of = |name: &str| find(&selected, name).unwrap_err().to_string();
         assert_eq!(find(&selected, "nil_reads"), Ok(()));
         assert_eq!(
-            says("nil_read"),
+            error_of("nil_read"),
             "no checker reads a parameter `nil_read`; did you mean `nil_reads`?"
         );
         assert_eq!(
-            says("required"),
+            error_of("required"),
             "no selected checker reads a parameter `required`; `coverage` would"
         );
     }
 
     #[test]
-    fn a_header_has_no_misspelt_names() {
-        let says = |name: &str, others: Option<&[String]>| {
+    fn misspelt_header_parameters_are_rejected() {
+        let error_of = |name: &str, others: Option<&[String]>| {
             let mut header = Header::new("lock", &[]);
             header.params.insert(name.to_owned(), json!(1));
             names(&header, others).err().map(|error| error.to_string())
         };
         let others = ["holder".to_owned()];
-        assert_eq!(says("drift_ms", None), None);
-        assert_eq!(says("holder", Some(&others)), None);
+        assert_eq!(error_of("drift_ms", None), None);
+        assert_eq!(error_of("holder", Some(&others)), None);
         for others in [None, Some(&others[..])] {
             assert_eq!(
-                says("drfit_ms", others).as_deref(),
+                error_of("drfit_ms", others).as_deref(),
                 Some("no checker reads a parameter `drfit_ms`; did you mean `drift_ms`?")
             );
         }
-        // What is far from everything may be somebody else's.
-        assert_eq!(says("colour of the sky", None), None);
-        assert!(says("colour of the sky", Some(&others)).is_some());
+        // A name unlike any declared one may belong to another tool.
+        assert_eq!(error_of("colour of the sky", None), None);
+        assert!(error_of("colour of the sky", Some(&others)).is_some());
     }
 
     #[test]
-    fn a_parameter_of_any_checker_is_taken() {
+    fn parameters_of_any_checker_are_validated() {
         assert_eq!(take("max_terms", &json!(3)), Ok(()));
         assert!(take("max_terms", &json!("three")).is_err());
         assert!(take("max_term", &json!(3)).is_err());
     }
 
-    /// A word's default is its first, and one name takes one form everywhere.
+    /// A word parameter defaults to its first choice, and parameters of the same name have the same
+    /// type.
     #[test]
-    fn declarations_agree() {
+    fn parameter_declarations_are_consistent() {
         let all = || CHECKERS.iter().flat_map(|checker| checker.params());
         for param in all() {
             if let Takes::Word(words) = param.takes {

@@ -1,10 +1,10 @@
 //! Finds the units of a workload that stopped making progress.
 //!
-//! A unit is a function, or a function on one key, at one server or in one consensus group. One
-//! that made progress must make progress after the faults, unless its server is down for good or
-//! the cluster is left without a quorum. A run keeps its workload going while a unit is stalled, and
-//! records how long it waited as a [`Window`]. Then `availability` reports sustained refusals as a
-//! violation, and the verdict policy makes any other stall inconclusive.
+//! A unit is a function, or a function on one key, at one server or in one consensus group. A unit
+//! that made progress must do so again after the faults, unless its server is permanently down or
+//! the cluster is left without a quorum. A run keeps its workload going while a unit is stalled,
+//! and records how long it waited as a [`Window`]. Then `availability` reports sustained refusals
+//! as a violation, and the verdict policy makes any other stall inconclusive.
 
 mod tally;
 #[cfg(test)]
@@ -15,7 +15,7 @@ use history::{Event, History, Kind, Operations, Process, ValueRef};
 use serde_json::json;
 
 use self::tally::Tally;
-use self::units::{Place, Unit, Units};
+use self::units::{Scope, Unit, Units};
 use crate::Counterexample;
 use crate::shared::final_state::FinalState;
 use crate::shared::host::{self, Host};
@@ -29,7 +29,7 @@ const PROGRESS: &str = "progress";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Window {
-    /// When it ends. All faults that can be healed have been healed by then.
+    /// The end of the window. All healable faults have been healed by then.
     pub until_ns: u64,
     /// How long a unit may take to recover.
     pub within_ns: u64,
@@ -44,7 +44,7 @@ impl Window {
         }
     }
 
-    /// The latest one that a run recorded.
+    /// The last window that a run recorded, if any.
     pub fn of(history: &History) -> Option<Window> {
         let mut events = history.events();
         let event = events.rfind(|event| event.is_observer() && event.f() == PROGRESS)?;
@@ -68,26 +68,28 @@ impl Window {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Stall {
-    /// What happened to which unit.
+    /// A description of the unit and its stall.
     pub description: String,
-    /// Whether its requests fail. Otherwise there were too few, or the system decided against them.
+    /// Whether the unit's requests fail. Otherwise there were too few, or their preconditions did
+    /// not hold.
     pub is_refused: bool,
-    /// The proof, if the system refused it for longer than it may take to recover.
+    /// The counterexample, if the system refused the unit's requests for longer than it may take to
+    /// recover.
     pub violation: Option<Counterexample>,
 }
 
 /// The stalled units, the broadest first. Host stalls do not count toward a violation.
 pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
-    find(history, window, &host::excusing(history))
+    find_stalls(history, window, &host::excusing(history))
 }
 
 /// The broadest violation in the recorded window.
 pub(crate) fn violation(history: &History, host: &Host) -> Option<Counterexample> {
-    let stalls = find(history, Window::of(history)?, host);
+    let stalls = find_stalls(history, Window::of(history)?, host);
     stalls.into_iter().find_map(|stall| stall.violation)
 }
 
-fn find(history: &History, window: Window, host: &Host) -> Vec<Stall> {
+fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
     let Some(operations) = Operations::of(&history.header) else {
         return Vec::new();
     };
@@ -96,20 +98,20 @@ fn find(history: &History, window: Window, host: &Host) -> Vec<Stall> {
         return Vec::new();
     }
     let units = Units::of(history, &operations, &state, window.until_ns);
-    let judge = Judge {
+    let detector = StallDetector {
         history,
         window,
         host,
         state: &state,
         has_leaders: views(history).any(|view| view.leader.is_some()),
     };
-    let tallies = units.in_order().into_iter();
+    let tallies = units.sorted().into_iter();
     tallies
-        .filter_map(|(unit, tally)| judge.stall(unit, tally))
+        .filter_map(|(unit, tally)| detector.stall(unit, tally))
         .collect()
 }
 
-struct Judge<'a> {
+struct StallDetector<'a> {
     history: &'a History,
     window: Window,
     host: &'a Host,
@@ -118,7 +120,7 @@ struct Judge<'a> {
     has_leaders: bool,
 }
 
-impl Judge<'_> {
+impl StallDetector<'_> {
     fn stall(&self, unit: &Unit<'_>, tally: &Tally<'_>) -> Option<Stall> {
         let (now, healed) = (self.window.until_ns, self.state.healed_ns);
         let stall = |description, is_refused| Stall {
@@ -143,7 +145,7 @@ impl Judge<'_> {
             let description = format!("{unit} has not succeeded since {}", words::at(since));
             return Some(stall(description, false));
         }
-        let (failed, tried) = tally.partly_refused(now).filter(|_| self.state.is_whole)?;
+        let (failed, tried) = tally.partly_refused(now).filter(|_| self.state.is_intact)?;
         let description = format!(
             "{failed} of the last {tried} requests for {unit} failed, far more than before the faults"
         );
@@ -160,24 +162,24 @@ impl Judge<'_> {
         let now = self.window.until_ns;
         let bound = self.history.header.param_ms("availability_bound_ms");
         let allowed = self.window.within_ns.max(bound.unwrap_or(0));
-        let had_ns = match tally.is_refused_outright() {
+        let elapsed_ns = match tally.is_refused_outright() {
             true => self.host.running(since, now),
             false => self.host.undisturbed(since, now),
         };
-        let is_proven = unit.asks_system
+        let is_proven = unit.targets_system
             && self.state.must_serve
             && tally.is_sustained()
-            && had_ns >= allowed
-            && match unit.place {
-                Place::Server(server) => self.looked_healthy(server, now - allowed / 2),
-                _ => self.cluster_looked_healthy(now - allowed / 2),
+            && elapsed_ns >= allowed
+            && match unit.scope {
+                Scope::Server(server) => self.reported_healthy(server, now - allowed / 2),
+                _ => self.any_server_reported_healthy(now - allowed / 2),
             };
         if !is_proven {
             return None;
         }
         let mut story = Story::default();
-        let last_answer = tally.last_answer()?;
-        story.add(last_answer, "the last time that it is answered");
+        let last_response = tally.last_response()?;
+        story.add(last_response, "the last time that it is answered");
         let ends = [tally.failures().first()?, tally.failures().last()?];
         for (op, which) in ends.into_iter().zip(["first", "last"]) {
             let event = op.completion.unwrap_or(op.invoke);
@@ -189,22 +191,22 @@ impl Judge<'_> {
         story.add_faults(self.history, 0..ends[0].invoke.index());
         Some(story.finish(format!(
             "{} never recovered: {description}; {} is allowed",
-            unit.place.noun(),
+            unit.scope.noun(),
             words::span(allowed)
         )))
     }
 
-    /// Whether some server has reported no trouble since this time, if the system has a status.
-    /// Otherwise the cluster has not recovered, which is an obligation of its own.
-    fn cluster_looked_healthy(&self, since: u64) -> bool {
+    /// Whether some server has reported a healthy status since this time; true if the system has no
+    /// status. Otherwise the cluster has not recovered, which is a separate obligation.
+    fn any_server_reported_healthy(&self, since: u64) -> bool {
         let mut servers = crate::servers(self.history).into_iter();
         views(self.history).next().is_none()
-            || servers.any(|server| self.looked_healthy(server, since))
+            || servers.any(|server| self.reported_healthy(server, since))
     }
 
-    /// Whether a server has reported no trouble since this time. One that is still rejoining may
-    /// only be slow, for example behind TCP retransmissions.
-    fn looked_healthy(&self, server: &str, since: u64) -> bool {
+    /// Whether a server has reported only healthy statuses since this time. One that is still
+    /// rejoining may only be slow, for example behind TCP retransmissions.
+    fn reported_healthy(&self, server: &str, since: u64) -> bool {
         let own = views(self.history).filter(|view| view.node() == server);
         let mut recent = own
             .filter(|view| (since..self.window.until_ns).contains(&view.asked))

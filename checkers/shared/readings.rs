@@ -13,13 +13,14 @@ use crate::counter::LAGGING_READS;
 use crate::shared::deliveries::DELIVERY;
 use crate::shared::{autodetect, initial_values, leftovers, lock_readings, vocabulary};
 
-/// Runs one checker. What it finds is held against other readings of the history, and weighed: see
-/// [`verdict::weigh`].
+/// Runs one checker. A violation is rechecked under other interpretations of the history, and a
+/// pass needs enough evidence: see [`verdict::weigh`].
 pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     run_beside(checker, &[], history, budget)
 }
 
-/// Like [`run`], where the checker may skip the functions that the other `requested` ones interpret.
+/// Like [`run`], but the checker may skip the functions that the other `requested` checkers
+/// interpret.
 pub fn run_beside(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
@@ -27,49 +28,62 @@ pub fn run_beside(
     budget: &Budget,
 ) -> Checked {
     let found = lock_readings::check(checker, history, budget, &|history| {
-        let found = vocabulary::guard(checker, requested, history, read(checker, history, budget));
+        let found = vocabulary::withhold_if_skipped(
+            checker,
+            requested,
+            history,
+            check_as_declared(checker, history, budget),
+        );
         match found.verdict {
-            Verdict::Invalid => doubt(checker, history, budget, found),
+            Verdict::Invalid => recheck_violation(checker, history, budget, found),
             _ => found,
         }
     });
     verdict::weigh(checker, history, found)
 }
 
-/// Runs a checker on a history as its header says that it is meant.
-fn read(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+/// Runs a checker on a history, with the inferred initial state prepended if `starts_empty` is
+/// false.
+fn check_as_declared(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
     let starts_empty = history.header.params.get(STARTS_EMPTY.name);
-    let whole =
-        match starts_empty == Some(&false.into()) && is_read(checker, history, STARTS_EMPTY.name) {
-            true if reads_registers(checker, history) => leftovers::write_first(history),
-            true => leftovers::put_first(history),
-            false => None,
-        };
-    match whole {
-        Some((whole, before)) => verdict::find(checker, &whole, budget).without_first(before),
+    let extended = match starts_empty == Some(&false.into())
+        && uses_param(checker, history, STARTS_EMPTY.name)
+    {
+        true if reads_registers(checker, history) => leftovers::prepend_initial_writes(history),
+        true => leftovers::prepend_initial_state(history),
+        false => None,
+    };
+    match extended {
+        Some((extended, before)) => verdict::find(checker, &extended, budget).without_first(before),
         None => verdict::find(checker, history, budget),
     }
 }
 
-/// Whether a verdict about this history depends on a parameter.
-fn is_read(checker: &dyn Checker, history: &History, name: &str) -> bool {
+/// Whether the checker uses this parameter for this history.
+fn uses_param(checker: &dyn Checker, history: &History, name: &str) -> bool {
     let params = checker.params_of(&history.header);
     params.iter().any(|param| param.name == name)
 }
 
-/// Whether a checker has initial values, and the history has no collections.
+/// Whether the checker uses `initial`, and the history has no `add` operations.
 fn reads_registers(checker: &dyn Checker, history: &History) -> bool {
-    is_read(checker, history, INITIAL.name) && history.ops_of(&["add"]).next().is_none()
+    uses_param(checker, history, INITIAL.name) && history.ops_of(&["add"]).next().is_none()
 }
 
-/// Holds a violation against the other readings.
-fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Checked) -> Checked {
-    let is_valid = |other: &History| read(checker, other, budget).verdict == Verdict::Valid;
-    // Each reading is a copy.
+/// Turns a violation into `unknown` if another interpretation of the history explains it.
+fn recheck_violation(
+    checker: &dyn Checker,
+    history: &History,
+    budget: &Budget,
+    found: Checked,
+) -> Checked {
+    let is_valid =
+        |other: &History| check_as_declared(checker, other, budget).verdict == Verdict::Valid;
+    // Each interpretation needs a copy of the history.
     if budget.hold(4 * history.heap_bytes() as u64).is_err() {
         return found;
     }
-    if let Some(numbers) = with_numbers(history)
+    if let Some(numbers) = with_parsed_numbers(history)
         && is_valid(&numbers)
     {
         return found.open(
@@ -78,17 +92,17 @@ fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Check
                 .to_owned(),
         );
     }
-    // Whoever writes our own format says by that how it is meant.
+    // A history in schism's own format is unambiguous.
     if !history.is_imported() {
         return found;
     }
-    if is_read(checker, history, INITIAL.name)
-        && let Some(why) = no_register(checker, history)
+    if uses_param(checker, history, INITIAL.name)
+        && let Some(why) = non_register_reason(checker, history)
     {
         return found.open(why.to_owned());
     }
-    for (name, value, otherwise) in otherwise(history) {
-        if !is_read(checker, history, name) || history.header.params.contains_key(name) {
+    for (name, value, default) in alternatives(history) {
+        if !uses_param(checker, history, name) || history.header.params.contains_key(name) {
             continue;
         }
         // An explicit initial value says how the registers started.
@@ -102,15 +116,16 @@ fn doubt(checker: &dyn Checker, history: &History, budget: &Budget, found: Check
             let value = value.as_str().map_or(value.to_string(), str::to_owned);
             return found.open(format!(
                 "the verdict depends on a parameter that this history does not set: there is no \
-                 violation with --param {name}={value}; pass that, or --param {name}={otherwise}"
+                 violation with --param {name}={value}; pass that, or --param {name}={default}"
             ));
         }
     }
     found
 }
 
-/// What another tool's history may mean besides: a parameter, its value, and the usual one.
-fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
+/// The alternative interpretations of an imported history: a parameter, its alternative value, and
+/// its default.
+fn alternatives(history: &History) -> Vec<(&'static str, Value, &'static str)> {
     // One initial value for all registers assumes less than one for each.
     let initial = initial_values::unwritten(history).into_iter().next();
     let mut all = Vec::from_iter(initial.map(|seen| (INITIAL.name, seen.value, INITIAL.default)));
@@ -118,7 +133,7 @@ fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
         (STARTS_EMPTY.name, false.into(), "true"),
         (DELIVERY.name, "at-least-once".into(), "exactly-once"),
     ]);
-    // Where some reads are marked as final, the others may be there to look on.
+    // If some reads are marked as final, the others may be allowed to lag.
     if history.ops_of(&["final-read"]).next().is_some() {
         all.push((LAGGING_READS.name, "allowed".into(), "wrong"));
     }
@@ -128,8 +143,8 @@ fn otherwise(history: &History) -> Vec<(&'static str, Value, &'static str)> {
     all
 }
 
-/// The history with numbers in place of text that is one, if there is such text.
-fn with_numbers(history: &History) -> Option<History> {
+/// The history with numeric strings converted to numbers; `None` if it has none.
+fn with_parsed_numbers(history: &History) -> Option<History> {
     let is_number = |text: &str| text.parse::<i64>().is_ok();
     if !history.strings().iter().any(is_number) {
         return None;
@@ -137,28 +152,28 @@ fn with_numbers(history: &History) -> Option<History> {
     let mut builder = HistoryBuilder::new(history.header.clone());
     for event in history.events() {
         let mut event = event.to_event();
-        event.value = numbered(&event.value);
+        event.value = parse_numeric_strings(&event.value);
         builder.push(&event).ok()?;
     }
     Some(builder.finish())
 }
 
-/// A value with numbers in place of text that is one.
-fn numbered(value: &Value) -> Value {
+/// The value with numeric strings converted to numbers.
+fn parse_numeric_strings(value: &Value) -> Value {
     match value {
         Value::String(text) => text.parse::<i64>().map_or(value.clone(), Value::from),
-        Value::Array(items) => items.iter().map(numbered).collect(),
+        Value::Array(items) => items.iter().map(parse_numeric_strings).collect(),
         Value::Object(entries) => {
             let entries = entries.iter();
-            let entries = entries.map(|(name, value)| (name.clone(), numbered(value)));
+            let entries = entries.map(|(name, value)| (name.clone(), parse_numeric_strings(value)));
             Value::Object(entries.collect())
         }
         _ => value.clone(),
     }
 }
 
-/// Why this is no history of plain registers, where it is read as one.
-fn no_register(checker: &dyn Checker, history: &History) -> Option<&'static str> {
+/// Why the history is not one of plain registers, although this checker assumes so.
+fn non_register_reason(checker: &dyn Checker, history: &History) -> Option<&'static str> {
     if history.header.workload == "versioned-register" && checker.name() != "linearizable" {
         return Some("this checker does not support [version, value] pairs; use `linearizable`");
     }
@@ -190,7 +205,7 @@ mod tests {
         run(*checker, &history, &Budget::unlimited()).verdict
     }
 
-    fn says(verdict: &Verdict, text: &str) {
+    fn assert_unknown_with(verdict: &Verdict, text: &str) {
         match verdict {
             Verdict::Unknown(Reason::Coverage(why)) => assert!(why.contains(text), "{why}"),
             other => panic!("{text}: {other:?}"),
@@ -206,21 +221,21 @@ mod tests {
         {:type :ok, :f :read, :value 51, :process 9}";
 
     #[test]
-    fn what_a_register_held_at_first_must_be_said() {
-        says(&check(FROM_ZERO, &[]), "--param initial=0");
+    fn an_undeclared_initial_value_makes_the_verdict_unknown() {
+        assert_unknown_with(&check(FROM_ZERO, &[]), "--param initial=0");
         assert_eq!(check(FROM_ZERO, &[("initial", 0.into())]), Verdict::Valid);
         assert_eq!(
             check(FROM_ZERO, &[("initial", Value::Null)]),
             Verdict::Invalid
         );
-        // No first value explains this one.
+        // No initial value explains a stale read.
         let stale = FROM_ZERO.replace(":value 51, :process 9", ":value 0, :process 9");
         assert_eq!(check(&stale, &[]), Verdict::Invalid);
     }
 
-    /// Each history is right if something was there before it, and wrong if nothing was.
+    /// Each history is valid with some initial state, and invalid if it starts empty.
     #[test]
-    fn what_was_there_at_first_must_be_said() {
+    fn undeclared_initial_state_makes_the_verdict_unknown() {
         for ops in [
             ":add 1 1, :read nil [0 1]",
             ":enqueue 1 1, :dequeue nil 7, :dequeue nil 1",
@@ -230,13 +245,22 @@ mod tests {
             r#":append ["a" "x"] ["a" "x"], :append ["a" "y"] ["a" "y"], :get ["a" nil] ["a" "oldxy"]"#,
             ":release nil nil, :acquire nil nil",
         ] {
-            let made = edn(ops);
-            let says = |params: &[(&str, Value)]| check(&made, params);
-            assert!(matches!(says(&[]), Verdict::Unknown(_)), "{made}");
-            assert_eq!(says(&[("starts_empty", true.into())]), Verdict::Invalid);
-            assert_eq!(says(&[("starts_empty", false.into())]), Verdict::Valid);
+            let history_edn = edn(ops);
+            let verdict_with = |params: &[(&str, Value)]| check(&history_edn, params);
+            assert!(
+                matches!(verdict_with(&[]), Verdict::Unknown(_)),
+                "{history_edn}"
+            );
+            assert_eq!(
+                verdict_with(&[("starts_empty", true.into())]),
+                Verdict::Invalid
+            );
+            assert_eq!(
+                verdict_with(&[("starts_empty", false.into())]),
+                Verdict::Valid
+            );
         }
-        // What comes and goes was never there.
+        // No initial state explains these histories.
         for ops in [
             r#":put ["a" "1"] ["a" "1"], :get ["a" nil] ["a" "old"]"#,
             ":acquire nil nil, :acquire nil nil",
@@ -247,8 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn other_meanings_are_unknown() {
-        for (ops, settles) in [
+    fn a_violation_that_another_interpretation_explains_is_unknown() {
+        for (ops, hint) in [
             (
                 ":enqueue 1 1, :dequeue nil 1, :dequeue nil 1",
                 "--param delivery=at-least-once",
@@ -257,53 +281,56 @@ mod tests {
             (":add 1 1, :read nil [\"1\"]", "as strings"),
             (":write \"1\" \"1\", :read nil 1", "as strings"),
         ] {
-            says(&check(&edn(ops), &[]), settles);
+            assert_unknown_with(&check(&edn(ops), &[]), hint);
         }
         let twice = "
             {:type :invoke, :f :acquire, :value nil, :process 3}
             {:type :ok, :f :acquire, :value nil, :process 3}";
         let twice = twice.repeat(2);
-        says(&check(&twice, &[]), "--param model=reentrant-mutex");
+        assert_unknown_with(&check(&twice, &[]), "--param model=reentrant-mutex");
         assert_eq!(
             check(&twice, &[("model", "mutex".into())]),
             Verdict::Invalid
         );
-        // Nobody reads what was there before it was overwritten, whatever it looks like.
+        // A stale read is a violation whether or not its value is a string.
         let stale = edn(":write 1 1, :write 2 2, :read nil \"1\"");
         assert_eq!(check(&stale, &[]), Verdict::Invalid);
     }
 
-    /// A counter whose replicas merge later, as in Maelstrom's test of them.
+    /// A counter whose replicas merge later, as in Maelstrom's counter test.
     #[test]
     fn reads_before_the_final_ones_may_lag() {
-        let made = edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
+        let history_edn = edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
         let marked = |history: &str| history.replace(":process 3", ":process 3, :final? true");
-        assert_eq!(check(&made, &[]), Verdict::Invalid);
-        says(&check(&marked(&made), &[]), "--param lagging_reads=allowed");
+        assert_eq!(check(&history_edn, &[]), Verdict::Invalid);
+        assert_unknown_with(
+            &check(&marked(&history_edn), &[]),
+            "--param lagging_reads=allowed",
+        );
         let allowed = &[("lagging_reads", "allowed".into())][..];
-        assert_eq!(check(&marked(&made), allowed), Verdict::Valid);
-        says(&check(&made, allowed), "there is no final read");
-        let lost = marked(&made).replace("  3,", "  2,");
+        assert_eq!(check(&marked(&history_edn), allowed), Verdict::Valid);
+        assert_unknown_with(&check(&history_edn, allowed), "there is no final read");
+        let lost = marked(&history_edn).replace("  3,", "  2,");
         assert_eq!(check(&lost, &[]), Verdict::Invalid);
-        let invented = marked(&made).replace("  0,", "  3,");
+        let invented = marked(&history_edn).replace("  0,", "  3,");
         assert_eq!(check(&invented, allowed), Verdict::Invalid);
     }
 
-    /// Operations of one process after the other: function, what is asked, and the answer.
+    /// Builds an EDN history of sequential operations, each given as function, argument and result.
     fn edn(ops: &str) -> String {
         let op = |(process, op): (usize, &str)| {
             let (f, values) = op.split_once(' ').expect("a function");
-            let (asked, answer) = halves(values);
+            let (argument, output) = split_pair(values);
             format!(
-                "{{:type :invoke, :f {f}, :value {asked}, :process {process}}}\n\
-                 {{:type :ok, :f {f}, :value {answer}, :process {process}}}\n"
+                "{{:type :invoke, :f {f}, :value {argument}, :process {process}}}\n\
+                 {{:type :ok, :f {f}, :value {output}, :process {process}}}\n"
             )
         };
         ops.split(", ").enumerate().map(op).collect()
     }
 
-    /// Two values, of which either may be in brackets.
-    fn halves(values: &str) -> (&str, &str) {
+    /// Splits two values at the space outside of brackets.
+    fn split_pair(values: &str) -> (&str, &str) {
         let mut depth = 0;
         let between = values.find(|character: char| {
             depth += match character {
@@ -316,8 +343,7 @@ mod tests {
         values.split_at(between.expect("two values"))
     }
 
-    /// The register test of Jepsen for etcd, with one key: a read asks for its version and its
-    /// value.
+    /// Jepsen's etcd register test, with one key: a read returns a version and a value.
     #[test]
     fn values_may_have_versions() {
         let versioned = "
@@ -331,14 +357,14 @@ mod tests {
     }
 
     #[test]
-    fn each_key_may_have_begun_with_a_value_of_its_own() {
+    fn each_key_may_have_its_own_initial_value() {
         let leftover = r#"
             {:process 0 :type :invoke :f :read :value ["a" nil]} {:process 0 :type :ok :f :read :value ["a" 70]}
             {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 80]}
             {:process 0 :type :invoke :f :cas :value ["b" 80 2]} {:process 0 :type :ok :f :cas :value ["b" 80 2]}
             {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 2]}"#;
         let not_empty = [("starts_empty", false.into())];
-        says(&check(leftover, &[]), "--param starts_empty=false");
+        assert_unknown_with(&check(leftover, &[]), "--param starts_empty=false");
         assert_eq!(check(leftover, &not_empty), Verdict::Valid);
         assert_eq!(
             check(leftover, &[("initial", Value::Null)]),

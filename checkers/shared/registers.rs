@@ -25,19 +25,20 @@ use crate::ident::Ident;
 use crate::shared::faults::{ClientFaults, faults};
 use crate::{Budget, Checked, Exhausted, words};
 
-/// Which write a read saw, or which write this is: numbers from 1 in the order of invocation.
+/// Identifies a write, and the reads that observed it. Writes are numbered from 1 in order of
+/// invocation.
 pub(crate) type Version = u32;
 
 /// The value before the first write of a key.
 pub(crate) const INITIAL: Version = 0;
 
-/// What is known of a version only after all writes were seen.
+/// The version of a value for which no write has been seen yet.
 const UNWRITTEN: Version = u32::MAX;
 
 /// Serializable reads may be stale, but the weaker models apply to them.
 const READS: &[&str] = &["read", "read-init", "read-serializable"];
 
-/// What is a session.
+/// The parameter that defines the extent of a session.
 pub(crate) const SESSIONS: Param = Param {
     name: "sessions",
     takes: Takes::Word(&["process", "thread"]),
@@ -47,7 +48,7 @@ pub(crate) const SESSIONS: Param = Param {
             session. Killing a client ends its sessions",
 };
 
-/// The parameters of whoever reads registers by session.
+/// The parameters of the checkers that read registers by session.
 pub(crate) const PARAMS: &[Param] = &[
     SESSIONS,
     params::INITIAL,
@@ -61,33 +62,33 @@ pub(crate) const PARAMS: &[Param] = &[
 /// One read or write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Access {
-    /// The index of its invocation.
+    /// The event index of the invocation.
     pub(crate) event: u32,
     pub(crate) session: u32,
-    /// A number from 0 in order of first use; see [`Registers::key`].
+    /// The key, numbered from 0 in order of first use; see [`Registers::key`].
     pub(crate) key: u32,
     pub(crate) version: Version,
     pub(crate) is_write: bool,
-    /// Whether it certainly happened; only a write may not have.
+    /// Whether the access certainly took effect; false only for indeterminate writes.
     pub(crate) answered: bool,
 }
 
-/// All accesses in the order of their invocations, which is also that of each session.
+/// All accesses in order of invocation, which is also session order.
 pub(crate) struct Registers {
     pub(crate) accesses: Vec<Access>,
-    /// The place of each write; that of version `v` is at `v - 1`.
+    /// The access index of each write; that of version `v` is at `v - 1`.
     pub(crate) writes: Vec<u32>,
     pub(crate) sessions: u32,
-    /// The number of each key in the history, [`NONE`] for one without a name.
+    /// The history's id of each key; [`NONE`] for the unnamed key.
     keys: Vec<u32>,
-    /// Keys of which a value was read that two writes wrote, with the events of both; one is
-    /// [`NONE`] where the value is the initial one. Such reads are left out.
+    /// For each key, two write events of one value that was read, if any; the first is [`NONE`] for
+    /// the initial value. Reads of such values are omitted.
     pub(crate) ambiguous: Vec<Option<[u32; 2]>>,
-    /// The place of the first read of a value that nobody wrote; such reads are left out too.
+    /// The first read of a value that was never written. Such reads are omitted from `accesses`.
     pub(crate) unwritten: Option<Access>,
 }
 
-/// One value of one key: who wrote it, and who read it first.
+/// One value of one key: its version, its first two writes, and whether it was read.
 #[derive(Clone, Copy)]
 struct Slot {
     version: Version,
@@ -101,9 +102,9 @@ struct Reader<'h> {
     nil_unknown: bool,
     fails_uncertain: bool,
     actors: Option<Actors>,
-    /// Client kills that are still ahead, last first: the event and the owner of a session it ends.
+    /// The client kills not yet reached, in reverse order: the event index and the session's owner.
     kills: Vec<(usize, u32)>,
-    /// The session of each process or thread now.
+    /// The current session of each process or thread.
     session_of: Vec<u32>,
     key_of: FxHashMap<u32, u32>,
     texts: FxHashMap<Ident, u64>,
@@ -133,10 +134,10 @@ fn session_kills(history: &History, by_thread: bool) -> Vec<(usize, u32)> {
 }
 
 impl Registers {
-    /// Reads them off a history: one pass, and one over the reads.
+    /// Extracts the accesses of a history, in one pass over the operations and one over the reads.
     ///
     /// # Errors
-    /// If the budget is used up.
+    /// If the budget is exhausted.
     pub(crate) fn of(history: &History, budget: &Budget) -> Result<Registers, Exhausted> {
         let header = &history.header;
         let more = header
@@ -182,19 +183,19 @@ impl Registers {
         self.accesses.is_empty()
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    /// The place of the write of a version; `None` for the initial value.
+    /// The access index of a version's write; `None` for the initial value.
     pub(crate) fn write_of(&self, version: Version) -> Option<u32> {
         let at = version.checked_sub(1)?;
         self.writes.get(at as usize).copied()
     }
 
-    /// Counts what there is: keys, sessions, reads, writes, unanswered writes, and reads that saw
-    /// a write of another session.
+    /// Adds the counts of keys, sessions, reads, writes, indeterminate writes, and reads of another
+    /// session's write.
     pub(crate) fn count(&self, result: Checked) -> Checked {
         let count = |is: &dyn Fn(&Access) -> bool| {
             self.accesses.iter().filter(|&access| is(access)).count() as u64
@@ -222,25 +223,25 @@ impl Registers {
             .count("seen_of_others", count(&of_other))
     }
 
-    /// Some of the accesses by themselves: those at these places, in order, but no unanswered write
-    /// that none of them saw, which need not have happened. What the accesses saw must be there.
-    pub(crate) fn part(&self, places: &[u32]) -> Registers {
+    /// The accesses at these sorted indices, without the indeterminate writes that none of them
+    /// read. The indices must include every write that they read.
+    pub(crate) fn part(&self, indices: &[u32]) -> Registers {
         let mut seen = vec![false; self.writes.len() + 1];
-        for &place in places {
-            let access = &self.accesses[place as usize];
+        for &index in indices {
+            let access = &self.accesses[index as usize];
             seen[access.version as usize] |= !access.is_write;
         }
         let mut version_of = vec![INITIAL; self.writes.len() + 1];
         let mut part = Registers {
-            accesses: Vec::with_capacity(places.len()),
+            accesses: Vec::with_capacity(indices.len()),
             writes: Vec::new(),
             sessions: self.sessions,
             keys: self.keys.clone(),
             ambiguous: Vec::new(),
             unwritten: None,
         };
-        for &place in places {
-            let access = self.accesses[place as usize];
+        for &index in indices {
+            let access = self.accesses[index as usize];
             if !access.is_write || access.answered || seen[access.version as usize] {
                 if access.is_write {
                     part.writes
@@ -257,19 +258,19 @@ impl Registers {
         part
     }
 
-    /// These places and those of the writes that they saw, sorted.
-    pub(crate) fn with_what_was_read(&self, places: &[u32]) -> Vec<u32> {
-        let read = places.iter().filter_map(|&place| {
-            let access = self.accesses[place as usize];
+    /// These access indices and those of the writes that they read, sorted.
+    pub(crate) fn with_observed_writes(&self, indices: &[u32]) -> Vec<u32> {
+        let read = indices.iter().filter_map(|&index| {
+            let access = self.accesses[index as usize];
             self.write_of(access.version).filter(|_| !access.is_write)
         });
-        let mut all: Vec<u32> = places.iter().copied().chain(read).collect();
+        let mut all: Vec<u32> = indices.iter().copied().chain(read).collect();
         all.sort_unstable();
         all.dedup();
         all
     }
 
-    /// The places of the accesses of each key, in order.
+    /// The access indices of each key, in order.
     pub(crate) fn by_key(&self) -> ByKey {
         let mut starts = vec![0u32; self.keys.len() + 1];
         for access in &self.accesses {
@@ -279,16 +280,16 @@ impl Registers {
             starts[key + 1] += starts[key];
         }
         let mut next = starts.clone();
-        let mut places = vec![0u32; self.accesses.len()];
-        for (place, access) in (0u32..).zip(&self.accesses) {
+        let mut indices = vec![0u32; self.accesses.len()];
+        for (index, access) in (0u32..).zip(&self.accesses) {
             let at = &mut next[access.key as usize];
-            places[*at as usize] = place;
+            indices[*at as usize] = index;
             *at += 1;
         }
-        ByKey { starts, places }
+        ByKey { starts, indices }
     }
 
-    /// The key in words: `key x`, or `the register`.
+    /// Formats a key: `key x`, or `the register`.
     pub(crate) fn key(&self, history: &History, key: u32) -> String {
         match self.keys[key as usize] {
             NONE => "the register".to_owned(),
@@ -296,18 +297,18 @@ impl Registers {
         }
     }
 
-    /// The value of an access in words.
+    /// Formats the value of an access.
     pub(crate) fn value(&self, history: &History, access: &Access) -> String {
         let op = history.event(access.event as usize).op();
         if !access.is_write {
             let read = op.output().filter(|_| op.f() != "cas");
-            return words::value(read.unwrap_or_else(|| part(op.input(), 0)));
+            return words::value(read.unwrap_or_else(|| cas_item(op.input(), 0)));
         }
-        words::value(written(op))
+        words::value(written_value(op))
     }
 
-    /// Why it is not known what some reads saw, in words; `None` if it is known of all.
-    pub(crate) fn why_ambiguous(&self, history: &History) -> Option<String> {
+    /// Explains why some reads cannot be matched to a write; `None` if all can.
+    pub(crate) fn ambiguity(&self, history: &History) -> Option<String> {
         let (key, events) = (0u32..)
             .zip(&self.ambiguous)
             .find_map(|(key, events)| Some((key, (*events)?)))?;
@@ -322,38 +323,38 @@ impl Registers {
             self.ambiguous.iter().flatten().count(),
             self.keys.len(),
             self.key(history, key),
-            words::value(written(last)),
+            words::value(written_value(last)),
             writer(events[0]),
             writer(events[1]),
         ))
     }
 }
 
-/// The places of accesses, by key.
+/// Access indices, grouped by key.
 pub(crate) struct ByKey {
     starts: Vec<u32>,
-    places: Vec<u32>,
+    indices: Vec<u32>,
 }
 
 impl ByKey {
-    /// Those of one key, in order.
+    /// The access indices of one key, in order.
     pub(crate) fn of(&self, key: usize) -> &[u32] {
-        &self.places[self.starts[key] as usize..self.starts[key + 1] as usize]
+        &self.indices[self.starts[key] as usize..self.starts[key + 1] as usize]
     }
 }
 
-/// An item of the argument of a cas; the whole if it is no list.
-fn part(value: ValueRef<'_>, at: usize) -> ValueRef<'_> {
+/// An item of a cas argument; the whole value if it is not a list.
+fn cas_item(value: ValueRef<'_>, at: usize) -> ValueRef<'_> {
     value
         .as_list()
         .and_then(|mut items| items.nth(at))
         .unwrap_or(value)
 }
 
-/// What an operation writes.
-fn written(op: Op<'_>) -> ValueRef<'_> {
+/// The new value of a `write` or `cas`.
+fn written_value(op: Op<'_>) -> ValueRef<'_> {
     if op.f() == "cas" {
-        part(op.input(), 1)
+        cas_item(op.input(), 1)
     } else {
         op.input()
     }
@@ -377,15 +378,15 @@ impl<'h> Reader<'h> {
             let answered = outcome == Outcome::Ok;
             if is_change && outcome != Outcome::Fail {
                 if is_cas && answered {
-                    self.access(op, part(op.input(), 0), false, true);
+                    self.add_access(op, cas_item(op.input(), 0), false, true);
                 }
-                self.access(op, written(op), true, answered);
+                self.add_access(op, written_value(op), true, answered);
             } else if let Some(value) = op
                 .output()
                 .filter(|value| !(self.nil_unknown && value.is_null()))
                 && !is_change
             {
-                self.access(op, value, false, true);
+                self.add_access(op, value, false, true);
             }
         }
         if outcome == Outcome::Info && self.actors.is_none() {
@@ -393,8 +394,8 @@ impl<'h> Reader<'h> {
         }
     }
 
-    /// The session that goes on with this invocation; one of its own for what is not answered,
-    /// where the thread does not wait for it.
+    /// The session of this invocation. With sessions by thread, each indeterminate operation gets
+    /// its own.
     fn session(&mut self, invoke: EventRef<'_>, answered: bool) -> u32 {
         while let Some((_, owner)) = self.kills.pop_if(|kill| kill.0 < invoke.index()) {
             self.session_of[owner as usize] = NONE;
@@ -417,7 +418,7 @@ impl<'h> Reader<'h> {
         next
     }
 
-    fn access(&mut self, op: Op<'h>, value: ValueRef<'h>, is_write: bool, answered: bool) {
+    fn add_access(&mut self, op: Op<'h>, value: ValueRef<'h>, is_write: bool, answered: bool) {
         let id = op.key_id().unwrap_or(NONE);
         let next = u32::try_from(self.found.keys.len()).unwrap_or(NONE);
         let key = *self.key_of.entry(id).or_insert(next);
@@ -446,14 +447,14 @@ impl<'h> Reader<'h> {
             event,
             session,
             key,
-            // Of a read, the slot until all writes are known.
+            // For a read, this is the slot until all writes are known.
             version,
             is_write,
             answered,
         });
     }
 
-    /// The number of a value of a key.
+    /// The index in `slots` of a key's value, allocated on first use.
     fn slot(&mut self, key: u32, value: ValueRef<'_>) -> u32 {
         let bits = match Ident::of(value) {
             Ident::Word(bits) => bits,
@@ -486,7 +487,7 @@ impl<'h> Reader<'h> {
                 writers, is_read, ..
             } = self.slots[slot as usize];
             if is_read && writers[1] != NONE {
-                // The earliest, so that the order of the map is not seen.
+                // Keep the earliest, so that the result does not depend on hash order.
                 let first = &mut found.ambiguous[key as usize];
                 if first.is_none_or(|[_, event]| writers[1] < event) {
                     *first = Some(writers);
@@ -505,10 +506,10 @@ impl<'h> Reader<'h> {
             }
             slot.version != UNWRITTEN && slot.writers[1] == NONE
         });
-        let places = (0u32..).zip(&found.accesses);
-        found.writes = places
+        let indices = (0u32..).zip(&found.accesses);
+        found.writes = indices
             .filter(|(_, access)| access.is_write)
-            .map(|(place, _)| place)
+            .map(|(index, _)| index)
             .collect();
         self.found
     }

@@ -26,7 +26,7 @@ use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{Budget, Checked, Checker, Counterexample, Evidence, Exhausted, Metric, Reason};
 
-/// Which order of writes is taken as known.
+/// The parameter that says which order of writes may be assumed.
 pub(crate) const WRITE_ORDER: Param = Param {
     name: "write_order",
     takes: Takes::Word(&["session", "realtime", "any"]),
@@ -49,7 +49,7 @@ pub(crate) const PARAMS_WITH_ORDER: &[Param] = &[
     ties::CLOCK_ERROR,
 ];
 
-/// What all four count.
+/// The counts of all four session guarantees.
 pub(crate) const COUNTS: &[Metric] = &[
     Metric::number("keys", "registers read or written"),
     Metric::number("sessions", "sessions that read or wrote"),
@@ -71,10 +71,10 @@ pub(crate) const COUNTS: &[Metric] = &[
     ),
 ];
 
-/// What a pass of any of them takes.
+/// The minimum evidence for a pass of any session guarantee.
 pub(crate) const EVIDENCE: &[Evidence] = &[Evidence::of(&["values_read"], 1)];
 
-/// One of the four.
+/// A session guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guarantee {
     ReadYourWrites,
@@ -86,21 +86,22 @@ pub(crate) enum Guarantee {
 /// The reason that one version precedes another, with the indices of the accesses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Dependency {
-    /// A session wrote the first and then the second.
+    /// A session wrote the first version and then the second.
     Wrote(u32, u32),
-    /// A cas read the first and wrote the second; or a session did so by two operations.
+    /// A session read the first version and then wrote the second, with a cas or two operations.
     ReadThenWrote(u32, u32),
-    /// A session wrote or read the first, and then read the second.
+    /// A session wrote or read the first version, and then read the second.
     ThenRead(u32, u32),
-    /// The first was acknowledged before the second was asked for; by way of a moment between.
+    /// Real-time order is a path: `Acknowledged` from a write to a time node, `Moment` between time
+    /// nodes, and `Invoked` from a time node to a later write.
     Acknowledged(u32),
     Moment,
-    AskedFor(u32),
+    Invoked(u32),
     /// The initial value comes before all others.
     Initial,
 }
 
-/// How the writes of a key are known to be ordered.
+/// The assumed order of a key's writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Order {
     Any,
@@ -108,8 +109,8 @@ enum Order {
     Realtime,
 }
 
-/// Checks one guarantee, key by key: O(n log n), with `write_order` `any` quadratic in the writes
-/// of one session to one key.
+/// Checks one guarantee, key by key, in O(n log n). With `write_order` `any`, it is quadratic in
+/// one session's writes to one key.
 pub(crate) fn check(history: &History, budget: &Budget, guarantee: Guarantee) -> Checked {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
@@ -124,9 +125,9 @@ pub(crate) fn check(history: &History, budget: &Budget, guarantee: Guarantee) ->
     }
     let mut check = Check::new(history, &registers, budget, guarantee);
     let result = if let Some(read) = registers.unwritten {
-        unwritten(history, &registers, &read)
+        explain_unwritten_read(history, &registers, &read)
     } else {
-        check.all_keys()
+        check.check_all_keys()
     };
     registers
         .count(result)
@@ -140,11 +141,13 @@ struct Check<'r> {
     budget: &'r Budget,
     guarantee: Guarantee,
     order: Order,
-    /// By session, the places of its last answered write and its last read of this key.
+    /// For each session, the indices of its last acknowledged write and last read of the current
+    /// key.
     last: Vec<[u32; 2]>,
-    /// By session, all its answered writes of this key; only where no order is known.
+    /// For each session, all its acknowledged writes of the current key; only used if no write
+    /// order is assumed.
     own: Vec<Vec<u32>>,
-    /// The number of each version among those of its key.
+    /// The graph node of each version among those of its key.
     node: Vec<u32>,
     pairs: u64,
     undecided: u64,
@@ -160,7 +163,7 @@ impl<'r> Check<'r> {
         budget: &'r Budget,
         guarantee: Guarantee,
     ) -> Check<'r> {
-        let given = match WRITE_ORDER.word(&history.header) {
+        let configured = match WRITE_ORDER.word(&history.header) {
             "realtime" => Order::Realtime,
             "any" => Order::Any,
             _ => Order::Session,
@@ -172,7 +175,7 @@ impl<'r> Check<'r> {
             budget,
             guarantee,
             order: match guarantee {
-                Guarantee::ReadYourWrites | Guarantee::MonotonicReads => given,
+                Guarantee::ReadYourWrites | Guarantee::MonotonicReads => configured,
                 Guarantee::MonotonicWrites | Guarantee::WritesFollowReads => Order::Any,
             },
             last: vec![[NONE; 2]; sessions],
@@ -183,10 +186,10 @@ impl<'r> Check<'r> {
         }
     }
 
-    fn all_keys(&mut self) -> Checked {
+    fn check_all_keys(&mut self) -> Checked {
         let by_key = self.registers.by_key();
         let mut result = Checked::valid();
-        let mut why_not: Option<Reason> = None;
+        let mut unknown_reason: Option<Reason> = None;
         for key in 0..self.registers.key_count() {
             if self.registers.ambiguous[key].is_some() {
                 self.undecided += 1;
@@ -204,7 +207,7 @@ impl<'r> Check<'r> {
                         self.history,
                         self.registers.accesses[by_key.of(key)[0] as usize].key,
                     );
-                    why_not.get_or_insert(Reason::Coverage(format!(
+                    unknown_reason.get_or_insert(Reason::Coverage(format!(
                         "{name}: this check requires monotonic reads, but no write order makes \
                          the reads of all sessions monotonic"
                     )));
@@ -212,7 +215,7 @@ impl<'r> Check<'r> {
                 Err(limit) => {
                     let keys = self.registers.key_count();
                     self.undecided += (keys - key) as u64;
-                    why_not = Some(Reason::exhausted(
+                    unknown_reason = Some(Reason::exhausted(
                         limit,
                         format!("{key} of {keys} keys decided"),
                     ));
@@ -223,24 +226,21 @@ impl<'r> Check<'r> {
         if result.counterexample.is_some() {
             return result;
         }
-        let ambiguous = self
-            .registers
-            .why_ambiguous(self.history)
-            .map(Reason::Coverage);
-        match why_not.or(ambiguous) {
+        let ambiguous = self.registers.ambiguity(self.history).map(Reason::Coverage);
+        match unknown_reason.or(ambiguous) {
             Some(reason) => Checked::unknown(reason),
-            None if self.pairs == 0 => {
-                Checked::unknown(Reason::NotApplicable(self.guarantee.never().to_owned()))
-            }
+            None if self.pairs == 0 => Checked::unknown(Reason::NotApplicable(
+                self.guarantee.not_applicable_reason().to_owned(),
+            )),
             None => result,
         }
     }
 
-    /// Whether the writes of a key have an order that keeps the guarantee.
-    fn key(&mut self, places: &[u32]) -> Result<Option<Contradiction>, Exhausted> {
-        let mut constraints = self.constraints(places, true)?;
+    /// Checks one key, and returns the contradiction if no write order satisfies the guarantee.
+    fn key(&mut self, indices: &[u32]) -> Result<Option<Contradiction>, Exhausted> {
+        let mut constraints = self.constraints(indices, true)?;
         if self.order == Order::Realtime {
-            self.realtime(places, &mut constraints);
+            self.add_real_time_order(indices, &mut constraints);
         }
         let Some(cycle) = constraints.cycle(self.budget)? else {
             return Ok(None);
@@ -251,7 +251,7 @@ impl<'r> Check<'r> {
         );
         if by_reads
             && self
-                .constraints(places, false)?
+                .constraints(indices, false)?
                 .cycle(self.budget)?
                 .is_some()
         {
@@ -260,80 +260,80 @@ impl<'r> Check<'r> {
         Ok(Some(Contradiction::Guarantee(cycle)))
     }
 
-    /// The constraints on the versions of a key; without those of the guarantee itself only the
-    /// reads by which it is checked.
+    /// The constraints on the versions of a key. Without `with_guarantee`, only those of monotonic
+    /// reads, which the check assumes.
     fn constraints(
         &mut self,
-        places: &[u32],
-        with_own: bool,
+        indices: &[u32],
+        with_guarantee: bool,
     ) -> Result<Constraints<Dependency>, Exhausted> {
         let mut nodes = 1;
-        for &place in places {
-            let access = self.registers.accesses[place as usize];
+        for &index in indices {
+            let access = self.registers.accesses[index as usize];
             if access.is_write {
                 self.node[access.version as usize] = nodes;
                 nodes += 1;
             }
         }
         let mut constraints = Constraints::new(nodes);
-        for &place in places {
-            let access = self.registers.accesses[place as usize];
+        for &index in indices {
+            let access = self.registers.accesses[index as usize];
             if access.is_write {
-                self.write(place, access, with_own, &mut constraints);
+                self.constrain_write(index, access, with_guarantee, &mut constraints);
             } else {
-                self.read(place, access, with_own, &mut constraints)?;
+                self.constrain_read(index, access, with_guarantee, &mut constraints)?;
             }
         }
-        for &place in places {
-            let session = self.registers.accesses[place as usize].session as usize;
+        for &index in indices {
+            let session = self.registers.accesses[index as usize].session as usize;
             self.last[session] = [NONE; 2];
             self.own[session].clear();
         }
         Ok(constraints)
     }
 
-    fn write(
+    fn constrain_write(
         &mut self,
-        place: u32,
+        index: u32,
         access: Access,
-        with_own: bool,
+        with_guarantee: bool,
         constraints: &mut Constraints<Dependency>,
     ) {
         let [wrote, read] = self.last[access.session as usize];
         let of_session = self.order != Order::Any;
-        if wrote != NONE && with_own {
+        if wrote != NONE && with_guarantee {
             let checked = self.guarantee == Guarantee::MonotonicWrites;
             self.pairs += u64::from(checked);
             if checked || of_session {
-                self.before(wrote, place, Dependency::Wrote(wrote, place), constraints);
+                self.add_order(wrote, index, Dependency::Wrote(wrote, index), constraints);
             }
         }
-        if read != NONE && with_own {
+        if read != NONE && with_guarantee {
             let checked = self.guarantee == Guarantee::WritesFollowReads;
             self.pairs += u64::from(checked);
             let is_cas = self.registers.accesses[read as usize].event == access.event;
             if checked || of_session && is_cas {
-                self.before(
+                self.add_order(
                     read,
-                    place,
-                    Dependency::ReadThenWrote(read, place),
+                    index,
+                    Dependency::ReadThenWrote(read, index),
                     constraints,
                 );
             }
         }
         if access.answered {
-            self.last[access.session as usize][WRITE] = place;
+            self.last[access.session as usize][WRITE] = index;
             if self.order == Order::Any && self.guarantee == Guarantee::ReadYourWrites {
-                self.own[access.session as usize].push(place);
+                self.own[access.session as usize].push(index);
             }
         }
     }
 
-    fn read(
+    fn constrain_read(
         &mut self,
-        place: u32,
+        index: u32,
         access: Access,
-        with_own: bool,
+        with_guarantee: bool,
         constraints: &mut Constraints<Dependency>,
     ) -> Result<(), Exhausted> {
         let session = access.session as usize;
@@ -343,36 +343,36 @@ impl<'r> Check<'r> {
             self.budget.spend(self.own[session].len() as u64)?;
             for at in 0..self.own[session].len() {
                 let own = self.own[session][at];
-                self.before(own, place, Dependency::ThenRead(own, place), constraints);
+                self.add_order(own, index, Dependency::ThenRead(own, index), constraints);
             }
             if self.order != Order::Any && wrote != NONE {
-                self.before(
+                self.add_order(
                     wrote,
-                    place,
-                    Dependency::ThenRead(wrote, place),
+                    index,
+                    Dependency::ThenRead(wrote, index),
                     constraints,
                 );
             }
         } else if read != NONE {
-            self.pairs += u64::from(with_own && self.guarantee == Guarantee::MonotonicReads);
-            self.before(read, place, Dependency::ThenRead(read, place), constraints);
+            self.pairs += u64::from(with_guarantee && self.guarantee == Guarantee::MonotonicReads);
+            self.add_order(read, index, Dependency::ThenRead(read, index), constraints);
         }
-        self.last[session][READ] = place;
+        self.last[session][READ] = index;
         Ok(())
     }
 
-    /// The version of one access comes before that of another, or is the same.
-    fn before(
+    /// Adds the constraint that the version of `first` precedes or equals that of `second`.
+    fn add_order(
         &self,
         first: u32,
         second: u32,
         why: Dependency,
         constraints: &mut Constraints<Dependency>,
     ) {
-        let version = |place: u32| self.registers.accesses[place as usize].version;
+        let version = |index: u32| self.registers.accesses[index as usize].version;
         let (from, to) = (version(first), version(second));
         if from == to {
-            // To write what one has read of that very write is to read it too early.
+            // Reading a version before writing it is a self-loop, and must be kept.
             if !matches!(why, Dependency::ReadThenWrote(..)) {
                 return;
             }
@@ -384,31 +384,30 @@ impl<'r> Check<'r> {
         }
     }
 
-    /// Writes that were acknowledged before others were asked for. Each acknowledgement is a
-    /// moment after all before it, so that there are as many constraints as writes, and not as
-    /// many as pairs of them.
-    fn realtime(&self, places: &[u32], constraints: &mut Constraints<Dependency>) {
+    /// Orders each write after those acknowledged before its invocation. A chain of time nodes, one
+    /// per acknowledgement, keeps the number of constraints linear.
+    fn add_real_time_order(&self, indices: &[u32], constraints: &mut Constraints<Dependency>) {
         let accesses = &self.registers.accesses;
         let writes = || {
-            places
+            indices
                 .iter()
                 .copied()
-                .filter(|&place| accesses[place as usize].is_write)
+                .filter(|&index| accesses[index as usize].is_write)
         };
         let ties = Ties::of(&self.history.header);
-        let event = |place: u32| self.history.event(accesses[place as usize].event as usize);
+        let event = |index: u32| self.history.event(accesses[index as usize].event as usize);
         let mut acknowledged: Vec<(u64, u32)> = writes()
-            .filter(|&place| accesses[place as usize].answered)
-            .filter_map(|place| Some((ties.end(event(place).partner()?), place)))
+            .filter(|&index| accesses[index as usize].answered)
+            .filter_map(|index| Some((ties.end(event(index).partner()?), index)))
             .collect();
         acknowledged.sort_unstable();
         let mut next = acknowledged.into_iter().peekable();
         let mut moment: Option<u32> = None;
-        for place in writes() {
-            let access = accesses[place as usize];
-            let begin = ties.begin(event(place));
+        for index in writes() {
+            let access = accesses[index as usize];
+            let begin = ties.begin(event(index));
             while let Some((_, earlier)) = next.next_if(|(end, _)| *end < begin) {
-                let now = constraints.node();
+                let now = constraints.add_node();
                 let node = self.node[accesses[earlier as usize].version as usize];
                 constraints.add(node, now, Dependency::Acknowledged(earlier));
                 if let Some(before) = moment.replace(now) {
@@ -419,7 +418,7 @@ impl<'r> Check<'r> {
                 constraints.add(
                     moment,
                     self.node[access.version as usize],
-                    Dependency::AskedFor(place),
+                    Dependency::Invoked(index),
                 );
             }
         }
@@ -428,14 +427,14 @@ impl<'r> Check<'r> {
 
 /// The reason that a key has no valid write order.
 enum Contradiction {
-    /// These constraints contradict each other.
+    /// A cycle of constraints that violates the guarantee.
     Guarantee(Vec<Before<Dependency>>),
-    /// Already the reads by which it is checked contradict each other.
+    /// The monotonic-reads constraints, which the check assumes, already form a cycle.
     Reads,
 }
 
 impl Guarantee {
-    fn never(self) -> &'static str {
+    fn not_applicable_reason(self) -> &'static str {
         match self {
             Guarantee::ReadYourWrites => "no session read a key after it had written it",
             Guarantee::MonotonicReads => "no session read a key twice",
@@ -445,9 +444,9 @@ impl Guarantee {
     }
 }
 
-/// The violation that a checker finds once the reads of unwritten values, which it reports first,
-/// are set aside.
-pub(crate) fn beyond_unwritten(
+/// The violation that a checker finds after removing the reads of unwritten values, which it would
+/// report first.
+pub(crate) fn check_without_unwritten_reads(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
@@ -472,8 +471,12 @@ pub(crate) fn beyond_unwritten(
     checker.check(&builder.finish(), budget).counterexample
 }
 
-/// A read of what nobody wrote.
-pub(crate) fn unwritten(history: &History, registers: &Registers, read: &Access) -> Checked {
+/// The `invalid` verdict for a read of a value that was never written.
+pub(crate) fn explain_unwritten_read(
+    history: &History,
+    registers: &Registers,
+    read: &Access,
+) -> Checked {
     let mut story = Story::default();
     let op = history.event(read.event as usize).op();
     let who = words::who(op.invoke);

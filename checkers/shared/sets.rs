@@ -10,14 +10,14 @@ use crate::ident::Ident;
 use crate::shared::elements::{Elements, at, event_index};
 use crate::ties::Ties;
 
-/// What is known of the adds of one element.
+/// A summary of all adds of one element.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Adds {
-    /// The best that became of one; `None` if nobody asked to add it.
+    /// The best outcome of any add (`Ok`, then `Info`, then `Fail`); `None` if none was invoked.
     pub(crate) best: Option<Outcome>,
-    /// The event at which it was first asked for, [`NONE`] if never.
-    pub(crate) asked: u32,
-    /// The event at which it was first acknowledged, [`NONE`] if never.
+    /// The event index of the first invocation; [`NONE`] if there is none.
+    pub(crate) invoked: u32,
+    /// The event index of the first acknowledgement; [`NONE`] if there is none.
     pub(crate) acknowledged: u32,
 }
 
@@ -25,26 +25,27 @@ impl Default for Adds {
     fn default() -> Adds {
         Adds {
             best: None,
-            asked: NONE,
+            invoked: NONE,
             acknowledged: NONE,
         }
     }
 }
 
-/// Without those reads of a node that it may have answered once more: it may have had to catch up.
-pub(crate) fn last_of_nodes(mut reads: Vec<Op<'_>>, ties: Ties) -> Vec<Op<'_>> {
-    let place = |read: &Op<'_>| Some((read.node()?.to_owned(), read.key_id()));
-    // The last read of each place, and whether it is certain that it is.
+/// Keeps only each node's last read of each key, since the node may have been catching up before.
+/// If a tie makes the last read uncertain, none is kept.
+pub(crate) fn last_read_per_node(mut reads: Vec<Op<'_>>, ties: Ties) -> Vec<Op<'_>> {
+    let node_and_key = |read: &Op<'_>| Some((read.node()?.to_owned(), read.key_id()));
+    // The last read of each node and key, and whether it is certainly the last.
     let mut last: FxHashMap<_, (Op<'_>, bool)> = FxHashMap::default();
     for &read in reads.iter().rev() {
-        if let Some(place) = place(&read) {
-            let (later, is_certain) = last.entry(place).or_insert((read, true));
+        if let Some(node_and_key) = node_and_key(&read) {
+            let (later, is_certain) = last.entry(node_and_key).or_insert((read, true));
             let is_same = later.invoke.index() == read.invoke.index();
             *is_certain &= is_same || ties.begin(later.invoke) > ties.end(read.invoke);
         }
     }
     reads.retain(|read| {
-        let last = place(read).and_then(|place| last.get(&place));
+        let last = node_and_key(read).and_then(|node_and_key| last.get(&node_and_key));
         last.is_none_or(|(last, is_certain)| {
             *is_certain && last.invoke.index() == read.invoke.index()
         })
@@ -52,28 +53,28 @@ pub(crate) fn last_of_nodes(mut reads: Vec<Op<'_>>, ties: Ties) -> Vec<Op<'_>> {
     reads
 }
 
-/// Functions that take an element out of a set.
+/// The functions that remove an element from a set.
 const REMOVES: &[&str] = &["remove", "delete"];
 
 /// The invocation and completion indices of operations.
 type EventSpans = Vec<(u32, u32)>;
 
-/// What may have been taken out of sets, and when.
+/// The removals that may have taken effect, and the adds that they compete with.
 pub(crate) struct Removals {
-    /// By set and element, when each removal was asked for and answered, [`NONE`] if it was not.
-    /// One that does not say what it took may have taken anything.
+    /// The invocation and acknowledgement of each removal, by set and element; [`NONE`] if it was
+    /// not acknowledged. A removal that names no element may have removed any.
     of: FxHashMap<(u32, Option<Ident>), EventSpans>,
-    /// When the adds of these elements that were acknowledged were asked for and answered.
+    /// The invocation and completion of each acknowledged add, by set and element.
     adds: FxHashMap<(u32, Ident), EventSpans>,
 }
 
 impl Removals {
-    /// All that may have happened.
+    /// Collects the removals that may have taken effect.
     pub(crate) fn of(history: &History) -> Removals {
         let fails = params::FAILS.word(&history.header) == "certain";
         let span = |op: Op<'_>| {
-            let answer = op.completion.filter(|_| op.is_ok());
-            (event_index(op.invoke), answer.map_or(NONE, event_index))
+            let response = op.completion.filter(|_| op.is_ok());
+            (event_index(op.invoke), response.map_or(NONE, event_index))
         };
         let mut removals = Removals {
             of: FxHashMap::default(),
@@ -100,15 +101,16 @@ impl Removals {
         removals
     }
 
-    /// Whether nothing was to be taken out.
-    pub(crate) fn are_none(&self) -> bool {
+    /// Whether no removal may have taken effect.
+    pub(crate) fn is_empty(&self) -> bool {
         self.of.is_empty()
     }
 
-    /// Whether an element that had been added may be missing from a read: it is there only if an
-    /// add was acknowledged before the read began, and asked for after all removals that may count.
-    pub(crate) fn excuse(&self, set: u32, element: ValueRef<'_>, read: Op<'_>) -> bool {
-        if self.are_none() {
+    /// Whether an added element may be missing from a read. It must be present only if an add was
+    /// acknowledged before the read began, and invoked after every removal that may precede the
+    /// read.
+    pub(crate) fn may_be_absent(&self, set: u32, element: ValueRef<'_>, read: Op<'_>) -> bool {
+        if self.is_empty() {
             return false;
         }
         let (began, answered) = (
@@ -121,24 +123,25 @@ impl Removals {
         let removals = self.of.get(&(set, Some(element))).into_iter().flatten();
         let counts = removals
             .chain(by_any)
-            .filter(|&&(asked, _)| asked < answered);
-        let last = counts.map(|&(_, over)| over).max();
-        let is_there =
-            |&(asked, over): &(u32, u32)| over < began && last.is_none_or(|last| last < asked);
-        !adds.into_iter().flatten().any(is_there)
+            .filter(|&&(invoked, _)| invoked < answered);
+        let last = counts.map(|&(_, completed)| completed).max();
+        let is_present = |&(invoked, completed): &(u32, u32)| {
+            completed < began && last.is_none_or(|last| last < invoked)
+        };
+        !adds.into_iter().flatten().any(is_present)
     }
 }
 
-/// The sets of a history, by the number of their key, [`NONE`] for one without a key.
+/// The sets of a history, by key id; [`NONE`] is the unkeyed set.
 pub(crate) struct Sets {
     elements: Elements,
     adds: Vec<Adds>,
-    /// The elements that were added to each, in the order in which they were first asked for.
+    /// The elements of each set, in order of their first add.
     of_set: FxHashMap<u32, Vec<u32>>,
 }
 
 impl Sets {
-    /// All sets to which something was to be added.
+    /// Collects every set with an invoked add.
     pub(crate) fn of(history: &History) -> Sets {
         let mut sets = Sets {
             elements: Elements::of(history, &["add"]),
@@ -149,8 +152,8 @@ impl Sets {
             let key = op.key_id().unwrap_or(NONE);
             let element = sets.elements.number(key, op.input());
             let adds = at(&mut sets.adds, element);
-            if adds.asked == NONE {
-                adds.asked = event_index(op.invoke);
+            if adds.invoked == NONE {
+                adds.invoked = event_index(op.invoke);
                 sets.of_set.entry(key).or_default().push(element as u32);
             }
             adds.best = Some(match (adds.best, op.outcome()) {
@@ -158,33 +161,33 @@ impl Sets {
                 (Some(Outcome::Info), _) | (_, Outcome::Info) => Outcome::Info,
                 _ => Outcome::Fail,
             });
-            if let Some(answer) = op.completion.filter(|_| op.is_ok()) {
-                adds.acknowledged = adds.acknowledged.min(event_index(answer));
+            if let Some(response) = op.completion.filter(|_| op.is_ok()) {
+                adds.acknowledged = adds.acknowledged.min(event_index(response));
             }
         }
         sets
     }
 
-    /// The elements that somebody asked to add to this set; `None` if it is none.
+    /// The elements with an invoked add in this set; `None` if it has none.
     pub(crate) fn elements(&self, key: u32) -> Option<&[u32]> {
         self.of_set.get(&key).map(Vec::as_slice)
     }
 
-    /// The sets, in the order of the numbers of their keys.
+    /// The key ids of all sets, sorted.
     pub(crate) fn keys(&self) -> Vec<u32> {
         let mut keys: Vec<u32> = self.of_set.keys().copied().collect();
         keys.sort_unstable();
         keys
     }
 
-    /// The number of an element that was read, which nobody need have added.
+    /// The number of an element that was read. It is allocated if the element was never added.
     pub(crate) fn number(&mut self, key: u32, value: ValueRef<'_>) -> usize {
         let element = self.elements.number(key, value);
         at(&mut self.adds, element);
         element
     }
 
-    /// One more than the largest number of an element.
+    /// The largest element number plus one.
     pub(crate) fn len(&self) -> usize {
         self.adds.len()
     }

@@ -1,6 +1,6 @@
 //! Sets of time intervals.
 
-/// Stretches of time, sorted and disjoint, nanoseconds.
+/// Sorted, disjoint time intervals, in nanoseconds.
 pub(crate) type Spans = Vec<(u64, u64)>;
 
 /// Sorts spans and joins those that touch.
@@ -16,7 +16,7 @@ pub(crate) fn join(mut spans: Spans) -> Spans {
     joined
 }
 
-/// How much of `from..to` lies in these spans, nanoseconds.
+/// How many nanoseconds of `from..to` these spans cover.
 pub(crate) fn covered(spans: &Spans, from: u64, to: u64) -> u64 {
     within(spans, from, to).map(|span| span.1 - span.0).sum()
 }
@@ -30,7 +30,7 @@ pub(crate) fn within(spans: &Spans, from: u64, to: u64) -> impl Iterator<Item = 
         .map(move |span| (span.0.max(from), span.1.min(to)))
 }
 
-/// All time outside these spans. An empty span splits it.
+/// The time outside these spans. An empty span splits the result at its instant.
 pub(crate) fn complement(spans: &Spans) -> Spans {
     let mut between = Vec::with_capacity(spans.len() + 1);
     let mut from = 0;

@@ -8,8 +8,8 @@ use crate::shared::membership::Membership;
 /// The combined effect of the faults that are active at one time.
 #[derive(Clone, Default)]
 pub(crate) struct Topology<'h> {
-    /// The number of active faults that cause each harm.
-    harms: FxHashMap<Effect<'h>, usize>,
+    /// The number of active faults that cause each effect.
+    effects: FxHashMap<Effect<'h>, usize>,
     /// The servers that make up the quorum.
     pub(crate) members: Vec<&'h str>,
 }
@@ -36,14 +36,14 @@ impl<'h> Topology<'h> {
         let mut timeline = vec![(0, current.clone())];
         for (time, heals, fault) in changes {
             current.members = membership.at(time).to_vec();
-            for harm in fault.into_iter().flat_map(Fault::harms) {
-                if heals && matches!(harm, Effect::Damaged(_)) {
+            for effect in fault.into_iter().flat_map(Fault::effects) {
+                if heals && matches!(effect, Effect::Damaged(_)) {
                     continue;
                 }
-                let count = current.harms.entry(harm).or_default();
+                let count = current.effects.entry(effect).or_default();
                 *count = count.saturating_add_signed(if heals { -1 } else { 1 });
             }
-            current.harms.retain(|_, count| *count > 0);
+            current.effects.retain(|_, count| *count > 0);
             timeline.push((time, current.clone()));
         }
         timeline
@@ -52,23 +52,23 @@ impl<'h> Topology<'h> {
     /// The same faults, with a quorum of these servers.
     pub(crate) fn with_members(&self, members: Vec<&'h str>) -> Topology<'h> {
         Topology {
-            harms: self.harms.clone(),
+            effects: self.effects.clone(),
             members,
         }
     }
 
-    pub(crate) fn add(&mut self, harm: Effect<'h>) {
-        *self.harms.entry(harm).or_default() += 1;
+    pub(crate) fn add(&mut self, effect: Effect<'h>) {
+        *self.effects.entry(effect).or_default() += 1;
     }
 
     /// Whether no node or link is affected.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.harms.is_empty()
+    pub(crate) fn is_intact(&self) -> bool {
+        self.effects.is_empty()
     }
 
     /// The nodes that are not expected to respond, in any order.
     pub(crate) fn unresponsive(&self) -> impl Iterator<Item = &'h str> {
-        self.harms.keys().filter_map(|harm| match *harm {
+        self.effects.keys().filter_map(|effect| match *effect {
             Effect::Paused(node)
             | Effect::Killed(node)
             | Effect::Degraded(node)
@@ -78,20 +78,20 @@ impl<'h> Topology<'h> {
     }
 
     pub(crate) fn is_killed(&self, node: &str) -> bool {
-        self.harms.contains_key(&Effect::Killed(node))
+        self.effects.contains_key(&Effect::Killed(node))
     }
 
     /// Whether the node is neither paused nor killed.
     pub(crate) fn is_up(&self, node: &str) -> bool {
-        !self.is_killed(node) && !self.harms.contains_key(&Effect::Paused(node))
+        !self.is_killed(node) && !self.effects.contains_key(&Effect::Paused(node))
     }
 
     pub(crate) fn is_degraded(&self, node: &str) -> bool {
-        self.harms.contains_key(&Effect::Degraded(node))
+        self.effects.contains_key(&Effect::Degraded(node))
     }
 
     fn is_damaged(&self, node: &str) -> bool {
-        self.harms.contains_key(&Effect::Damaged(node))
+        self.effects.contains_key(&Effect::Damaged(node))
     }
 
     /// Whether the node may stop responding without a further fault event.
@@ -121,11 +121,11 @@ impl<'h> Topology<'h> {
     }
 
     fn is_cut(&self, a: &str, b: &str) -> bool {
-        self.harms.contains_key(&Effect::Cut(a.min(b), a.max(b)))
+        self.effects.contains_key(&Effect::Cut(a.min(b), a.max(b)))
     }
 
     fn is_impaired(&self, a: &str, b: &str) -> bool {
-        self.harms
+        self.effects
             .contains_key(&Effect::Impaired(a.min(b), a.max(b)))
     }
 

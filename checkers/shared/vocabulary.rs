@@ -30,8 +30,8 @@ const LOCKS: &[&str] = &[
     "list",
 ];
 
-/// The names of functions, if a declaration lists them.
-fn listed(functions: Functions) -> Option<&'static [&'static str]> {
+/// The function names in a declaration, if it lists any.
+fn listed_functions(functions: Functions) -> Option<&'static [&'static str]> {
     match functions {
         Functions::Locks => Some(LOCKS),
         Functions::Named(names) => Some(names),
@@ -43,7 +43,7 @@ fn listed(functions: Functions) -> Option<&'static [&'static str]> {
 pub fn functions() -> Vec<&'static str> {
     let lists = CHECKERS
         .iter()
-        .filter_map(|checker| listed(checker.declaration()?.functions));
+        .filter_map(|checker| listed_functions(checker.declaration()?.functions));
     let mut all: Vec<&str> = lists.flatten().copied().collect();
     all.sort_unstable();
     all.dedup();
@@ -51,15 +51,18 @@ pub fn functions() -> Vec<&'static str> {
 }
 
 /// The functions that a checker understands; `None` if it skips none.
-fn of_checker(checker: &dyn Checker, history: &History) -> Option<Vec<&'static str>> {
+fn understood_functions(checker: &dyn Checker, history: &History) -> Option<Vec<&'static str>> {
     match checker.functions_of(&history.header) {
         Functions::Any => None,
-        declared => Some(listed(declared).map_or_else(functions, <[_]>::to_vec)),
+        declared => Some(listed_functions(declared).map_or_else(functions, <[_]>::to_vec)),
     }
 }
 
 /// The functions of the operations that may have taken effect, in order of first use.
-pub(crate) fn effective(history: &History, is_wanted: impl Fn(&str) -> bool) -> Vec<&str> {
+pub(crate) fn effective_functions(
+    history: &History,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<&str> {
     let mut wanted: Vec<bool> = history.functions().map(is_wanted).collect();
     if !wanted.contains(&true) {
         return Vec::new();
@@ -100,7 +103,7 @@ fn is_separate(history: &History, function: &str, theirs: &[&str], known: &[&str
 }
 
 /// Withholds the verdict if the checker skipped operations that no other `requested` one interprets.
-pub(crate) fn guard(
+pub(crate) fn withhold_if_skipped(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
     history: &History,
@@ -110,26 +113,26 @@ pub(crate) fn guard(
     if history.header.is_of_run() {
         return found;
     }
-    let is_open = matches!(
+    let is_undecided = matches!(
         found.verdict,
         Verdict::Unknown(Reason::NotApplicable(_) | Reason::Coverage(_))
     );
     let known = match found.verdict {
-        Verdict::Valid | Verdict::Invalid => of_checker(checker, history),
-        _ if is_open && history.is_imported() => of_checker(checker, history),
+        Verdict::Valid | Verdict::Invalid => understood_functions(checker, history),
+        _ if is_undecided && history.is_imported() => understood_functions(checker, history),
         _ => None,
     };
     let Some(known) = known else { return found };
     let is_covered = |f: &str| {
         let mut lists = requested
             .iter()
-            .filter_map(|other| listed(other.functions_of(&history.header)));
+            .filter_map(|other| listed_functions(other.functions_of(&history.header)));
         lists.any(|theirs| {
             theirs.contains(&f)
                 && (found.verdict != Verdict::Invalid || is_separate(history, f, theirs, &known))
         })
     };
-    let skipped = effective(history, |f| {
+    let skipped = effective_functions(history, |f| {
         !known.contains(&f) && !is_declared(checker, history, f) && !is_covered(f)
     });
     if skipped.is_empty() {

@@ -14,14 +14,15 @@ use crate::words;
 
 /// Unexplained silence of this length prevents a pass, in nanoseconds.
 const SILENCE_MAX: u64 = 2_000_000_000;
-/// How long after a fault a node that it silenced may take to answer again, in nanoseconds.
+/// How long after a fault a node that it silenced may take to respond again, in nanoseconds.
 const RECOVERY: u64 = 30_000_000_000;
 
 /// Consecutive status requests to one node that failed in the same way.
 struct Silence<'h> {
     from: u64,
     last: EventRef<'h>,
-    /// The node did answer, so neither a fault nor the host explains it.
+    /// Whether the node responded with a malformed status, which neither a fault nor the host
+    /// explains.
     is_malformed: bool,
 }
 
@@ -34,8 +35,8 @@ struct Polls<'h> {
 }
 
 /// Describes the first node that was unreadable for too long, if there is one.
-pub(super) fn find(history: &History) -> Option<String> {
-    let nodes = polls(history);
+pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
+    let nodes = polls_by_node(history);
     let mut faults = faults(history);
     faults.retain(Fault::affects_servers);
     let stalls = host::disturbed(history);
@@ -50,7 +51,7 @@ pub(super) fn find(history: &History) -> Option<String> {
                 Spans::new()
             } else {
                 let recovered = polls.last_readable > Some(silence.last.index());
-                let by_faults = faults.iter().filter_map(|fault| excuse(fault, node, silence.from, recovered));
+                let by_faults = faults.iter().filter_map(|fault| excused_period(fault, node, silence.from, recovered));
                 join(by_faults.chain(expected.iter().copied()).collect())
             };
             let (from, to) = (silence.from, silence.last.time());
@@ -74,7 +75,7 @@ pub(super) fn find(history: &History) -> Option<String> {
 
 /// The period in which this fault explains a silence that starts at `from`. Some systems report
 /// no status during an election, so a fault on other nodes explains a temporary silence too.
-fn excuse(fault: &Fault<'_>, node: &str, from: u64, recovered: bool) -> Option<(u64, u64)> {
+fn excused_period(fault: &Fault<'_>, node: &str, from: u64, recovered: bool) -> Option<(u64, u64)> {
     let applies = from <= fault.end_time().saturating_add(AFTERMATH)
         && (recovered || fault.majority == Some(false) || fault.involves(node));
     applies.then(|| {
@@ -85,7 +86,7 @@ fn excuse(fault: &Fault<'_>, node: &str, from: u64, recovered: bool) -> Option<(
     })
 }
 
-fn polls(history: &History) -> BTreeMap<&str, Polls<'_>> {
+fn polls_by_node(history: &History) -> BTreeMap<&str, Polls<'_>> {
     let mut nodes: BTreeMap<&str, Polls<'_>> = BTreeMap::new();
     for view in views(history) {
         let polls = nodes.entry(view.node()).or_default();

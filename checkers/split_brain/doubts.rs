@@ -7,8 +7,8 @@ use crate::ident::Ident;
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::leaders::views;
 
-/// A term for which nodes named two leaders, although neither name can be a follower's leftover
-/// from another term.
+/// Describes a term for which nodes named two leaders, if neither name can be a follower's stale
+/// report from another term.
 pub(super) fn conflicting_reports(history: &History) -> Option<String> {
     // The only term in which each leader was named; `None` if there were several.
     let mut only_term: FxHashMap<(Option<u32>, Ident), Option<i128>> = FxHashMap::default();
@@ -29,7 +29,7 @@ pub(super) fn conflicting_reports(history: &History) -> Option<String> {
         }
         let entry = first.entry((view.event.key_id(), term));
         let (named, event) = entry.or_insert_with(|| (leader.clone(), view.event));
-        (named != leader && !damaged.is_between(*event, view.event)).then(|| {
+        (named != leader && !damaged.lost_data_between(*event, view.event)).then(|| {
             let node = event.node().unwrap_or_default();
             format!(
                 "{node} and {} named different leaders for term {term}, but those did not both \

@@ -46,7 +46,7 @@ impl Rivalry<'_, '_> {
         format!("{one_name} and {other_name}{}", one.group_suffix())
     }
 
-    /// The longest part of it that none of these periods interrupts.
+    /// The longest part of the overlap that none of these periods interrupts.
     fn longest_outside(&self, periods: &Spans) -> (u64, u64) {
         let starts = [0].into_iter().chain(periods.iter().map(|period| period.1));
         let ends = periods.iter().map(|period| period.0).chain([u64::MAX]);
@@ -101,8 +101,9 @@ impl<'c, 'h> Rivals<'c, 'h> {
         }
     }
 
-    /// Two leaders that both persisted for longer than a cluster has to recover.
-    pub(super) fn persistent(&self) -> Option<Counterexample> {
+    /// The counterexample for two leaders that persisted for longer than the cluster may take to
+    /// recover.
+    pub(super) fn persistent_violation(&self) -> Option<Counterexample> {
         let limit = rival_leaders_limit(Some(self.step_down));
         let (rivalry, lasted) = self.all.iter().find_map(|rivalry| {
             let (from, to) = rivalry.longest_outside(&self.faults);
@@ -125,8 +126,9 @@ impl<'c, 'h> Rivals<'c, 'h> {
         )))
     }
 
-    /// Describes two leaders that were still there when the history of a healed cluster ended.
-    pub(super) fn unresolved(&self) -> Option<String> {
+    /// Describes two nodes that both still claimed to lead when the history of a healed cluster
+    /// ended.
+    pub(super) fn describe_unresolved(&self) -> Option<String> {
         let (mut last, mut end) = (FxHashMap::default(), 0);
         for view in views(self.history).take_while(|_| !self.all.is_empty()) {
             last.insert((view.node(), view.event.key_id()), view.event.index());
@@ -148,9 +150,9 @@ impl<'c, 'h> Rivals<'c, 'h> {
         ))
     }
 
-    /// Describes the first overlap that is no ordinary failover, which is a short one after a
-    /// fault or a host stall.
-    pub(super) fn undecidable(&self) -> Option<String> {
+    /// Describes the first overlap that is not an ordinary failover, that is, not a short one after
+    /// a fault or a host stall.
+    pub(super) fn describe_undecidable(&self) -> Option<String> {
         self.all.first()?;
         let faults = self.faults.iter();
         let faults = faults.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));

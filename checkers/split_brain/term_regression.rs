@@ -12,16 +12,16 @@ use crate::shared::leaders::{TermProof, View, views};
 use crate::shared::membership::Membership;
 use crate::words::{self, Story};
 
-/// A counterexample has at most ten events.
+/// How many followers a counterexample shows, within its limit of ten events.
 const FOLLOWERS_SHOWN: usize = 4;
 
-/// A node that came to lead after a restart, in a term older than one that had a leader before.
-/// Some who had known that term voted in an older one: they forgot it.
+/// A node that led after a restart, in a term older than one that already had a leader. Some of its
+/// voters must have forgotten the newer term.
 pub(super) struct TermRegression<'h> {
     newer: EventRef<'h>,
     restart: EventRef<'h>,
     older: EventRef<'h>,
-    /// The responses of the others that follow the leader, where they are part of the proof.
+    /// The responses of the leader's followers, if they are part of the proof.
     followers: Vec<EventRef<'h>>,
 }
 
@@ -43,20 +43,20 @@ impl<'h> TermRegression<'h> {
         };
         let applies = history.header.rules() >= 2;
         search
-            .new_leader()
-            .or_else(|| applies.then(|| search.same_leader())?)
+            .find_new_leader_in_old_term()
+            .or_else(|| applies.then(|| search.find_majority_in_old_term())?)
     }
 
     pub(super) fn explain(&self, history: &History) -> Counterexample {
         let note = |event: EventRef<'_>, leads: &str| {
-            let said = |name: &str| {
+            let field = |name: &str| {
                 event
                     .value()
                     .get(name)
                     .map(words::value)
                     .unwrap_or_default()
             };
-            format!("{} {leads} in term {}", said("leader"), said("term"))
+            format!("{} {leads} in term {}", field("leader"), field("term"))
         };
         let mut story = Story::default();
         story.add(self.newer, note(self.newer, "leads"));
@@ -93,11 +93,11 @@ struct Search<'h> {
 
 impl<'h> Search<'h> {
     /// A node that leads after its restart in an old term that it had not led before.
-    fn new_leader(&self) -> Option<TermRegression<'h>> {
+    fn find_new_leader_in_old_term(&self) -> Option<TermRegression<'h>> {
         let (history, seen) = (self.history, &self.seen);
         let mut restarts_of: FxHashMap<&str, Vec<EventRef<'h>>> = FxHashMap::default();
         let mut term_max = None;
-        let mut looked_at: FxHashSet<_> = FxHashSet::default();
+        let mut examined: FxHashSet<_> = FxHashSet::default();
         for older in seen {
             term_max = term_max.max(older.term);
             if !older.is_claim() || older.term.is_none() || older.term == term_max {
@@ -112,7 +112,7 @@ impl<'h> Search<'h> {
             else {
                 continue;
             };
-            if !looked_at.insert((
+            if !examined.insert((
                 older.node(),
                 older.event.key_id(),
                 older.term,
@@ -120,13 +120,13 @@ impl<'h> Search<'h> {
             )) {
                 continue;
             }
-            if self.is_erased(older, older.event) {
+            if self.may_be_erased(older, older.event) {
                 continue;
             }
-            // What a node led before, it may lead again without being elected.
+            // A node may resume a term that it led before without an election.
             let led = |view: &View<'_>| view.leader == older.leader && view.term == older.term;
-            if let Some(newer) = self.newer(older, restart)
-                && !self.before(older, restart).any(led)
+            if let Some(newer) = self.newer_term_proof(older, restart)
+                && !self.views_before(older, restart).any(led)
             {
                 return Some(TermRegression {
                     newer,
@@ -140,8 +140,8 @@ impl<'h> Search<'h> {
     }
 
     /// A leader that a majority follows in an old term after a restart. The newer term's leader had
-    /// a majority too, so some node is in both, and went back.
-    fn same_leader(&self) -> Option<TermRegression<'h>> {
+    /// a majority too, so some node is in both, and its term decreased.
+    fn find_majority_in_old_term(&self) -> Option<TermRegression<'h>> {
         let mut term_max: FxHashMap<Option<u32>, Option<i128>> = FxHashMap::default();
         let outdated = self.seen.iter().filter(|view| {
             let max = term_max.entry(view.event.key_id()).or_default();
@@ -167,7 +167,7 @@ impl<'h> Search<'h> {
             }
             let voters = self.voters(&membership, older);
             past.iter().rev().find_map(|&(restart, node)| {
-                let newer = self.newer(older, restart)?;
+                let newer = self.newer_term_proof(older, restart)?;
                 let mut followers = self.followers(older, restart, &voters);
                 let is_proven = followers.contains_key(node) && followers.len() > voters.len() / 2;
                 followers.remove(older.node());
@@ -184,7 +184,7 @@ impl<'h> Search<'h> {
     /// The members that may vote in the group of a response.
     fn voters(&self, membership: &Membership<'h>, view: &View<'h>) -> BTreeSet<&'h str> {
         let (members, group) = (membership.at(view.asked), view.event.key_id());
-        let reports = self.before(view, view.event).chain([view]);
+        let reports = self.views_before(view, view.event).chain([view]);
         let declared = reports.filter_map(|report| {
             let voters = report.event.value().get("voters")?.as_list()?;
             Some((report.term, voters))
@@ -221,12 +221,16 @@ impl<'h> Search<'h> {
                 followers.entry(view.node()).or_insert(view.event);
             }
         }
-        followers.retain(|_, event| !self.is_erased(older, *event));
+        followers.retain(|_, event| !self.may_be_erased(older, *event));
         followers
     }
 
     /// The responses about the same group before an event.
-    fn before(&self, older: &View<'h>, event: EventRef<'h>) -> impl Iterator<Item = &View<'h>> {
+    fn views_before(
+        &self,
+        older: &View<'h>,
+        event: EventRef<'h>,
+    ) -> impl Iterator<Item = &View<'h>> {
         let (group, index) = (older.event.key_id(), event.index());
         let earlier = self.seen.iter();
         let earlier = earlier.take_while(move |view| view.event.index() < index);
@@ -234,17 +238,18 @@ impl<'h> Search<'h> {
     }
 
     /// The proof of the latest term with a leader before a restart, if that term is newer.
-    fn newer(&self, older: &View<'h>, restart: EventRef<'h>) -> Option<EventRef<'h>> {
-        let earlier = self.before(older, restart);
+    fn newer_term_proof(&self, older: &View<'h>, restart: EventRef<'h>) -> Option<EventRef<'h>> {
+        let earlier = self.views_before(older, restart);
         let proven = earlier.filter(|view| self.is_proof[view.event.index()]);
         let newest = proven.max_by_key(|view| view.term)?;
         (newest.term > older.term).then_some(newest.event)
     }
 
     /// Whether a fault may have erased a newer term before a response.
-    fn is_erased(&self, older: &View<'h>, response: EventRef<'h>) -> bool {
-        self.before(older, response)
-            .any(|view| view.term > older.term && self.damaged.is_between(view.event, response))
+    fn may_be_erased(&self, older: &View<'h>, response: EventRef<'h>) -> bool {
+        self.views_before(older, response).any(|view| {
+            view.term > older.term && self.damaged.lost_data_between(view.event, response)
+        })
     }
 }
 
@@ -265,7 +270,7 @@ fn restarts<'h>(history: &'h History, faults: &[Fault<'h>], node: &str) -> Vec<E
             && event.node() == Some(node)
             && is_degraded(event.time())
     });
-    let kills = verified().filter(|fault| fault.may_end(node));
+    let kills = verified().filter(|fault| fault.may_kill(node));
     let mut restarts: Vec<_> = kills.map(|fault| fault.begin).chain(exits).collect();
     restarts.sort_by_key(|event| event.index());
     restarts

@@ -43,7 +43,7 @@ fn a_leader_of_an_older_term_after_a_restart_is_reported() {
         found.counterexample.unwrap().summary,
         "A term was forgotten: after a restart n2 led in term 2, though n3 had led in term 8 before"
     );
-    // A newer term; no restart; a leader that was elected before, if it comes back as one.
+    // Valid variants: a newer term, no restart, and an earlier leader that resumes its own term.
     for (change, into) in [
         ("\"n2\",\"term\":2", "\"n2\",\"term\":9"),
         ("\"ended\"", "\"frozen\""),
@@ -57,9 +57,10 @@ fn a_leader_of_an_older_term_after_a_restart_is_reported() {
     }
 }
 
-/// Redis Sentinel and Patroni have no terms: a cut-off primary and its successor take writes.
+/// Redis Sentinel and Patroni have no terms: a partitioned primary and its successor both accept
+/// writes.
 #[test]
-fn how_long_two_nodes_say_that_they_lead_is_counted() {
+fn overlapping_leadership_claims_are_measured() {
     let mut text = String::new();
     for at in (0..60).map(|step| step * 100) {
         let first = if at < 4_000 { "n1" } else { "n2" };
@@ -87,7 +88,7 @@ fn how_long_two_nodes_say_that_they_lead_is_counted() {
 }
 
 #[test]
-fn who_was_not_asked_does_not_lead_meanwhile() {
+fn a_claim_does_not_span_a_period_without_polls() {
     let text = r#"
         param overlapping_leaders_bound_ms 1500
         0 observer leader - {"leader":"n1"} @n1
@@ -98,7 +99,7 @@ fn who_was_not_asked_does_not_lead_meanwhile() {
         200 observer leader - {"leader":"n2"} @n2
         9000 observer leader - {"leader":"n1"} @n1
         9000 observer leader - {"leader":"n2"} @n2"#;
-    // Both say it at both ends of a time in which nobody was asked anything.
+    // Both nodes claim to lead before and after a long period without polls.
     assert_eq!(
         check("register", text).counted("overlapping_leaders"),
         Some(200)
@@ -115,12 +116,12 @@ fn two_grants_of_one_token_are_two_leaders() {
         check("leader", &text.replace("501 B", "501 A")).verdict,
         Verdict::Valid
     );
-    // There the token is no term, and nobody tells one.
+    // In the `lock` workload a token is not a term, and no term is reported.
     assert!(matches!(check("lock", text).verdict, Verdict::Unknown(_)));
 }
 
 #[test]
-fn two_who_believe_are_counted_and_no_violation() {
+fn overlapping_holders_are_counted_but_not_a_violation() {
     let found = check(
         "lock",
         r#"
@@ -136,7 +137,7 @@ fn two_who_believe_are_counted_and_no_violation() {
 }
 
 #[test]
-fn a_history_of_something_else_is_not_checked() {
+fn a_history_without_leaders_is_not_applicable() {
     let found = check("register", "0-1 A read x null -> 1");
     assert!(matches!(
         found.verdict,
@@ -147,12 +148,12 @@ fn a_history_of_something_else_is_not_checked() {
 /// Polls of one node every 100 ms: its name, the period in ms, and its status or an error.
 type Polls<'a> = (&'a str, std::ops::Range<u64>, &'a str);
 
-fn polled(script: &str, polls: &[Polls<'_>]) -> History {
+fn history_with_polls(script: &str, polls: &[Polls<'_>]) -> History {
     let base = script::history("register", &format!("nodes n1 n2 n3\n{script}"));
     let mut events: Vec<Event> = base.events().map(|event| event.to_event()).collect();
-    for (node, period, answer) in polls {
+    for (node, period, response) in polls {
         for ms in period.clone().step_by(100) {
-            let status: Value = serde_json::from_str(answer).unwrap_or_default();
+            let status: Value = serde_json::from_str(response).unwrap_or_default();
             let mut event = Event::new(
                 ms * 1_000_000,
                 Process::observer(),
@@ -160,7 +161,7 @@ fn polled(script: &str, polls: &[Polls<'_>]) -> History {
                 "leader",
                 status,
             );
-            event.error = event.value.is_null().then(|| (*answer).to_owned());
+            event.error = event.value.is_null().then(|| (*response).to_owned());
             events.push(event.with_node(*node));
         }
     }
@@ -169,7 +170,13 @@ fn polled(script: &str, polls: &[Polls<'_>]) -> History {
 }
 
 fn verdict(script: &str, polls: &[Polls<'_>]) -> &'static str {
-    match crate::run(&SPLIT_BRAIN, &polled(script, polls), &Budget::unlimited()).verdict {
+    match crate::run(
+        &SPLIT_BRAIN,
+        &history_with_polls(script, polls),
+        &Budget::unlimited(),
+    )
+    .verdict
+    {
         Verdict::Valid => "valid",
         Verdict::Invalid => "invalid",
         Verdict::Unknown(Reason::Coverage(_)) => "inconclusive",
@@ -185,7 +192,7 @@ const N1_IN_2: &str = r#"{"leader":"n1","term":2}"#;
 const N2_IN_1: &str = r#"{"leader":"n2","term":1}"#;
 const N2_IN_2: &str = r#"{"leader":"n2","term":2}"#;
 
-fn fault(name: &str, target: &str) -> String {
+fn fault_events(name: &str, target: &str) -> String {
     format!(
         r#"1000 nemesis {name} - {{"id":1,"phase":"begin","target":"{target}"}}
         4000 nemesis {name} - {{"id":1,"phase":"end"}}"#
@@ -194,14 +201,14 @@ fn fault(name: &str, target: &str) -> String {
 
 #[test]
 fn a_follower_may_pair_a_leader_with_the_wrong_term() {
-    for hearsay in [N1_IN_2, N2_IN_1] {
+    for follower_report in [N1_IN_2, N2_IN_1] {
         let polls = [
             ("n1", 0..1000, N1_IN_1),
-            ("n3", 900..3000, hearsay),
+            ("n3", 900..3000, follower_report),
             ("n2", 1000..3000, N2_IN_2),
         ];
         assert_eq!(verdict("", &polls), "valid");
-        let history = polled("", &polls);
+        let history = history_with_polls("", &polls);
         assert!(!crate::shared::leaders::Leaders::of(&history).is_split(2, u64::MAX));
     }
     let unexplained = [("n1", 0..1000, N1_IN_1), ("n3", 0..1000, N2_IN_1)];
@@ -209,19 +216,19 @@ fn a_follower_may_pair_a_leader_with_the_wrong_term() {
 }
 
 #[test]
-fn hearsay_does_not_prove_a_forgotten_term() {
+fn a_follower_report_does_not_prove_a_forgotten_term() {
     let polls = [
         ("n1", 0..500, N1_IN_1),
         ("n3", 500..900, r#"{"leader":"n1","term":9}"#),
         ("n2", 5000..6000, N2_IN_2),
     ];
-    assert_eq!(verdict(&fault("kill", "n2"), &polls), "valid");
+    assert_eq!(verdict(&fault_events("kill", "n2"), &polls), "valid");
 }
 
 #[test]
 fn leaders_without_terms_may_overlap_only_during_a_failover() {
     let until = |ms| [("n1", 0..ms, N1), ("n2", 2000..6000, N2)];
-    let cut = fault("cut", "n1-n2,n1-n3");
+    let cut = fault_events("cut", "n1-n2,n1-n3");
     assert_eq!(verdict("", &until(2000)), "valid");
     assert_eq!(verdict("", &until(2500)), "not applicable");
     assert_eq!(verdict(&cut, &until(2500)), "valid");
@@ -242,11 +249,11 @@ fn leaders_without_terms_must_not_persist_after_healing() {
             ("n2", 2000..end, N2),
         ]
     };
-    let cut = fault("cut", "n1-n2,n1-n3");
+    let cut = fault_events("cut", "n1-n2,n1-n3");
     assert_eq!(verdict(&cut, &until(33_500, 40_000)), "not applicable");
     assert_eq!(verdict(&cut, &until(33_500, 33_500)), "inconclusive");
     let persistent = until(34_500, 34_500);
-    let found = SPLIT_BRAIN.check(&polled(&cut, &persistent), &Budget::unlimited());
+    let found = SPLIT_BRAIN.check(&history_with_polls(&cut, &persistent), &Budget::unlimited());
     assert_eq!(
         found.counterexample.unwrap().summary,
         "Two leaders persist for 30.4 s with no fault active (bound 30.0 s): n1 and n2"
@@ -270,10 +277,13 @@ fn a_majority_must_not_follow_an_earlier_leader_in_its_old_term() {
         ];
         verdict(script, &polls)
     };
-    let (all, later) = (fault("kill", "n1,n2,n3"), 5000..6000);
+    let (all, later) = (fault_events("kill", "n1,n2,n3"), 5000..6000);
     let follows = ("n3", later.clone(), N1_IN_1);
     assert_eq!(with(&all, follows.clone()), "invalid");
-    assert_eq!(with(&fault("kill", "n3"), follows.clone()), "invalid");
+    assert_eq!(
+        with(&fault_events("kill", "n3"), follows.clone()),
+        "invalid"
+    );
     let wiped = all.replace(r#""begin""#, r#""begin","data":"damaged""#);
     assert_eq!(with(&wiped, follows.clone()), "valid");
     assert_eq!(with(&format!("nodes n1 n2 n3 n4\n{all}"), follows), "valid");
@@ -306,13 +316,33 @@ fn an_unreadable_status_needs_an_explanation() {
         (String::new(), 1000..2000, "timeout", "valid"),
         (String::new(), 1000..4000, "timeout", "inconclusive"),
         (stall.to_owned(), 1000..4000, "timeout", "valid"),
-        (fault("kill", "n2"), 1000..11_000, "unreachable", "valid"),
-        (fault("kill", "n2"), 8000..11_000, "timeout", "inconclusive"),
-        (fault("kill", "n3"), 1000..4000, "electing", "valid"),
-        (fault("kill", "n3"), 1000..12_000, "timeout", "inconclusive"),
-        (fault("kill", "c1"), 1000..4000, "timeout", "inconclusive"),
         (
-            fault("cut", "n1-n2"),
+            fault_events("kill", "n2"),
+            1000..11_000,
+            "unreachable",
+            "valid",
+        ),
+        (
+            fault_events("kill", "n2"),
+            8000..11_000,
+            "timeout",
+            "inconclusive",
+        ),
+        (fault_events("kill", "n3"), 1000..4000, "electing", "valid"),
+        (
+            fault_events("kill", "n3"),
+            1000..12_000,
+            "timeout",
+            "inconclusive",
+        ),
+        (
+            fault_events("kill", "c1"),
+            1000..4000,
+            "timeout",
+            "inconclusive",
+        ),
+        (
+            fault_events("cut", "n1-n2"),
             1000..4000,
             MALFORMED_STATUS,
             "inconclusive",
@@ -328,7 +358,7 @@ fn an_unreadable_status_needs_an_explanation() {
 #[test]
 fn every_kind_of_violation_is_listed() {
     let polls = [("n1", 0..1000, N1_IN_1), ("n2", 0..1000, N2_IN_1)];
-    let history = polled(&format!("param {LEADERS_BOUND} 100"), &polls);
+    let history = history_with_polls(&format!("param {LEADERS_BOUND} 100"), &polls);
     let all = SPLIT_BRAIN.violations(&history, &Budget::unlimited());
     assert_eq!(all.len(), 2);
     assert!(all[0].summary.starts_with("Two leaders in term 1"));

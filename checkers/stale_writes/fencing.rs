@@ -13,7 +13,7 @@ use verdict::params::{Param, Takes};
 use crate::shared::holds::Hold;
 use crate::words;
 
-/// Whether tokens must grow.
+/// The parameter that says whether tokens must increase.
 pub(crate) const FENCING: Param = Param {
     name: "fencing",
     takes: Takes::Flag,
@@ -21,31 +21,31 @@ pub(crate) const FENCING: Param = Param {
     about: "whether lock tokens are increasing fencing tokens rather than owner ids",
 };
 
-/// From so many grants on, the order of the tokens says what they are.
-const MANY: usize = 16;
-/// Numbers that are drawn lie further apart than this on average; those that are counted do not.
-const FAR: i128 = 1000;
+/// With at least this many grants, the order of the tokens shows whether they are ids.
+const ORDER_SAMPLE_MIN: usize = 16;
+/// Random ids are further apart than this on average; counters are not.
+const RANDOM_DISTANCE_MIN: i128 = 1000;
 
-/// What the header says the tokens are.
-pub(crate) fn declared(header: &Header) -> Option<bool> {
+/// The header's `fencing` parameter, if it is set.
+pub(crate) fn declared_fencing(header: &Header) -> Option<bool> {
     header.params.get(FENCING.name).and_then(Value::as_bool)
 }
 
-/// Which tokens are not, or may not be, fencing tokens.
+/// The tokens that look like owner ids rather than fencing tokens.
 pub(crate) struct Ids {
-    /// Whether somebody says that all are fencing tokens.
+    /// Whether the header declares all tokens to be fencing tokens.
     is_declared: bool,
     /// The locks that grant ids.
     locks: FxHashSet<u32>,
-    /// All tokens that were granted, and whether as an id.
+    /// Every granted token, and whether it was granted as an id.
     granted: FxHashMap<i128, bool>,
-    /// The resources to which tokens are shown that lie far apart.
+    /// The resources whose accepted tokens are far apart.
     resources: FxHashSet<u32>,
 }
 
 impl Ids {
-    /// Looks at the grants with their tokens, in the order of their answers, and at the tokens that
-    /// each resource accepted.
+    /// Classifies tokens from the grants, in order of completion, and from the tokens that each
+    /// resource accepted.
     pub(crate) fn of(
         header: &Header,
         grants: &[&Hold<'_>],
@@ -53,40 +53,42 @@ impl Ids {
     ) -> Ids {
         let mut by_lock: FxHashMap<u32, Vec<(u32, i128)>> = FxHashMap::default();
         for hold in grants {
-            let told = hold.token.map(|token| (hold.owner, token));
-            by_lock.entry(hold.key).or_default().extend(told);
+            let owner_tokens = hold.token.map(|token| (hold.owner, token));
+            by_lock.entry(hold.key).or_default().extend(owner_tokens);
         }
         let mut granted = FxHashMap::default();
         let mut locks = FxHashSet::default();
-        for (lock, told) in by_lock {
-            let are_ids = are_ids(&told);
+        for (lock, owner_tokens) in by_lock {
+            let are_ids = are_ids(&owner_tokens);
             if are_ids {
                 locks.insert(lock);
             }
-            for (_, token) in told {
+            for (_, token) in owner_tokens {
                 *granted.entry(token).or_insert(false) |= are_ids;
             }
         }
-        let mut shown: FxHashMap<u32, Vec<i128>> = FxHashMap::default();
+        let mut by_resource: FxHashMap<u32, Vec<i128>> = FxHashMap::default();
         for (resource, token) in accepted {
-            shown.entry(resource).or_default().push(token);
+            by_resource.entry(resource).or_default().push(token);
         }
-        let far = shown.into_iter().filter(|(_, tokens)| are_far(tokens));
+        let far = by_resource
+            .into_iter()
+            .filter(|(_, tokens)| are_far_apart(tokens));
         Ids {
-            is_declared: declared(header) == Some(true),
+            is_declared: declared_fencing(header) == Some(true),
             locks,
             granted,
             resources: far.map(|(resource, _)| resource).collect(),
         }
     }
 
-    /// Whether the tokens of this lock need not grow.
-    pub(crate) fn of_lock(&self, lock: u32) -> bool {
+    /// Whether this lock grants ids, which need not increase.
+    pub(crate) fn are_granted_by(&self, lock: u32) -> bool {
         !self.is_declared && self.locks.contains(&lock)
     }
 
-    /// Whether a resource need not refuse the one because of the other.
-    pub(crate) fn at(&self, resource: u32, tokens: [i128; 2]) -> bool {
+    /// Whether these two tokens may be ids, so that the resource need not order them.
+    pub(crate) fn may_be_ids(&self, resource: u32, tokens: [i128; 2]) -> bool {
         let known = tokens.map(|token| self.granted.get(&token).copied());
         let are_ids = match known {
             [None, None] => self.resources.contains(&resource),
@@ -95,8 +97,8 @@ impl Ids {
         !self.is_declared && are_ids
     }
 
-    /// Why order was not asked of the tokens that were granted for, or shown to, this key.
-    pub(crate) fn why(history: &History, key: u32) -> String {
+    /// Explains why the order of this key's tokens was not checked.
+    pub(crate) fn describe_unchecked(history: &History, key: u32) -> String {
         format!(
             "the tokens{} do not increase and look like owner ids; if they are fencing tokens, set \
              `{}=true`",
@@ -106,27 +108,28 @@ impl Ids {
     }
 }
 
-/// Whether these look like ids: of owners, who are each told their own, or drawn ones.
-fn are_ids(told: &[(u32, i128)]) -> bool {
-    let pairs: FxHashSet<(u32, i128)> = told.iter().copied().collect();
-    let owners: FxHashSet<u32> = told.iter().map(|&(owner, _)| owner).collect();
-    let tokens: FxHashSet<i128> = told.iter().map(|&(_, token)| token).collect();
+/// Whether these pairs of owner and token look like ids: one fixed token per owner, or random
+/// tokens.
+fn are_ids(owner_tokens: &[(u32, i128)]) -> bool {
+    let pairs: FxHashSet<(u32, i128)> = owner_tokens.iter().copied().collect();
+    let owners: FxHashSet<u32> = owner_tokens.iter().map(|&(owner, _)| owner).collect();
+    let tokens: FxHashSet<i128> = owner_tokens.iter().map(|&(_, token)| token).collect();
     let each_has_one = pairs.len() == owners.len() && pairs.len() == tokens.len();
-    if each_has_one && owners.len() > 1 && told.len() > owners.len() {
+    if each_has_one && owners.len() > 1 && owner_tokens.len() > owners.len() {
         return true;
     }
-    if told.len() >= MANY {
-        let falls = told.windows(2).filter(|pair| pair[1].1 < pair[0].1);
-        return falls.count() * 4 >= told.len();
+    if owner_tokens.len() >= ORDER_SAMPLE_MIN {
+        let falls = owner_tokens.windows(2).filter(|pair| pair[1].1 < pair[0].1);
+        return falls.count() * 4 >= owner_tokens.len();
     }
-    are_far(&tokens.into_iter().collect::<Vec<_>>())
+    are_far_apart(&tokens.into_iter().collect::<Vec<_>>())
 }
 
-fn are_far(tokens: &[i128]) -> bool {
+fn are_far_apart(tokens: &[i128]) -> bool {
     let distinct: FxHashSet<&i128> = tokens.iter().collect();
     match (tokens.iter().min(), tokens.iter().max()) {
         (Some(least), Some(most)) if distinct.len() > 1 => {
-            (most - least) / (distinct.len() as i128 - 1) > FAR
+            (most - least) / (distinct.len() as i128 - 1) > RANDOM_DISTANCE_MIN
         }
         _ => false,
     }
@@ -137,25 +140,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counted_numbers_are_told_from_drawn_ones() {
+    fn counters_are_distinguished_from_random_ids() {
         let of = |tokens: &[i128]| {
-            let told: Vec<(u32, i128)> = (0..).zip(tokens.iter().copied()).collect();
-            are_ids(&told)
+            let owner_tokens: Vec<(u32, i128)> = (0..).zip(tokens.iter().copied()).collect();
+            are_ids(&owner_tokens)
         };
         assert!(!of(&[115, 79]));
         assert!(!of(&[1, 2, 900, 3]));
         assert!(of(&[7_211_993_842, 1_283_746]));
-        // Many say it by their order, however far apart they are.
+        // With many grants, the order decides, however far apart the tokens are.
         let counted: Vec<i128> = (0..40).map(|round| round * 1_000_000).collect();
         assert!(!of(&counted));
         let with_a_fault = [&counted[..20], &counted[..20]].concat();
         assert!(!of(&with_a_fault));
-        let drawn: Vec<i128> = (0..40).map(|round| round * 7919 % 1000).collect();
-        assert!(of(&drawn));
+        let random: Vec<i128> = (0..40).map(|round| round * 7919 % 1000).collect();
+        assert!(of(&random));
     }
 
     #[test]
-    fn a_token_that_stays_with_its_owner_is_his_id() {
+    fn a_fixed_token_per_owner_is_an_id() {
         assert!(are_ids(&[(1, 3), (2, 5), (1, 3)]));
         assert!(!are_ids(&[(1, 3), (2, 5)]));
         assert!(!are_ids(&[(1, 3), (2, 5), (1, 6)]));

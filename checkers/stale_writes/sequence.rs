@@ -22,7 +22,7 @@ pub(super) struct Sequence<'a, 'h> {
     /// The other writes that may have been accepted, in order of invocation.
     unplaced: Vec<&'a Write<'h>>,
     gaps: Vec<Gap>,
-    /// Whether writes took all missing numbers.
+    /// Whether writes can account for all missing numbers.
     is_dense: bool,
     /// The gaps up to which every candidate is needed to fill the missing numbers.
     saturated: Vec<Gap>,
@@ -41,11 +41,12 @@ struct Slot<'a, 'h> {
 struct Gap {
     first: i128,
     last: i128,
-    /// The slot that follows it.
+    /// The index of the slot that follows the gap.
     next: usize,
-    /// How many unplaced writes were invoked early enough to be in it.
+    /// How many unplaced writes were invoked early enough to fill the gap.
     candidates: usize,
-    /// Whether a write was refused meanwhile. A database sequence spends numbers on those too.
+    /// Whether a write was refused during the gap. A database sequence spends numbers on refused
+    /// writes too.
     spans_refusal: bool,
 }
 
@@ -87,12 +88,12 @@ impl<'a, 'h> Sequences<'a, 'h> {
     }
 
     /// The keys whose numbers repeat or contradict real time.
-    pub(super) fn unusable(&self) -> impl Iterator<Item = u32> {
-        let unusable = self
+    pub(super) fn unusable_keys(&self) -> impl Iterator<Item = u32> {
+        let unusable_keys = self
             .by_key
             .iter()
             .filter(|(_, sequence)| sequence.is_none());
-        unusable.map(|(&key, _)| key)
+        unusable_keys.map(|(&key, _)| key)
     }
 
     pub(super) fn stale(&self) -> Vec<Stale<'h>> {
@@ -102,7 +103,7 @@ impl<'a, 'h> Sequences<'a, 'h> {
 }
 
 impl<'a, 'h> Sequence<'a, 'h> {
-    /// `None` if numbers repeat or contradict real time.
+    /// Orders the writes by `seq`; `None` if numbers repeat or contradict real time.
     fn of(writes: &[&'a Write<'h>], ties: Ties) -> Option<Self> {
         let (mut slots, mut unplaced) = (Vec::new(), Vec::new());
         for &write in writes {
@@ -171,8 +172,8 @@ impl<'a, 'h> Sequence<'a, 'h> {
         }
     }
 
-    /// The smallest number that a write without a known one may have taken.
-    pub(super) fn earliest(&self, write: &Write<'_>) -> i128 {
+    /// The smallest `seq` that a write without a known one may have taken.
+    pub(super) fn earliest_seq(&self, write: &Write<'_>) -> i128 {
         let invoked = self.ties.begin(write.op.invoke);
         let assigned = self
             .slots
@@ -184,8 +185,9 @@ impl<'a, 'h> Sequence<'a, 'h> {
         self.gaps.get(gap).map_or(last.seq + 1, |gap| gap.first)
     }
 
-    /// The largest number that it may have taken, if that is known to be below the `seq` `limit`.
-    pub(super) fn latest(&self, write: &Write<'_>, limit: Option<i128>) -> i128 {
+    /// The largest `seq` that a write without a known one may have taken, given that it is below
+    /// `limit`.
+    pub(super) fn latest_seq(&self, write: &Write<'_>, limit: Option<i128>) -> i128 {
         let invoked = self.ties.begin(write.op.invoke);
         let is_earlier = |gap: &Gap| self.slots[gap.next].assigned_by < invoked;
         let needed_by = self
@@ -216,7 +218,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     {
                         let key = keys.entry(write.key).or_default();
                         key.current.push(Reverse((token, index)));
-                        key.outdate(&mut outdated);
+                        key.drain_superseded(&mut outdated);
                     }
                 }
                 admitted = gap.candidates;
@@ -238,7 +240,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
                 let newer = key.maxima.above(accepted.token);
                 stale.extend(Stale::after(newer, slot.write, slot.proof));
                 key.maxima.add(accepted);
-                key.outdate(&mut outdated);
+                key.drain_superseded(&mut outdated);
             }
         }
         stale
@@ -255,7 +257,7 @@ struct KeyState<'h> {
 
 impl KeyState<'_> {
     /// Moves the writes whose token has been superseded to `outdated`.
-    fn outdate(&mut self, outdated: &mut Vec<usize>) {
+    fn drain_superseded(&mut self, outdated: &mut Vec<usize>) {
         while let Some(&Reverse((token, index))) = self.current.peek()
             && !self.maxima.above(token).is_empty()
         {

@@ -7,9 +7,9 @@ fn check(text: &str) -> Checked {
     STALE_WRITES.check(&script::history("lock", text), &Budget::unlimited())
 }
 
-/// Why the history is undecided.
+/// The reason for a history's `unknown` verdict.
 #[track_caller]
-fn undecided(text: &str) -> String {
+fn unknown_reason(text: &str) -> String {
     match check(text).verdict {
         Verdict::Unknown(Reason::Coverage(why)) => why,
         other => panic!("{other:?}"),
@@ -24,7 +24,7 @@ const FENCED: &str = r#"
         5000-5100 A put r {"v":3,"token":33} -> fail stale-token"#;
 
 #[test]
-fn a_former_holder_s_write_is_reported_once_accepted() {
+fn an_accepted_write_of_a_former_holder_is_reported() {
     let good = check(FENCED);
     assert_eq!(good.verdict, Verdict::Valid);
     assert_eq!(good.counted("stale_refused"), Some(1));
@@ -32,16 +32,16 @@ fn a_former_holder_s_write_is_reported_once_accepted() {
     assert_eq!(bad.verdict, Verdict::Invalid);
     assert_eq!(bad.counted("stale_accepted"), Some(1));
     assert_eq!(bad.counted("damage_window"), Some(2_800));
-    let told = bad.counterexample.unwrap();
+    let counterexample = bad.counterexample.unwrap();
     assert_eq!(
-        told.summary,
+        counterexample.summary,
         "Stale write accepted: A wrote r with fencing token 33 after token 34"
     );
-    assert_eq!(told.rows.len(), 5);
+    assert_eq!(counterexample.rows.len(), 5);
 }
 
 #[test]
-fn a_lock_without_tokens_is_told_by_its_grants() {
+fn a_lock_without_tokens_is_explained_with_grant_numbers() {
     let numbered = |text: &str, token: u32| {
         let granted = format!("-> {{\"token\":{token}}}");
         text.replace(
@@ -58,7 +58,7 @@ fn a_lock_without_tokens_is_told_by_its_grants() {
 }
 
 #[test]
-fn overlapping_writes_are_checked_by_the_resource_s_order() {
+fn overlapping_writes_are_ordered_by_seq() {
     let text = r#"
             0-900 A put r {"v":1,"token":33} -> {"v":1,"seq":5}
             100-800 B put r {"v":2,"token":34} -> {"v":2,"seq":4}"#;
@@ -67,7 +67,7 @@ fn overlapping_writes_are_checked_by_the_resource_s_order() {
         check(&text.replace("\"seq\":5", "\"seq\":3")).verdict,
         Verdict::Valid
     );
-    assert!(undecided(&text.replace(",\"seq\":5", "")).contains("possibly after token 34"));
+    assert!(unknown_reason(&text.replace(",\"seq\":5", "")).contains("possibly after token 34"));
 }
 
 #[test]
@@ -94,13 +94,13 @@ fn a_read_proves_an_unanswered_write() {
         Verdict::Invalid
     );
     let unread = text.replace(r#"-> {"v":3,"token":33}"#, "-> fail timeout");
-    assert!(undecided(&unread).contains("got no response"));
+    assert!(unknown_reason(&unread).contains("got no response"));
     let intact = text.replace(r#"-> {"v":3,"token":33}"#, r#"-> {"v":2,"token":34}"#);
     assert_eq!(check(&intact).verdict, Verdict::Valid);
 }
 
 #[test]
-fn a_proven_write_is_enough() {
+fn a_read_of_a_newer_token_makes_a_later_write_stale() {
     let text = r#"
             0-100 C get r null -> {"v":2,"token":34}
             200-300 A put r {"v":3,"token":33} -> info timeout
@@ -109,7 +109,7 @@ fn a_proven_write_is_enough() {
 }
 
 #[test]
-fn a_write_is_proven_once() {
+fn a_read_that_matches_two_writes_proves_neither() {
     // The second read may still see the first of the two equal writes.
     let text = r#"
             0-10 A put r {"v":3,"token":33} -> info timeout
@@ -121,17 +121,17 @@ fn a_write_is_proven_once() {
 }
 
 #[test]
-fn a_fence_is_a_token_seen() {
+fn a_fence_supersedes_older_tokens() {
     let text = r#"
             0-100 B fence r {"token":34} -> null
             200-300 A put r {"v":3,"token":33} -> {"v":3}"#;
     assert_eq!(check(text).verdict, Verdict::Invalid);
-    assert!(undecided(&text.replace("-> null", "-> info timeout")).contains("possibly after"));
+    assert!(unknown_reason(&text.replace("-> null", "-> info timeout")).contains("possibly after"));
 }
 
-/// Redis knows the holder by a random value.
+/// Redis identifies the holder by a random value.
 #[test]
-fn ids_of_owners_need_not_grow() {
+fn owner_ids_need_not_increase() {
     let text = r#"
             0-100 A acquire L {"ttl_ms":1000} -> {"token":7211993842}
             200-300 A put L {"v":1,"token":7211993842} -> {"v":1}
@@ -146,7 +146,7 @@ fn ids_of_owners_need_not_grow() {
     let declared = |fencing: bool| check(&format!("param fencing {fencing}\n{text}")).verdict;
     assert_eq!(declared(true), Verdict::Invalid);
     assert!(matches!(declared(false), Verdict::Unknown(_)));
-    // Text has no order at all.
+    // String tokens have no order.
     let text = text
         .replace("7211993842", r#""f3a9""#)
         .replace("1283746", r#""07bc""#);
@@ -154,14 +154,14 @@ fn ids_of_owners_need_not_grow() {
 }
 
 #[test]
-fn tokens_must_grow_and_differ() {
+fn tokens_must_increase_and_be_distinct() {
     let text = r#"
             0-100 A acquire L {"ttl_ms":1} -> {"token":115}
             200-300 B acquire L {"ttl_ms":1} -> {"token":116}"#;
     assert_eq!(check(text).verdict, Verdict::Valid);
     assert_eq!(check(&text.replace("116", "79")).verdict, Verdict::Invalid);
     assert_eq!(check(&text.replace("116", "115")).verdict, Verdict::Invalid);
-    // Concurrent grants may come in any order, but not with one token.
+    // Concurrent grants may complete in any order, but must not share a token.
     let text = text.replace("200-300", "50-300");
     assert_eq!(check(&text.replace("116", "79")).verdict, Verdict::Valid);
     assert_eq!(check(&text.replace("116", "115")).verdict, Verdict::Invalid);
@@ -187,13 +187,13 @@ fn a_read_exposes_a_write_whatever_its_response_was() {
 }
 
 #[test]
-fn a_lagging_read_is_no_stale_write() {
+fn a_lagging_read_is_not_a_stale_write() {
     let text = r#"
             0-10 A put r {"v":1,"token":33} -> {"seq":1}
             20-30 B put r {"v":2,"token":34} -> {"seq":2}
             60-70 C get r null -> {"seq":1,"v":1,"token":33}"#;
     assert_eq!(check(text).verdict, Verdict::Valid);
-    assert!(undecided(&text.replace(r#""seq":1,"#, "")).contains("stale read"));
+    assert!(unknown_reason(&text.replace(r#""seq":1,"#, "")).contains("stale read"));
     let replayed = text.replace(r#""seq":1,"#, r#""seq":3,"#);
     assert_eq!(check(&replayed).verdict, Verdict::Invalid);
 }
@@ -205,7 +205,7 @@ fn without_seq_a_late_response_needs_a_read_or_a_refusal() {
             20-30 B put r {"v":2,"token":34} -> null
             100-110 B put r {"v":3,"token":34} -> null
             120-130 B get r null -> {"v":3,"token":34}"#;
-    assert!(undecided(text).contains("have the resource return `seq`"));
+    assert!(unknown_reason(text).contains("have the resource return `seq`"));
     assert_eq!(
         check(&text.replace("true", "fail stale-token")).verdict,
         Verdict::Valid
@@ -226,11 +226,12 @@ fn without_seq_an_unanswered_write_may_hide_between_two_newer_ones() {
         40-50 B get r null -> {"v":1,"token":34}
         60-70 B put r {"v":3,"token":34} -> null
         80-90 B get r null -> {"v":3,"token":34}"#;
-    assert!(undecided(text).contains("got no response"));
+    assert!(unknown_reason(text).contains("got no response"));
 }
 
-/// An unanswered write of a deposed holder, and two writes of its successor with these numbers.
-fn unanswered(first: u32, second: u32, more: &str) -> String {
+/// A script with an unanswered write of a deposed holder, and two writes of its successor with
+/// these `seq` numbers.
+fn unanswered_write_script(first: u32, second: u32, more: &str) -> String {
     format!(
         r#"0-1 A put r {{"v":1,"token":33}} -> {{"seq":1}}
             10-20 A put r {{"v":2,"token":33}} -> info timeout
@@ -257,12 +258,14 @@ fn gaps_in_seq_settle_an_unanswered_write() {
         (3, 5, rival, Verdict::Valid),
         (2, 5, rival, Verdict::Invalid),
     ] {
-        let text = unanswered(first, second, more);
+        let text = unanswered_write_script(first, second, more);
         assert_eq!(check(&text).verdict, verdict, "{text}");
     }
     let refusal = r#"40-41 C put r {"v":5,"token":33} -> fail stale-token"#;
     for (first, second, more) in [(2, 4, rival), (2, 4, refusal), (10, 12, "")] {
-        assert!(undecided(&unanswered(first, second, more)).contains("op-timeout"));
+        assert!(
+            unknown_reason(&unanswered_write_script(first, second, more)).contains("op-timeout")
+        );
     }
 }
 
@@ -271,8 +274,8 @@ fn a_write_delayed_past_the_last_seq_needs_a_final_read() {
     let pause = r#"
             5 nemesis freeze - {"id":1,"phase":"begin","target":"A"}
             60 nemesis freeze - {"id":1,"phase":"end"}"#;
-    let text = unanswered(2, 3, pause);
-    assert!(undecided(&text).contains("final reads"));
+    let text = unanswered_write_script(2, 3, pause);
+    assert!(unknown_reason(&text).contains("final reads"));
     let read = |value| check(&format!("{text}\n70-71 B get r null -> {value}")).verdict;
     assert_eq!(read(r#"{"v":4,"token":34,"seq":3}"#), Verdict::Valid);
     assert_eq!(read(r#"{"v":2,"token":33,"seq":4}"#), Verdict::Invalid);
@@ -288,7 +291,7 @@ fn a_grant_reported_after_a_pause_may_be_misnumbered() {
             499 nemesis freeze - {"id":1,"phase":"end"}
             510-520 A put L {"v":2,"token":2} -> {"seq":2}
             530-540 A renew L {"token":2} -> fail not-held"#;
-    assert!(undecided(text).contains("was paused while it acquired"));
+    assert!(unknown_reason(text).contains("was paused while it acquired"));
     assert_eq!(
         check(&text.replace("fail not-held", "null")).verdict,
         Verdict::Valid

@@ -25,7 +25,7 @@ pub(super) fn suspects<'h>(
     let mut sorted: Vec<&Write<'h>> = possible.collect();
     sorted.sort_by_key(|write| (write.key, Reverse(write.token)));
     let keys = sorted.chunk_by(|a, b| a.key == b.key);
-    keys.flat_map(|writes| of_key(writes, sequences.of_key(writes[0].key), &horizon))
+    keys.flat_map(|writes| suspects_of_key(writes, sequences.of_key(writes[0].key), &horizon))
         .collect()
 }
 
@@ -34,7 +34,7 @@ pub(super) fn suspects<'h>(
 struct NewerBounds {
     token: i128,
     seq: i128,
-    /// The index of the invocation.
+    /// The event index of the earliest invocation.
     invoked: usize,
     /// The index of the last read of the value, or else of the invocation. A write that took effect
     /// before that event took effect first: otherwise the read would have returned it.
@@ -55,7 +55,8 @@ impl NewerBounds {
         }
     }
 
-    /// Whether real time and reads show that a write did not take effect after any of them.
+    /// Whether real time and reads show that `write` did not take effect after any of the newer
+    /// writes.
     fn follows(&self, write: &Write<'_>, horizon: &Horizon) -> bool {
         match write.proof {
             Some(proof) if write.overwrites() => proof.index() < self.current,
@@ -65,8 +66,8 @@ impl NewerBounds {
     }
 }
 
-/// `writes` are those of one key, newest token first.
-fn of_key<'h>(
+/// The suspects among the writes of one key, which must be sorted by descending token.
+fn suspects_of_key<'h>(
     writes: &[&Write<'h>],
     sequence: Option<&Sequence<'_, 'h>>,
     horizon: &Horizon,
@@ -81,7 +82,10 @@ fn of_key<'h>(
         (Some(sequence), None) => {
             let is_over = write.proof.is_none() && observed_at > Some(horizon.of_write(write));
             let limit = last_seq.filter(|_| is_over);
-            (sequence.earliest(write), sequence.latest(write, limit))
+            (
+                sequence.earliest_seq(write),
+                sequence.latest_seq(write, limit),
+            )
         }
     };
     let mut suspects = Vec::new();
@@ -90,7 +94,7 @@ fn of_key<'h>(
         let newer = so_far;
         for write in same_token {
             let (earliest, latest) = positions(write);
-            // Without a free number it was not accepted.
+            // A write for which no `seq` is free was not accepted.
             let Some(token) = write.token.filter(|_| earliest <= latest) else {
                 continue;
             };
@@ -155,7 +159,7 @@ impl Horizon {
     }
 }
 
-/// Why a suspect leaves the verdict open, and what would decide it.
+/// Explains why a suspect makes the verdict `unknown`, and what would decide it.
 pub(super) fn describe(history: &History, suspect: &Suspect<'_>, has_seq: bool) -> String {
     let Suspect { op, token, newer } = *suspect;
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
@@ -180,11 +184,11 @@ pub(super) fn describe(history: &History, suspect: &Suspect<'_>, has_seq: bool) 
     format!("the {}{on} by {who} at {at} {doubt}; {remedy}", op.f())
 }
 
-/// Why the numbers of a lock without tokens may hide a stale write, if they may.
+/// Explains why the grant numbers of a lock without tokens may hide a stale write, if they may.
 ///
 /// The harness numbers grants as their responses arrive. A client that was paused before it could
 /// report a grant thus gets a larger number than its successor.
-pub(super) fn misnumbered(history: &History, holds: &Holds<'_>) -> Option<String> {
+pub(super) fn describe_misnumbered_grant(history: &History, holds: &Holds<'_>) -> Option<String> {
     let groups = holds.by_key();
     let mut pairs = groups.iter().flat_map(|group| group.windows(2));
     pairs.find_map(|pair| {
@@ -199,7 +203,10 @@ pub(super) fn misnumbered(history: &History, holds: &Holds<'_>) -> Option<String
             && hold.last_act.is_some()
             && hold.renewals.is_empty()
             && !is_released
-            && holds.fates.awake(hold.owner, (from, to), &Spans::new()) < to - from;
+            && holds
+                .client_faults
+                .running_time(hold.owner, (from, to), &Spans::new())
+                < to - from;
         is_doubtful.then(|| {
             format!(
                 "{} was paused while it acquired the lock{}, so its grant may be older than that \

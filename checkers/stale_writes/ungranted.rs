@@ -19,7 +19,7 @@ fn ungranted<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<
     })
 }
 
-/// The first such write that was accepted.
+/// The `invalid` verdict for the first accepted write without a grant, if there is one.
 pub(super) fn accepted(
     history: &History,
     writes: &[Write<'_>],
@@ -45,7 +45,7 @@ pub(super) fn accepted(
     ))))
 }
 
-/// The verdict if such a write may have been accepted.
+/// The `unknown` verdict if a write without a grant may have been accepted.
 pub(super) fn undecided(writes: &[Write<'_>]) -> Option<Checked> {
     let write = ungranted(writes).find(|write| write.may_be_accepted())?;
     Some(Checked::unknown(Reason::Coverage(format!(

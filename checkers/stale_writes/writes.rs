@@ -13,11 +13,12 @@ pub(super) struct Write<'h> {
     pub(super) op: Op<'h>,
     pub(super) key: u32,
     pub(super) token: Option<i128>,
-    /// The first event that proves its acceptance: its response, or a read of its value.
+    /// The first event that proves that the write was accepted: its response, or a read of its
+    /// value.
     pub(super) proof: Option<EventRef<'h>>,
-    /// Its position in the resource's order, from its response or from a read.
+    /// The write's position in the resource's order, from its response or from a read.
     pub(super) seq: Option<i128>,
-    /// The invocation of the last read that returned its value.
+    /// The invocation of the last read that returned the write's value.
     pub(super) last_read: Option<EventRef<'h>>,
 }
 
@@ -26,12 +27,12 @@ impl<'h> Write<'h> {
         self.proof.is_some() || self.op.outcome() == Outcome::Info
     }
 
-    /// Whether the resource rejected its token.
+    /// Whether the resource rejected the write's token.
     pub(super) fn is_refused(&self) -> bool {
         self.op.outcome() == Outcome::Fail && error_code(&self.op) == Some("stale-token")
     }
 
-    /// Whether it replaces what reads return. A `fence` or an `act` need not.
+    /// Whether the write replaces the value that reads return. A `fence` or an `act` need not.
     pub(super) fn overwrites(&self) -> bool {
         self.op.input().get("v").is_some() || matches!(self.op.f(), "put" | "delete")
     }
@@ -52,7 +53,7 @@ pub(super) struct Acceptance<'h> {
     pub(super) token: i128,
     /// The invocation of the write, or of the read if the write is not known.
     invoke: EventRef<'h>,
-    /// The event that proves it.
+    /// The event that proves the acceptance.
     pub(super) event: EventRef<'h>,
     seq: Option<i128>,
 }
@@ -68,12 +69,13 @@ impl<'h> Maxima<'h> {
         }
     }
 
-    /// Those with a larger token than this.
+    /// The acceptances with a token larger than `token`.
     pub(super) fn above(&self, token: i128) -> &[Acceptance<'h>] {
         &self.0[self.0.partition_point(|other| other.token <= token)..]
     }
 
-    /// Those of them that were proven before an event. They must have been added in event order.
+    /// The acceptances with a larger token that were proven before `event`. They must have been
+    /// added in event order.
     fn above_before(&self, token: i128, event: EventRef<'_>) -> &[Acceptance<'h>] {
         let above = self.above(token);
         &above[..above.partition_point(|other| other.event.index() < event.index())]
@@ -84,9 +86,9 @@ impl<'h> Maxima<'h> {
 pub(super) struct Stale<'h> {
     pub(super) op: Op<'h>,
     pub(super) token: i128,
-    /// What proves its acceptance.
+    /// The event that proves the write's acceptance.
     pub(super) event: EventRef<'h>,
-    /// The `seq` that it took, if the proof is a gap just before `event`.
+    /// The `seq` that the write took, if the proof is a gap just before `event`.
     pub(super) gap: Option<i128>,
     pub(super) newer: Acceptance<'h>,
     /// When any newer token was first accepted.
@@ -121,7 +123,7 @@ pub(super) struct Suspect<'h> {
 /// The guarded operations of all keys.
 #[derive(Default)]
 pub(super) struct Writes<'h> {
-    /// In order of invocation.
+    /// All guarded operations, in order of invocation.
     pub(super) all: Vec<Write<'h>>,
     pub(super) stale: Vec<Stale<'h>>,
     /// Reads of a superseded token that a lagging read or a lost write would explain as well.
@@ -132,7 +134,7 @@ pub(super) struct Writes<'h> {
 #[derive(Default)]
 struct Resource<'h> {
     accepted: Maxima<'h>,
-    /// The same, of the operations that replace what reads return.
+    /// Like `accepted`, but only for operations that replace the value that reads return.
     visible: Maxima<'h>,
     /// The write that a read with this value and token returns; `None` if several match. A read
     /// may omit either part.
@@ -149,21 +151,21 @@ impl<'h> Writes<'h> {
             match (meaning, event.kind(), event.partner()) {
                 (Meaning::Guarded, Kind::Invoke, _) => {
                     open.insert(event.index(), writes.all.len());
-                    writes.invoked(event.op());
+                    writes.record_invocation(event.op());
                 }
                 (Meaning::Guarded, kind, Some(invoke)) => {
                     if let (Some(at), Kind::Ok) = (open.remove(&invoke.index()), kind) {
-                        writes.accepted(at, event);
+                        writes.record_acceptance(at, event);
                     }
                 }
-                (Meaning::Read, Kind::Ok, Some(invoke)) => writes.read(invoke.op(), event),
+                (Meaning::Read, Kind::Ok, Some(invoke)) => writes.record_read(invoke.op(), event),
                 _ => {}
             }
         }
         writes
     }
 
-    fn invoked(&mut self, op: Op<'h>) {
+    fn record_invocation(&mut self, op: Op<'h>) {
         let key = op.key_id().unwrap_or(NONE);
         let token = token(op.input()).or_else(|| op.output().and_then(token));
         if token.is_some() {
@@ -188,7 +190,7 @@ impl<'h> Writes<'h> {
     }
 
     /// Records that `event`, a response to the write or to a read of it, proves its acceptance.
-    fn accepted(&mut self, at: usize, event: EventRef<'h>) {
+    fn record_acceptance(&mut self, at: usize, event: EventRef<'h>) {
         let write = &mut self.all[at];
         write.seq = write.seq.or_else(|| integer_at(event.value(), "seq"));
         if write.proof.is_some() {
@@ -209,12 +211,16 @@ impl<'h> Writes<'h> {
         }
     }
 
-    fn read(&mut self, op: Op<'h>, event: EventRef<'h>) {
+    fn record_read(&mut self, op: Op<'h>, event: EventRef<'h>) {
         let (key, response) = (op.key_id().unwrap_or(NONE), event.value());
         let resource = self.resources.entry(key).or_default();
-        let source = resource.sources.get(&shape(response)).copied().flatten();
+        let source = resource
+            .sources
+            .get(&value_and_token(response))
+            .copied()
+            .flatten();
         if let Some(at) = source {
-            self.accepted(at, event);
+            self.record_acceptance(at, event);
             let last = &mut self.all[at].last_read;
             *last = last
                 .filter(|last| last.index() > op.invoke.index())
@@ -252,7 +258,7 @@ impl<'h> Writes<'h> {
 }
 
 /// The value and the token that a read returned. A response with neither field is the bare value.
-fn shape(response: ValueRef<'_>) -> (Option<Ident>, Option<i128>) {
+fn value_and_token(response: ValueRef<'_>) -> (Option<Ident>, Option<i128>) {
     let token = token(response);
     let bare = (token.is_none() && !response.is_null()).then_some(response);
     (response.get("v").or(bare).map(Ident::of), token)

@@ -1,6 +1,6 @@
-//! Finds watches that fell silent: after healing, a run writes the value 0 and polls until each open
-//! watch has delivered it. A watch that does not deliver it leaves the verdict open, unless
-//! its silence exceeds the bound of [`super::silence`].
+//! Finds watches that fell silent: after healing, a run writes the value 0 and polls until each
+//! open watch has delivered it. A watch that does not deliver it makes the verdict `unknown`,
+//! unless its silence exceeds the bound of [`super::silence`].
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use crate::words;
 /// An open watch that has yet to deliver the marker.
 struct Waiting<'h> {
     watch: Op<'h>,
-    /// Whether it was polled after the marker was acknowledged.
+    /// Whether the watch was polled after the marker was acknowledged.
     is_due: bool,
 }
 
-/// Why the watches of a run are not known to be complete, if they are not.
-pub(super) fn undelivered(history: &History) -> Option<String> {
+/// Explains why the watches of a run are not known to be complete; `None` if they are.
+pub(super) fn describe_undelivered_marker(history: &History) -> Option<String> {
     let mut writes = history.ops_of(&["write"]);
     let marker = writes.rfind(|op| op.is_ok() && integer(op.input()) == Some(0))?;
     let revision = integer_at(marker.output()?, "revision")?;

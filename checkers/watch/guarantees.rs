@@ -5,27 +5,27 @@
 use history::{History, NONE, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::stream::{Item, ItemKind, Request, Stream, content, is_delete, key_of};
+use super::stream::{Item, ItemKind, Request, Stream, is_delete, key_and_value, key_of};
 use super::writes::Writes;
 use crate::ident::Ident;
 use crate::words;
 
-/// One guarantee.
+/// A watch guarantee, with the function that checks it.
 pub(super) struct Guarantee {
     pub(super) name: &'static str,
     /// The start of a violation's summary, and so its fingerprint.
     pub(super) title: &'static str,
-    /// The promise, as it is given in public.
+    /// The published wording of the guarantee.
     pub(super) promise: &'static str,
     pub(super) source: &'static str,
-    /// The name of the count of what broke it.
+    /// The name of the metric that counts violations.
     pub(super) counted: &'static str,
     pub(super) check: fn(&History, &Stream, &Expected<'_>, &mut Findings),
 }
 
-/// What a stream is compared with.
+/// The revisions and writes that a stream is compared with.
 pub(super) struct Expected<'a> {
-    /// The committed revisions that it must deliver, in order.
+    /// The committed revisions that the stream must deliver, in order.
     pub(super) revisions: &'a [i128],
     pub(super) writes: Option<&'a Writes>,
 }
@@ -33,7 +33,7 @@ pub(super) struct Expected<'a> {
 const PAGE: &str = "etcd API guarantees, Watch APIs";
 const REFERENCE: &str = "etcd API reference, Watch";
 
-/// etcd's nine, in the order of its own tests, and the comparison of events with writes.
+/// etcd's nine guarantees, in the order of its own tests, and the comparison of events with writes.
 pub(super) static GUARANTEES: [Guarantee; 10] = [
     Guarantee {
         name: "ordered",
@@ -41,7 +41,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "events are ordered by revision",
         source: PAGE,
         counted: "out_of_order",
-        check: ordered,
+        check: check_ordered,
     },
     Guarantee {
         name: "unique",
@@ -49,7 +49,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "an event will never appear on a watch twice",
         source: PAGE,
         counted: "repeated",
-        check: unique,
+        check: check_unique,
     },
     Guarantee {
         name: "reliable",
@@ -57,7 +57,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "a sequence of events will never drop any subsequence of events",
         source: PAGE,
         counted: "gaps",
-        check: reliable,
+        check: check_reliable,
     },
     Guarantee {
         name: "atomic",
@@ -65,7 +65,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "a list of events is guaranteed to encompass complete revisions",
         source: PAGE,
         counted: "split",
-        check: atomic,
+        check: check_atomic,
     },
     Guarantee {
         name: "resumable",
@@ -74,7 +74,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
                   last revision received",
         source: PAGE,
         counted: "not_resumed",
-        check: resumable,
+        check: check_resumable,
     },
     Guarantee {
         name: "bookmarkable",
@@ -83,7 +83,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
                   been already delivered",
         source: PAGE,
         counted: "progress_wrong",
-        check: bookmarkable,
+        check: check_bookmarkable,
     },
     Guarantee {
         name: "filtered",
@@ -91,7 +91,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "filters filter the events at server side before it sends back to the watcher",
         source: REFERENCE,
         counted: "not_asked_for",
-        check: filtered,
+        check: check_filtered,
     },
     Guarantee {
         name: "prev-kv",
@@ -99,7 +99,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "if prev_kv is set, created watcher gets the previous KV before the event happens",
         source: REFERENCE,
         counted: "prev_wrong",
-        check: prev_kv,
+        check: check_prev_kv,
     },
     Guarantee {
         name: "is-create",
@@ -107,7 +107,7 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "a PUT event with kv.Version=1 indicates the creation of a key",
         source: REFERENCE,
         counted: "create_wrong",
-        check: is_create,
+        check: check_is_create,
     },
     Guarantee {
         name: "written",
@@ -115,16 +115,16 @@ pub(super) static GUARANTEES: [Guarantee; 10] = [
         promise: "an event has the key, value and revision of a write",
         source: "the workload watch",
         counted: "unwritten",
-        check: written,
+        check: check_written,
     },
 ];
 
 /// A stream item that violates a guarantee, with a description.
 pub(super) struct Violation {
     pub(super) item: Item,
-    /// Its place in the stream.
-    pub(super) place: usize,
-    /// What happened to the watcher, in words.
+    /// The item's index in the stream.
+    pub(super) index: usize,
+    /// A description of what the watcher received.
     pub(super) words: String,
 }
 
@@ -133,49 +133,49 @@ pub(super) struct Violation {
 pub(super) struct Findings {
     pub(super) count: u64,
     pub(super) first: Option<Violation>,
-    /// Whether anything speaks of the guarantee.
-    pub(super) speaks: bool,
+    /// Whether the stream exercised the guarantee.
+    pub(super) is_exercised: bool,
 }
 
 impl Findings {
-    fn broken(
+    fn add_violation(
         &mut self,
         stream: &Stream,
-        place: usize,
+        index: usize,
         count: usize,
         words: impl FnOnce() -> String,
     ) {
         self.count += count as u64;
         self.first.get_or_insert_with(|| Violation {
-            item: stream.items[place],
-            place,
+            item: stream.items[index],
+            index,
             words: words(),
         });
     }
 }
 
-/// The committed revisions after the first and before the second.
-fn between(committed: &[i128], after: i128, before: i128) -> &[i128] {
+/// The committed revisions strictly between `after` and `before`.
+fn revisions_between(committed: &[i128], after: i128, before: i128) -> &[i128] {
     let from = committed.partition_point(|&revision| revision <= after);
     let to = committed.partition_point(|&revision| revision < before);
     committed.get(from..to).unwrap_or_default()
 }
 
 /// Whether a progress notification has yet to reach the start of its watch.
-fn is_before(progress: &Item, from: Option<i128>) -> bool {
+fn is_before_start(progress: &Item, from: Option<i128>) -> bool {
     from.is_some_and(|from| progress.revision < from.saturating_sub(1))
 }
 
-/// No event has a smaller revision than one before it; a resumed stream begins anew.
-fn ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+/// Checks that event revisions never decrease, except where the stream is resumed.
+fn check_ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut last: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
-        match item.what {
+    for (index, item) in stream.items.iter().enumerate() {
+        match item.kind {
             ItemKind::Event { .. } => {
-                found.speaks |= last.is_some();
+                found.is_exercised |= last.is_some();
                 if let Some(last) = last.filter(|&last| item.revision < last) {
                     let words = || format!("saw revision {} after revision {last}", item.revision);
-                    found.broken(stream, place, 1, words);
+                    found.add_violation(stream, index, 1, words);
                 }
                 last = last.max(Some(item.revision));
             }
@@ -185,36 +185,37 @@ fn ordered(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings)
     }
 }
 
-/// No event comes twice: a revision and a key, or the same content where no key is told.
-fn unique(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+/// Checks that no event is delivered twice. An event is identified by revision and key, or by its
+/// content if it has no key.
+fn check_unique(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut seen: FxHashSet<(i128, Ident)> = FxHashSet::default();
-    for (place, item) in stream.items.iter().enumerate() {
-        if item.what == ItemKind::Resumed {
+    for (index, item) in stream.items.iter().enumerate() {
+        if item.kind == ItemKind::Resumed {
             seen.clear();
         }
         let Some(change) = item.change(history) else {
             continue;
         };
-        found.speaks = true;
+        found.is_exercised = true;
         let identity = key_of(change).unwrap_or_else(|| Ident::of(change));
         if !seen.insert((item.revision, identity)) {
             let words = || format!("saw the same event of revision {} twice", item.revision);
-            found.broken(stream, place, 1, words);
+            found.add_violation(stream, index, 1, words);
         }
     }
 }
 
-/// Nothing that was committed is left out between two things that a stream brings.
-fn reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that no committed revision is skipped between two items of a stream.
+fn check_reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
     let committed = expected.revisions;
     let mut at: Option<i128> = None;
     let mut from: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
-        match item.what {
+    for (index, item) in stream.items.iter().enumerate() {
+        match item.kind {
             ItemKind::Event { .. } => {
                 if let Some(at) = at {
-                    found.speaks |= !committed.is_empty();
-                    let missing = between(committed, at, item.revision);
+                    found.is_exercised |= !committed.is_empty();
+                    let missing = revisions_between(committed, at, item.revision);
                     if let Some(first) = missing.first() {
                         let words = || {
                             format!(
@@ -222,30 +223,30 @@ fn reliable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut F
                                 item.revision
                             )
                         };
-                        found.broken(stream, place, missing.len(), words);
+                        found.add_violation(stream, index, missing.len(), words);
                     }
                 }
                 at = at.max(Some(item.revision));
             }
-            ItemKind::Progress if is_before(item, from) => {}
+            ItemKind::Progress if is_before_start(item, from) => {}
             ItemKind::Progress => at = at.max(Some(item.revision)),
-            // `resumable` checks the first event.
+            // `check_resumable` checks the first event.
             ItemKind::Resumed => (at, from) = (None, Some(item.revision)),
         }
     }
 }
 
-/// No list begins with the revision with which the list before ended.
-fn atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+/// Checks that no event list begins with the revision that ended the previous list.
+fn check_atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut last: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
-        match item.what {
+    for (index, item) in stream.items.iter().enumerate() {
+        match item.kind {
             ItemKind::Event { at: NONE } | ItemKind::Progress => {}
             ItemKind::Event { at } => {
-                found.speaks = true;
+                found.is_exercised = true;
                 if at == 0 && last == Some(item.revision) {
                     let words = || format!("saw revision {} in two lists", item.revision);
-                    found.broken(stream, place, 1, words);
+                    found.add_violation(stream, index, 1, words);
                 }
                 last = Some(item.revision);
             }
@@ -254,21 +255,22 @@ fn atomic(_: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) 
     }
 }
 
-/// A resumed stream goes on with the first committed revision from where it was asked to.
-fn resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that a resumed stream continues with the first committed revision at or after the
+/// requested one.
+fn check_resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
     let committed = expected.revisions;
     let mut from: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
-        match item.what {
+    for (index, item) in stream.items.iter().enumerate() {
+        match item.kind {
             ItemKind::Resumed => from = Some(item.revision),
-            ItemKind::Progress if is_before(item, from) => {}
+            ItemKind::Progress if is_before_start(item, from) => {}
             ItemKind::Progress => from = None,
             ItemKind::Event { .. } => {
                 let Some(from) = from.take() else {
                     continue;
                 };
-                found.speaks = true;
-                let missing = between(committed, from.saturating_sub(1), item.revision);
+                found.is_exercised = true;
+                let missing = revisions_between(committed, from.saturating_sub(1), item.revision);
                 if item.revision < from {
                     let words = || {
                         format!(
@@ -276,7 +278,7 @@ fn resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut 
                             item.revision
                         )
                     };
-                    found.broken(stream, place, 1, words);
+                    found.add_violation(stream, index, 1, words);
                 } else if let Some(first) = missing.first() {
                     let words = || {
                         format!(
@@ -284,22 +286,23 @@ fn resumable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut 
                             item.revision
                         )
                     };
-                    found.broken(stream, place, missing.len(), words);
+                    found.add_violation(stream, index, missing.len(), words);
                 }
             }
         }
     }
 }
 
-/// What progress says has come, has come, and does not come afterwards.
-fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that all revisions up to a progress notification are delivered before it, and none after
+/// it.
+fn check_bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
     let committed = expected.revisions;
     let mut at: Option<i128> = None;
     let mut progress: Option<i128> = None;
     let mut from: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
+    for (index, item) in stream.items.iter().enumerate() {
         let revision = item.revision;
-        match item.what {
+        match item.kind {
             ItemKind::Event { .. } => {
                 if let Some(progress) = progress.filter(|&progress| revision <= progress) {
                     let words = || {
@@ -307,14 +310,14 @@ fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &m
                             "saw revision {revision} after a notification for revision {progress}"
                         )
                     };
-                    found.broken(stream, place, 1, words);
+                    found.add_violation(stream, index, 1, words);
                 }
                 at = at.max(Some(revision));
             }
             ItemKind::Progress => {
-                found.speaks = true;
+                found.is_exercised = true;
                 let missing = at.map_or(&[][..], |at| {
-                    between(committed, at, revision.saturating_add(1))
+                    revisions_between(committed, at, revision.saturating_add(1))
                 });
                 if let Some(first) = missing.first() {
                     let words = || {
@@ -322,9 +325,9 @@ fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &m
                             "got a notification for revision {revision} without having seen the committed revision {first}"
                         )
                     };
-                    found.broken(stream, place, missing.len(), words);
+                    found.add_violation(stream, index, missing.len(), words);
                 } else if let Some(at) = at.filter(|&at| revision < at) {
-                    let words = || match from.filter(|_| is_before(item, from)) {
+                    let words = || match from.filter(|_| is_before_start(item, from)) {
                         Some(from) => format!(
                             "watched from revision {from}, and got a notification for the earlier revision {revision}"
                         ),
@@ -332,7 +335,7 @@ fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &m
                             "got a notification for revision {revision} after it had reached revision {at}"
                         ),
                     };
-                    found.broken(stream, place, 1, words);
+                    found.add_violation(stream, index, 1, words);
                 }
                 at = at.max(Some(revision));
                 progress = progress.max(Some(revision));
@@ -346,10 +349,10 @@ fn bookmarkable(_: &History, stream: &Stream, expected: &Expected<'_>, found: &m
     }
 }
 
-/// Each event is one that the watch asked for.
-fn filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
+/// Checks that each event matches the watch's key, prefix and filter.
+fn check_filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Findings) {
     let mut request: Option<Request<'_>> = None;
-    for (place, item) in stream.items.iter().enumerate() {
+    for (index, item) in stream.items.iter().enumerate() {
         request = item.request(history).or(request);
         let (Some(request), Some(change)) = (
             request.filter(|request| request.is_filter()),
@@ -357,15 +360,15 @@ fn filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Fi
         ) else {
             continue;
         };
-        found.speaks = true;
-        if !request.wants(change.get("key"), is_delete(change)) {
+        found.is_exercised = true;
+        if !request.matches_change(change.get("key"), is_delete(change)) {
             let words = || {
                 format!(
                     "saw a change in revision {} that it had not asked for",
                     item.revision
                 )
             };
-            found.broken(stream, place, 1, words);
+            found.add_violation(stream, index, 1, words);
         }
     }
 }
@@ -373,15 +376,15 @@ fn filtered(history: &History, stream: &Stream, _: &Expected<'_>, found: &mut Fi
 /// The last state of a key that a stream reported.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum KeyState<'h> {
-    /// It was deleted.
-    Gone,
-    /// It was there, with a value if one was told.
-    There(Option<ValueRef<'h>>),
+    /// The key was deleted.
+    Deleted,
+    /// The key existed, with its value if the event reported one.
+    Present(Option<ValueRef<'h>>),
 }
 
-/// Each event whose key the stream has told of before, with what it said of it last. Where the
-/// stream left something out, what it said before counts no more.
-fn with_what_was_before<'h>(
+/// Calls `check` for each event whose key appeared earlier in the stream, with the key's previous
+/// state. A gap in the stream discards all previous states.
+fn for_each_with_previous_state<'h>(
     history: &'h History,
     stream: &Stream,
     committed: &[i128],
@@ -389,9 +392,9 @@ fn with_what_was_before<'h>(
 ) {
     let mut before: FxHashMap<Ident, KeyState<'h>> = FxHashMap::default();
     let mut at: Option<i128> = None;
-    for (place, item) in stream.items.iter().enumerate() {
+    for (index, item) in stream.items.iter().enumerate() {
         if let Some(request) = item.request(history) {
-            if request.leaves_out_types() {
+            if request.filters_types() {
                 return;
             }
             if at.is_none_or(|at| item.revision != at.saturating_add(1)) {
@@ -405,7 +408,7 @@ fn with_what_was_before<'h>(
         else {
             continue;
         };
-        if at.is_some_and(|at| !between(committed, at, item.revision).is_empty()) {
+        if at.is_some_and(|at| !revisions_between(committed, at, item.revision).is_empty()) {
             before.clear();
         }
         at = Some(item.revision);
@@ -415,93 +418,109 @@ fn with_what_was_before<'h>(
             continue;
         };
         if let Some(&known) = before.get(&key) {
-            check(place, change, known);
+            check(index, change, known);
         }
-        let is = if is_delete(change) {
-            KeyState::Gone
+        let state = if is_delete(change) {
+            KeyState::Deleted
         } else {
-            KeyState::There(change.get("value"))
+            KeyState::Present(change.get("value"))
         };
-        before.insert(key, is);
+        before.insert(key, state);
     }
 }
 
-/// The previous value that an event tells is the one that was there; none is told after compaction.
-fn prev_kv(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that an event's previous value is the key's last value. After compaction an event may
+/// have none.
+fn check_prev_kv(
+    history: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut Findings,
+) {
     let committed = expected.revisions;
-    with_what_was_before(history, stream, committed, |place, change, before| {
-        let Some(told) = change.get("prev").filter(|told| !told.is_null()) else {
+    for_each_with_previous_state(history, stream, committed, |index, change, before| {
+        let Some(reported) = change.get("prev").filter(|reported| !reported.is_null()) else {
             return;
         };
         let was = match before {
-            KeyState::There(None) => return,
-            KeyState::There(Some(value)) => Some(value),
-            KeyState::Gone => None,
+            KeyState::Present(None) => return,
+            KeyState::Present(Some(value)) => Some(value),
+            KeyState::Deleted => None,
         };
-        found.speaks = true;
-        if was != Some(told) {
+        found.is_exercised = true;
+        if was != Some(reported) {
             let words = || {
                 let was = was.map_or("nothing".to_owned(), words::value);
-                let revision = stream.items[place].revision;
+                let revision = stream.items[index].revision;
                 format!(
                     "saw {} as the previous value at revision {revision}, but it was {was}",
-                    words::value(told)
+                    words::value(reported)
                 )
             };
-            found.broken(stream, place, 1, words);
+            found.add_violation(stream, index, 1, words);
         }
     });
 }
 
-/// An event says that its key is new if and only if it was not there.
-fn is_create(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that an event has the `create` flag exactly if its key did not exist.
+fn check_is_create(
+    history: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut Findings,
+) {
     let committed = expected.revisions;
-    with_what_was_before(history, stream, committed, |place, change, before| {
-        let told = change.get("create").and_then(ValueRef::as_bool);
-        let Some(told) = told.filter(|_| !is_delete(change)) else {
+    for_each_with_previous_state(history, stream, committed, |index, change, before| {
+        let reported = change.get("create").and_then(ValueRef::as_bool);
+        let Some(reported) = reported.filter(|_| !is_delete(change)) else {
             return;
         };
-        found.speaks = true;
-        if told == (before != KeyState::Gone) {
+        found.is_exercised = true;
+        if reported == (before != KeyState::Deleted) {
             let words = || {
-                let (new, was) = if told {
+                let (new, was) = if reported {
                     ("new", "was")
                 } else {
                     ("not new", "was not")
                 };
-                let revision = stream.items[place].revision;
+                let revision = stream.items[index].revision;
                 format!(
                     "saw the key of revision {revision} reported as {new}, but it {was} there before"
                 )
             };
-            found.broken(stream, place, 1, words);
+            found.add_violation(stream, index, 1, words);
         }
     });
 }
 
-/// Each event is the change that some write made.
-fn written(history: &History, stream: &Stream, expected: &Expected<'_>, found: &mut Findings) {
+/// Checks that each event matches a write.
+fn check_written(
+    history: &History,
+    stream: &Stream,
+    expected: &Expected<'_>,
+    found: &mut Findings,
+) {
     let Some(writes) = expected.writes else {
         return;
     };
-    for (place, item) in stream.items.iter().enumerate() {
+    for (index, item) in stream.items.iter().enumerate() {
         let Some(change) = item.change(history) else {
             continue;
         };
-        let Some((key, value)) = content(change) else {
+        let Some((key, value)) = key_and_value(change) else {
             continue;
         };
-        found.speaks = true;
-        if !writes.explain(item.revision, key, value) {
+        found.is_exercised = true;
+        if !writes.may_have_made(item.revision, key, value) {
             let words = || {
-                let what = value.map_or("a delete".to_owned(), words::value);
+                let kind = value.map_or("a delete".to_owned(), words::value);
                 format!(
-                    "saw {what} for key {} at revision {}, a change that no write made",
+                    "saw {kind} for key {} at revision {}, a change that no write made",
                     words::value(key),
                     item.revision
                 )
             };
-            found.broken(stream, place, 1, words);
+            found.add_violation(stream, index, 1, words);
         }
     }
 }

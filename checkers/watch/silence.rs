@@ -1,4 +1,4 @@
-//! Finds watches that stayed open but stopped delivering, although no fault was in their way.
+//! Finds watches that stayed open but stopped delivering, although no fault affected them.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +25,11 @@ const DEFAULT_BOUND_MS: u64 = 8_000;
 /// One watch, as of its latest poll.
 struct Watch<'h> {
     open: Op<'h>,
-    /// The first revision that it has not delivered.
+    /// The first revision that the watch has not delivered.
     next: i128,
-    /// When it was opened, or last delivered something.
+    /// When the watch was opened, or last delivered something.
     active_ns: u64,
-    /// Its latest poll, if that was empty.
+    /// The watch's latest poll, if that was empty.
     empty: Option<Op<'h>>,
 }
 
@@ -45,14 +45,17 @@ pub(super) fn silent_watch(history: &History) -> Option<Counterexample> {
         .ops_of(&["write"])
         .filter_map(|op| Some((integer_at(op.output()?, "revision")?, op.completion?)))
         .collect();
-    let (excused, damaged) = (excused(history), DamagedNodes::of(history));
+    let (excused, damaged) = (excused_periods(history), DamagedNodes::of(history));
     watches(history).into_iter().find_map(|watch| {
         let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
         let from_ns = watch.active_ns.max(commit.time());
         let silent_ns =
             poll.start().checked_sub(from_ns)? - covered(&excused, from_ns, poll.start());
         let node = watch.open.node().unwrap_or("its server");
-        if silent_ns <= bound_ns || damaged.since(node).is_some() || was_cut_off(history, &watch) {
+        if silent_ns <= bound_ns
+            || damaged.since(node).is_some()
+            || was_partitioned(history, &watch)
+        {
             return None;
         }
         let (mut story, who) = (Story::default(), words::who(poll.invoke));
@@ -104,16 +107,17 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
     all
 }
 
-/// Faults and host stalls. After a network fault, TCP may back off for as long as the fault lasted.
-fn excused(history: &History) -> Spans {
+/// The periods of faults and host stalls. After a network fault, TCP may back off for as long as
+/// the fault lasted.
+fn excused_periods(history: &History) -> Spans {
     let mut spans = host_problems::stalls(history);
     for fault in faults(history)
         .iter()
         .filter(|fault| !fault.is_transparent())
     {
         let (begin, end) = (fault.begin_time(), fault.end_time());
-        let is_on_links =
-            (fault.harms()).any(|harm| matches!(harm, Effect::Cut(..) | Effect::Impaired(..)));
+        let is_on_links = (fault.effects())
+            .any(|effect| matches!(effect, Effect::Cut(..) | Effect::Impaired(..)));
         let backoff = end.saturating_sub(begin) * u64::from(is_on_links);
         spans.push((begin, end.saturating_add(backoff)));
     }
@@ -121,7 +125,7 @@ fn excused(history: &History) -> Spans {
 }
 
 /// Whether the watcher's own links failed, so that it may have missed the end of its connection.
-fn was_cut_off(history: &History, watch: &Watch<'_>) -> bool {
+fn was_partitioned(history: &History, watch: &Watch<'_>) -> bool {
     let Some((client, _)) = crate::node_of_process(history, watch.open.invoke.process()) else {
         return false;
     };

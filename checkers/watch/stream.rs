@@ -7,46 +7,47 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::{Ident, integer, integer_at};
 
-/// One thing that a stream brought.
+/// An event, progress notification or resumption in a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Item {
-    /// The revision of an event, that up to which progress goes, or that from which it is resumed.
+    /// The revision of the event or progress notification, or the revision at which the watch
+    /// resumes.
     pub(super) revision: i128,
-    /// The index in the history.
+    /// The index of the history event that contains the item.
     pub(super) event: u32,
-    pub(super) what: ItemKind,
-    /// What an event says, or a watch asks for.
+    pub(super) kind: ItemKind,
+    /// The content of the event, or the request of the watch.
     value: Packed,
 }
 
 /// The kind of a stream item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ItemKind {
-    /// A change; the place in its list, [`NONE`] if it came alone.
+    /// A change, with its index in its event list; [`NONE`] if it was not in a list.
     Event { at: u32 },
-    /// All up to this revision has come.
+    /// A notification that everything up to this revision has been delivered.
     Progress,
-    /// A watch was begun, or begun again, at a revision that the watcher chose.
+    /// A watch was opened or resumed at a revision that the watcher chose.
     Resumed,
 }
 
-/// What one watcher got, in order.
+/// The items that one watcher received for one key, in order.
 pub(super) struct Stream {
-    /// The key of the stream, [`NONE`] for one without.
+    /// The stream's key id; [`NONE`] if it has no key.
     pub(super) key: u32,
     pub(super) items: Vec<Item>,
 }
 
 impl Stream {
-    /// How many events it brought.
+    /// The number of events in the stream.
     pub(super) fn event_count(&self) -> usize {
-        let events = |item: &&Item| matches!(item.what, ItemKind::Event { .. });
+        let events = |item: &&Item| matches!(item.kind, ItemKind::Event { .. });
         self.items.iter().filter(events).count()
     }
 
-    /// How many committed revisions are after all that it brought.
+    /// The number of committed revisions after the stream's last item.
     pub(super) fn missing_at_end(&self, committed: &[i128]) -> u64 {
-        let end = self.items.last().map_or(i128::MAX, |item| match item.what {
+        let end = self.items.last().map_or(i128::MAX, |item| match item.kind {
             ItemKind::Resumed => item.revision.saturating_sub(1),
             _ => item.revision,
         });
@@ -57,11 +58,11 @@ impl Stream {
 
 /// The streams of a history, in the order in which they began.
 pub(super) fn streams(history: &History) -> Vec<Stream> {
-    let mut place: FxHashMap<(u32, u32), usize> = FxHashMap::default();
+    let mut stream_indices: FxHashMap<(u32, u32), usize> = FxHashMap::default();
     let mut all: Vec<Stream> = Vec::new();
     let mut push = |process: u32, key: Option<u32>, item: Item| {
         let key = key.unwrap_or(NONE);
-        let at = *place.entry((process, key)).or_insert_with(|| {
+        let at = *stream_indices.entry((process, key)).or_insert_with(|| {
             all.push(Stream {
                 key,
                 items: Vec::new(),
@@ -72,11 +73,11 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
     };
     for event in history.events() {
         let index = u32::try_from(event.index()).unwrap_or(NONE);
-        let mut item = |key, revision: i128, what, value: ValueRef<'_>| {
+        let mut item = |key, revision: i128, kind, value: ValueRef<'_>| {
             let item = Item {
                 revision,
                 event: index,
-                what,
+                kind,
                 value: value.packed(),
             };
             push(event.process_id(), key, item);
@@ -105,7 +106,7 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
         } else if event.kind() == Kind::Ok
             && matches!(event.f(), "watch" | "multi-watch")
             && let Some(invoke) = event.partner()
-            && let Some(from) = begins(invoke, event)
+            && let Some(from) = start_revision(invoke, event)
         {
             item(
                 event.key_id().or(invoke.key_id()),
@@ -118,7 +119,7 @@ pub(super) fn streams(history: &History) -> Vec<Stream> {
     all
 }
 
-/// The changes of a message, each with its place in the list.
+/// The changes of a message, each with its index in the event list.
 fn changes(message: ValueRef<'_>) -> impl Iterator<Item = (u32, ValueRef<'_>)> {
     let list = message.get("events").and_then(ValueRef::as_list);
     let alone = list.is_none().then_some((NONE, message));
@@ -127,75 +128,76 @@ fn changes(message: ValueRef<'_>) -> impl Iterator<Item = (u32, ValueRef<'_>)> {
         .chain((0u32..).zip(list.into_iter().flatten()))
 }
 
-/// Where a watch begins: where it asks to, or after what was compacted.
-fn begins(invoke: EventRef<'_>, answer: EventRef<'_>) -> Option<i128> {
-    let asked = invoke.value();
+/// The revision at which a watch starts: the requested one, or the first after a compaction if that
+/// is later.
+fn start_revision(invoke: EventRef<'_>, response: EventRef<'_>) -> Option<i128> {
+    let requested = invoke.value();
     let from = ["from", "start_revision", "revision"]
         .into_iter()
-        .find_map(|name| integer_at(asked, name))
-        .or_else(|| integer(asked));
-    let compacted = answer.value().get("compacted").and_then(integer);
+        .find_map(|name| integer_at(requested, name))
+        .or_else(|| integer(requested));
+    let compacted = response.value().get("compacted").and_then(integer);
     from.max(compacted.map(|revision| revision.saturating_add(1)))
 }
 
 impl Item {
-    /// What an event says.
+    /// The item's content, if it is an event.
     pub(super) fn change<'h>(&self, history: &'h History) -> Option<ValueRef<'h>> {
-        matches!(self.what, ItemKind::Event { .. }).then(|| history.view(self.value))
+        matches!(self.kind, ItemKind::Event { .. }).then(|| history.view(self.value))
     }
 
-    /// What the watch asked for that begins here.
+    /// The watch request, if this item is a resumption.
     pub(super) fn request<'h>(&self, history: &'h History) -> Option<Request<'h>> {
-        (self.what == ItemKind::Resumed).then(|| Request(history.view(self.value)))
+        (self.kind == ItemKind::Resumed).then(|| Request(history.view(self.value)))
     }
 }
 
-/// What a watch asks for.
+/// The argument of a `watch` operation.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'h>(ValueRef<'h>);
 
 impl Request<'_> {
-    /// Whether it leaves anything out.
+    /// Whether the request restricts keys or event types.
     pub(super) fn is_filter(self) -> bool {
-        self.0.get("prefix").is_some() || self.0.get("key").is_some() || self.leaves_out_types()
+        self.0.get("prefix").is_some() || self.0.get("key").is_some() || self.filters_types()
     }
 
-    /// Whether it leaves out puts or deletes.
-    pub(super) fn leaves_out_types(self) -> bool {
+    /// Whether the request filters out puts or deletes.
+    pub(super) fn filters_types(self) -> bool {
         self.0.get("filter").is_some_and(|filter| !filter.is_null())
     }
 
-    /// Whether it asks for a change of this kind to this key; a key that is not told may be meant.
-    pub(super) fn wants(self, key: Option<ValueRef<'_>>, is_delete: bool) -> bool {
+    /// Whether a change of this kind to this key matches the request. An unknown key matches.
+    pub(super) fn matches_change(self, key: Option<ValueRef<'_>>, is_delete: bool) -> bool {
         let prefix = self.0.get("prefix").and_then(ValueRef::as_str);
         let starts = match (prefix, key.and_then(ValueRef::as_str)) {
             (Some(prefix), Some(key)) => key.starts_with(prefix),
             _ => true,
         };
         let is_key = match (self.0.get("key"), key) {
-            (Some(asked), Some(key)) => asked == key,
+            (Some(requested), Some(key)) => requested == key,
             _ => true,
         };
-        starts && is_key && !self.leaves_out(if is_delete { "nodelete" } else { "noput" })
+        starts && is_key && !self.filters_out(if is_delete { "nodelete" } else { "noput" })
     }
 
-    fn leaves_out(self, what: &str) -> bool {
+    fn filters_out(self, kind: &str) -> bool {
         let Some(filter) = self.0.get("filter") else {
             return false;
         };
         let mut words = filter.as_list().into_iter().flatten();
-        filter.as_str() == Some(what) || words.any(|word| word.as_str() == Some(what))
+        filter.as_str() == Some(kind) || words.any(|word| word.as_str() == Some(kind))
     }
 }
 
-/// Whether a change takes the key away.
+/// Whether a change deletes its key.
 pub(super) fn is_delete(change: ValueRef<'_>) -> bool {
     let kind = change.get("type").and_then(ValueRef::as_str);
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case("delete"))
 }
 
 /// The key of a change and the value of a put; `None` if one of them is missing.
-pub(super) fn content(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Option<ValueRef<'_>>)> {
+pub(super) fn key_and_value(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Option<ValueRef<'_>>)> {
     let value = match is_delete(change) {
         true => None,
         false => Some(change.get("value")?),
@@ -203,7 +205,7 @@ pub(super) fn content(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Option<Valu
     Some((change.get("key")?, value))
 }
 
-/// The identity of the key that a change tells.
+/// The identity of a change's key, if it has one.
 pub(super) fn key_of(change: ValueRef<'_>) -> Option<Ident> {
     change.get("key").map(Ident::of)
 }
@@ -211,7 +213,7 @@ pub(super) fn key_of(change: ValueRef<'_>) -> Option<Ident> {
 /// One change that is known to be committed.
 struct Commit {
     revision: i128,
-    /// The number of its key, [`NONE`] if that is not known.
+    /// The key id; [`NONE`] if the key is unknown.
     key: u32,
     is_delete: bool,
 }
@@ -219,20 +221,20 @@ struct Commit {
 /// The revisions that are known to be committed.
 pub(super) struct Commits {
     commits: Vec<Commit>,
-    /// All revisions, in order, each once.
+    /// All revisions, sorted and distinct.
     all: Vec<i128>,
     of_key: FxHashMap<u32, Vec<i128>>,
-    /// Whether the header gives them.
-    given: bool,
-    /// Whether no two streams are of different keys.
+    /// Whether the header lists the revisions.
+    declared: bool,
+    /// Whether all streams have the same key.
     one_key: bool,
 }
 
 impl Commits {
-    /// From the header, else from the answers of writes.
+    /// Reads the revisions from the header, or else from the responses to writes.
     pub(super) fn of(history: &History) -> Commits {
-        let given = history.header.params.get("committed_revisions");
-        let given = given.and_then(serde_json::Value::as_array);
+        let declared = history.header.params.get("committed_revisions");
+        let declared = declared.and_then(serde_json::Value::as_array);
         let mut commits: Vec<Commit> = Vec::new();
         for op in history.ops() {
             if matches!(
@@ -265,7 +267,7 @@ impl Commits {
                 .map(i128::from)
                 .or_else(|| value.as_u64().map(i128::from))
         };
-        let mut all: Vec<i128> = match given {
+        let mut all: Vec<i128> = match declared {
             Some(list) => list.iter().filter_map(integer).collect(),
             None => commits.iter().map(|commit| commit.revision).collect(),
         };
@@ -288,28 +290,29 @@ impl Commits {
             commits,
             all,
             of_key,
-            given: given.is_some(),
+            declared: declared.is_some(),
             one_key: keys.all(|key| Some(key) == first),
         }
     }
 
-    /// Whether none is known.
+    /// Whether no committed revision is known.
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// How many are known.
+    /// The number of known committed revisions.
     pub(super) fn count(&self) -> u64 {
         self.all.len() as u64
     }
 
-    /// Those that a stream must bring, in order.
+    /// The revisions that a stream must deliver, in order.
     pub(super) fn of_stream<'k>(&'k self, history: &History, stream: &Stream) -> Cow<'k, [i128]> {
         let requests = || stream.items.iter().filter_map(|item| item.request(history));
         if requests().any(Request::is_filter) {
             let wanted = |commit: &&Commit| {
                 let key = (commit.key != NONE).then(|| history.key_value(commit.key));
-                key.is_some() && requests().all(|request| request.wants(key, commit.is_delete))
+                key.is_some()
+                    && requests().all(|request| request.matches_change(key, commit.is_delete))
             };
             let mut revisions: Vec<i128> = self
                 .commits
@@ -321,7 +324,7 @@ impl Commits {
             revisions.dedup();
             return Cow::Owned(revisions);
         }
-        if stream.key == NONE || self.given && self.one_key {
+        if stream.key == NONE || self.declared && self.one_key {
             return Cow::Borrowed(&self.all);
         }
         Cow::Borrowed(self.of_key.get(&stream.key).map_or(&[], Vec::as_slice))

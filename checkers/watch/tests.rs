@@ -1,4 +1,4 @@
-//! A violation and a passing twin for each guarantee.
+//! A valid and an invalid stream for each watch guarantee.
 
 use super::*;
 use crate::{Checker, Verdict, script};
@@ -15,7 +15,7 @@ const STREAM: &str = r#"
     4 w event - {"revision":12}"#;
 
 #[test]
-fn a_gap_a_step_back_and_a_repetition_are_reported() {
+fn gaps_reordering_and_duplicates_are_reported() {
     let good = check(STREAM);
     assert_eq!(good.verdict, Verdict::Valid);
     assert_eq!(good.counted("missing_at_end"), Some(1));
@@ -30,11 +30,11 @@ fn a_gap_a_step_back_and_a_repetition_are_reported() {
     }
 }
 
-/// For each guarantee a stream that keeps it, and a change to it that breaks it and no other.
+/// For each guarantee: a valid stream, and an edit that violates only that guarantee.
 #[test]
-fn each_guarantee_has_a_mutant_and_a_twin() {
+fn each_guarantee_is_violated_independently() {
     let commits = "param committed_revisions [10,11,12,13]";
-    for (guarantee, count, twin, from, to) in [
+    for (guarantee, count, valid, from, to) in [
         (
             "ordered",
             "out_of_order",
@@ -99,16 +99,17 @@ fn each_guarantee_has_a_mutant_and_a_twin() {
             "create\":true",
         ),
     ] {
-        let good = check(&format!("{commits}\n{twin}"));
+        let good = check(&format!("{commits}\n{valid}"));
         assert_eq!(good.verdict, Verdict::Valid, "{guarantee}: {good:?}");
-        let bad = check(&format!("{commits}\n{}", twin.replacen(from, to, 1)));
+        let bad = check(&format!("{commits}\n{}", valid.replacen(from, to, 1)));
         assert_eq!(bad.verdict, Verdict::Invalid, "{guarantee}");
-        let told = bad.counterexample.clone().expect("it is invalid");
+        let counterexample = bad.counterexample.clone().expect("it is invalid");
         assert!(
-            told.summary
+            counterexample
+                .summary
                 .contains(&format!("which violates {guarantee}: \"")),
             "{}",
-            told.summary
+            counterexample.summary
         );
         for broken in &GUARANTEES {
             let counted = bad.counted(broken.counted) > Some(0);
@@ -118,7 +119,7 @@ fn each_guarantee_has_a_mutant_and_a_twin() {
 }
 
 #[test]
-fn a_stream_of_one_key_need_not_bring_the_revisions_of_others() {
+fn a_stream_of_one_key_may_skip_revisions_of_other_keys() {
     let text = r#"
         1-2 p put a 1 -> {"revision":10}
         3-4 p put b 1 -> {"revision":11}
@@ -155,7 +156,7 @@ fn polled_messages_form_a_stream() {
 }
 
 #[test]
-fn what_nothing_speaks_of_is_said() {
+fn unexercised_guarantees_are_noted() {
     let notes = check(STREAM).notes;
     assert_eq!(
         notes,
@@ -167,7 +168,7 @@ fn what_nothing_speaks_of_is_said() {
 }
 
 #[test]
-fn a_stream_goes_on_where_it_is_resumed() {
+fn a_resumed_stream_continues_at_the_requested_revision() {
     let resume = |from: u64, next: u64| {
         check(&format!(
             "{STREAM}\n5-6 w watch - {{\"from\":{from}}} -> null\n7 w event - {{\"revision\":{next}}}"

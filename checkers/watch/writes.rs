@@ -12,7 +12,8 @@ use crate::words::{self, Story};
 pub(super) struct Writes(FxHashSet<(Option<i128>, Ident, Option<Ident>)>);
 
 impl Writes {
-    /// `None` unless the workload `watch` recorded the history: others need not have every write.
+    /// Collects the writes; `None` unless a run of the `watch` workload recorded the history, since
+    /// others may omit writes.
     pub(super) fn of(history: &History) -> Option<Writes> {
         let writes = history.ops_of(&["write"]).filter_map(|op| {
             let revision = match op.outcome() {
@@ -28,7 +29,7 @@ impl Writes {
     }
 
     /// Whether a write may have made this change.
-    pub(super) fn explain(
+    pub(super) fn may_have_made(
         &self,
         revision: i128,
         key: ValueRef<'_>,

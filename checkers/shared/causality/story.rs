@@ -8,28 +8,28 @@ use crate::shared::constraints::Before;
 use crate::shared::registers::Registers;
 use crate::words::{self, ROWS_MAX, Story};
 
-/// See [`super::explain`].
+/// The `invalid` verdict for a violation, with the accesses that show it.
 pub(crate) fn explain(
     history: &History,
     registers: &Registers,
     sessions: &Sessions,
-    broken: &Violation,
+    violation: &Violation,
 ) -> Checked {
     let explainer = Explainer {
         history,
         registers,
         sessions,
     };
-    match broken {
+    match violation {
         Violation::Initial { write, read } => {
             let summary = format!(
                 "{}, the initial value, although the write of {} was in its causal past",
-                explainer.did(*read),
+                explainer.describe(*read),
                 explainer.value(*write)
             );
-            explainer.finish(&explainer.path(*write, *read), summary)
+            explainer.finish(&explainer.causal_path(*write, *read), summary)
         }
-        Violation::Cycle(cycle) => explainer.cycle(cycle),
+        Violation::Cycle(cycle) => explainer.explain_cycle(cycle),
     }
 }
 
@@ -40,21 +40,21 @@ struct Explainer<'r> {
 }
 
 impl Explainer<'_> {
-    fn value(&self, place: u32) -> String {
+    fn value(&self, index: u32) -> String {
         self.registers
-            .value(self.history, &self.registers.accesses[place as usize])
+            .value(self.history, &self.registers.accesses[index as usize])
     }
 
-    fn key(&self, place: u32) -> String {
+    fn key(&self, index: u32) -> String {
         self.registers
-            .key(self.history, self.registers.accesses[place as usize].key)
+            .key(self.history, self.registers.accesses[index as usize].key)
     }
 
-    /// `A read 1 of key x` or `A wrote 1 to key x`.
-    fn did(&self, place: u32) -> String {
-        let access = self.registers.accesses[place as usize];
+    /// Describes an access: `A read 1 of key x` or `A wrote 1 to key x`.
+    fn describe(&self, index: u32) -> String {
+        let access = self.registers.accesses[index as usize];
         let who = words::who(self.history.event(access.event as usize));
-        let (value, key) = (self.value(place), self.key(place));
+        let (value, key) = (self.value(index), self.key(index));
         if access.is_write {
             format!("{who} wrote {value} to {key}")
         } else {
@@ -62,7 +62,7 @@ impl Explainer<'_> {
         }
     }
 
-    fn cycle(&self, cycle: &[Before<Link>]) -> Checked {
+    fn explain_cycle(&self, cycle: &[Before<Link>]) -> Checked {
         let missed = |edge: &&Before<Link>| matches!(edge.why, Link::Missed(_));
         let summary = match (
             cycle.iter().find(missed),
@@ -77,7 +77,7 @@ impl Explainer<'_> {
                 1,
             ) => format!(
                 "{}, although {}, which was written after it, was in its causal past",
-                self.did(*read),
+                self.describe(*read),
                 self.value(*from)
             ),
             (None, _) => "Reads saw writes that depend on them".to_owned(),
@@ -86,53 +86,56 @@ impl Explainer<'_> {
                 self.key(one.from)
             ),
         };
-        let mut places: Vec<u32> = Vec::new();
+        let mut indices: Vec<u32> = Vec::new();
         for edge in cycle {
             match edge.why {
-                Link::Session | Link::Saw => places.extend([edge.from, edge.to]),
-                Link::Past => places.extend(self.path(edge.from, edge.to)),
+                Link::Session | Link::ReadsFrom => indices.extend([edge.from, edge.to]),
+                Link::Past => indices.extend(self.causal_path(edge.from, edge.to)),
                 Link::Missed(read) => {
-                    places.extend(self.path(edge.from, read));
-                    places.push(edge.to);
+                    indices.extend(self.causal_path(edge.from, read));
+                    indices.push(edge.to);
                 }
             }
         }
-        self.finish(&self.without_steps_between(&places, cycle), summary)
+        self.finish(
+            &self.without_intermediate_accesses(&indices, cycle),
+            summary,
+        )
     }
 
-    /// Leaves out what a session did between two accesses that matter.
-    fn without_steps_between(&self, places: &[u32], cycle: &[Before<Link>]) -> Vec<u32> {
-        let mut matters: Vec<u32> = places.to_vec();
-        matters.sort_unstable();
-        matters.dedup();
-        // A step that is only the end of one step of its session and the begin of the next.
-        let passes = |place: &u32| {
-            let into = cycle.iter().find(|edge| edge.to == *place);
-            let out = cycle.iter().find(|edge| edge.from == *place);
+    /// Omits the accesses that the cycle only passes through within a session.
+    fn without_intermediate_accesses(&self, indices: &[u32], cycle: &[Before<Link>]) -> Vec<u32> {
+        let mut relevant: Vec<u32> = indices.to_vec();
+        relevant.sort_unstable();
+        relevant.dedup();
+        // An access whose incoming and outgoing edges are both session order.
+        let is_intermediate = |index: &u32| {
+            let into = cycle.iter().find(|edge| edge.to == *index);
+            let out = cycle.iter().find(|edge| edge.from == *index);
             let is_step =
                 |edge: Option<&Before<Link>>| edge.is_some_and(|edge| edge.why == Link::Session);
-            let is_read = cycle.iter().any(|edge| edge.why == Link::Missed(*place));
+            let is_read = cycle.iter().any(|edge| edge.why == Link::Missed(*index));
             is_step(into) && is_step(out) && !is_read
         };
-        matters.retain(|place| !passes(place));
-        matters
+        relevant.retain(|index| !is_intermediate(index));
+        relevant
     }
 
-    /// The accesses by which one is in the past of another, both included: where the path leaves a
-    /// session, and where it enters the next. A shortest one by sessions.
-    fn path(&self, from: u32, to: u32) -> Vec<u32> {
+    /// A causal path between two accesses, both included, that crosses the fewest sessions. It
+    /// lists the accesses at which it leaves one session and enters the next.
+    fn causal_path(&self, from: u32, to: u32) -> Vec<u32> {
         /// A reads-from edge visited by the search.
         struct PathStep {
             write: u32,
             read: u32,
-            by: usize,
+            parent: usize,
         }
         let sessions = self.sessions;
-        let mut looked: Vec<u32> = vec![0; sessions.count()];
+        let mut scanned: Vec<u32> = vec![0; sessions.count()];
         let mut reached = vec![PathStep {
             write: to,
             read: to,
-            by: 0,
+            parent: 0,
         }];
         let mut at = 0;
         while at < reached.len() {
@@ -144,16 +147,16 @@ impl Explainer<'_> {
                 let mut path = vec![from];
                 while at != 0 {
                     path.extend([reached[at].write, reached[at].read]);
-                    at = reached[at].by;
+                    at = reached[at].parent;
                 }
                 path.push(to);
                 path.dedup();
                 return path;
             }
             let upto = sessions.position(end) + 1;
-            let since = looked[session as usize].min(upto);
-            looked[session as usize] = looked[session as usize].max(upto);
-            for &read in &sessions.places(session)[since as usize..upto as usize] {
+            let since = scanned[session as usize].min(upto);
+            scanned[session as usize] = scanned[session as usize].max(upto);
+            for &read in &sessions.access_indices(session)[since as usize..upto as usize] {
                 let access = self.registers.accesses[read as usize];
                 let write = self
                     .registers
@@ -163,7 +166,7 @@ impl Explainer<'_> {
                     reached.push(PathStep {
                         write,
                         read,
-                        by: at,
+                        parent: at,
                     });
                 }
             }
@@ -172,23 +175,23 @@ impl Explainer<'_> {
         vec![from, to]
     }
 
-    fn finish(&self, places: &[u32], summary: String) -> Checked {
+    fn finish(&self, indices: &[u32], summary: String) -> Checked {
         let mut story = Story::default();
-        for &place in places {
-            let access = self.registers.accesses[place as usize];
+        for &index in indices {
+            let access = self.registers.accesses[index as usize];
             let op = self.history.event(access.event as usize).op();
             let event = op
                 .completion
                 .filter(|_| access.answered)
                 .unwrap_or(op.invoke);
-            story.add(event, self.did(place));
+            story.add(event, self.describe(index));
         }
         story.add_faults_within(self.history);
         let result = Checked::invalid(story.finish(summary));
-        if places.len() > ROWS_MAX {
+        if indices.len() > ROWS_MAX {
             result.note(format!(
                 "showing {ROWS_MAX} of the {} operations involved",
-                places.len()
+                indices.len()
             ))
         } else {
             result

@@ -11,17 +11,17 @@ use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::{Access, INITIAL, Registers};
 use crate::{Budget, Exhausted};
 
-/// The accesses of each session, in its order.
+/// The accesses of each session, in session order.
 pub(crate) struct Sessions {
     starts: Vec<u32>,
-    places: Vec<u32>,
+    indices: Vec<u32>,
     session: Vec<u32>,
-    /// Of each access, how many of its session are before it.
+    /// The position of each access within its session.
     position: Vec<u32>,
 }
 
 impl Sessions {
-    /// Those of all accesses.
+    /// Groups all accesses by session.
     pub(crate) fn of(registers: &Registers) -> Sessions {
         let count = registers.sessions as usize;
         let session: Vec<u32> = registers
@@ -37,64 +37,65 @@ impl Sessions {
             starts[at + 1] += starts[at];
         }
         let mut next = starts.clone();
-        let mut places = vec![0u32; session.len()];
+        let mut indices = vec![0u32; session.len()];
         let mut position = vec![0u32; session.len()];
-        for (place, &session) in (0u32..).zip(&session) {
+        for (index, &session) in (0u32..).zip(&session) {
             let at = &mut next[session as usize];
-            places[*at as usize] = place;
-            position[place as usize] = *at - starts[session as usize];
+            indices[*at as usize] = index;
+            position[index as usize] = *at - starts[session as usize];
             *at += 1;
         }
         Sessions {
             starts,
-            places,
+            indices,
             session,
             position,
         }
     }
 
-    /// How many there are.
+    /// The number of sessions.
     pub(crate) fn count(&self) -> usize {
         self.starts.len() - 1
     }
 
-    /// The places of the accesses of one, in order.
-    pub(crate) fn places(&self, session: u32) -> &[u32] {
+    /// The indices of one session's accesses, in order.
+    pub(crate) fn access_indices(&self, session: u32) -> &[u32] {
         let session = session as usize;
-        &self.places[self.starts[session] as usize..self.starts[session + 1] as usize]
+        &self.indices[self.starts[session] as usize..self.starts[session + 1] as usize]
     }
 
-    /// How many accesses of its session are before this one.
-    pub(crate) fn position(&self, place: u32) -> u32 {
-        self.position[place as usize]
+    /// The position of an access within its session.
+    pub(crate) fn position(&self, index: u32) -> u32 {
+        self.position[index as usize]
     }
 
     /// The session of an access.
-    pub(crate) fn session(&self, place: u32) -> u32 {
-        self.session[place as usize]
+    pub(crate) fn session(&self, index: u32) -> u32 {
+        self.session[index as usize]
     }
 
-    /// What its session did next.
-    pub(crate) fn after(&self, place: u32) -> Option<u32> {
-        let next = self.position(place) as usize + 1;
-        self.places(self.session(place)).get(next).copied()
+    /// The next access of the same session.
+    pub(crate) fn next_in_session(&self, index: u32) -> Option<u32> {
+        let next = self.position(index) as usize + 1;
+        self.access_indices(self.session(index)).get(next).copied()
     }
 }
 
 /// The writes of one key by one session, in its order.
 struct Writer {
     session: u32,
-    /// Positions in the session, and places.
+    /// The position in the session and the access index of each write.
     writes: Vec<(u32, u32)>,
-    /// Where the last search ended: the next one ends near it.
+    /// Where the last search ended; the next one usually ends nearby.
     hint: usize,
-    /// The last order that a read told of one of these: the place of it, and of the other write.
-    told: (u32, u32),
+    /// The access indices of the last write-order constraint inferred for this writer, to skip
+    /// repeats.
+    last_constraint: (u32, u32),
 }
 
 impl Writer {
     /// The last write among the first `count` accesses of the session.
-    fn last_of(&mut self, count: u32) -> Option<u32> {
+    fn last_write_within(&mut self, count: u32) -> Option<u32> {
         let mut at = self.hint.min(self.writes.len());
         while at < self.writes.len() && self.writes[at].0 < count {
             at += 1;
@@ -107,7 +108,7 @@ impl Writer {
     }
 }
 
-/// A clock: how many accesses of each session are in the past.
+/// A vector clock: how many accesses of each session are in the causal past.
 type Clock = Box<[u32]>;
 
 struct Walk<'r> {
@@ -115,12 +116,12 @@ struct Walk<'r> {
     sessions: &'r Sessions,
     budget: &'r Budget,
     level: Level,
-    /// How many accesses of each session were gone through.
+    /// How many accesses of each session have been visited.
     done: Vec<u32>,
     clocks: Vec<Option<Clock>>,
-    /// By version, the clock of its write.
+    /// The clock of each version's write.
     of_write: Vec<Option<Clock>>,
-    /// By version, how many reads of other sessions have not come yet.
+    /// For each version, the number of unvisited reads by other sessions.
     readers: Vec<u32>,
     /// Sessions that wait for a version to be written.
     waiting: FxHashMap<u32, Vec<u32>>,
@@ -128,13 +129,14 @@ struct Walk<'r> {
     /// The writers of each key.
     writers: Vec<Vec<Writer>>,
     clocks_alive: u64,
-    looks: u64,
+    steps: u64,
     constraints: Constraints<Link>,
     missed: u64,
-    broken: Option<Violation>,
+    violation: Option<Violation>,
 }
 
-/// See [`super::explore`].
+/// Visits all accesses in causal order, and collects the write-order constraints and the first
+/// violation.
 pub(crate) fn walk(
     registers: &Registers,
     sessions: &Sessions,
@@ -142,19 +144,19 @@ pub(crate) fn walk(
     budget: &Budget,
 ) -> Result<CausalOrder, Exhausted> {
     let mut walk = Walk::new(registers, sessions, level, budget);
-    for (place, access) in (0u32..).zip(&registers.accesses) {
-        walk.go_on(access.session, place)?;
-        if walk.broken.is_some() {
+    for (index, access) in (0u32..).zip(&registers.accesses) {
+        walk.advance_session(access.session, index)?;
+        if walk.violation.is_some() {
             break;
         }
     }
-    if walk.broken.is_none() {
-        walk.broken = walk.wait_in_a_circle();
+    if walk.violation.is_none() {
+        walk.violation = walk.find_wait_cycle();
     }
     Ok(CausalOrder {
         constraints: walk.constraints,
         missed: walk.missed,
-        broken: walk.broken,
+        violation: walk.violation,
     })
 }
 
@@ -170,7 +172,7 @@ impl<'r> Walk<'r> {
         let mut writers: Vec<Vec<Writer>> = Vec::new();
         writers.resize_with(registers.key_count(), Vec::new);
         let mut of_key_and_session: FxHashMap<(u32, u32), usize> = FxHashMap::default();
-        for (place, access) in (0u32..).zip(&registers.accesses) {
+        for (index, access) in (0u32..).zip(&registers.accesses) {
             if !access.is_write {
                 let write = registers.write_of(access.version);
                 let own = write.is_none_or(|write| sessions.session(write) == access.session);
@@ -185,11 +187,11 @@ impl<'r> Walk<'r> {
                         session: access.session,
                         writes: Vec::new(),
                         hint: 0,
-                        told: (u32::MAX, u32::MAX),
+                        last_constraint: (u32::MAX, u32::MAX),
                     });
                     of_key.len() - 1
                 });
-            of_key[at].writes.push((sessions.position(place), place));
+            of_key[at].writes.push((sessions.position(index), index));
         }
         let mut clocks = Vec::new();
         clocks.resize_with(sessions.count(), || None);
@@ -208,22 +210,23 @@ impl<'r> Walk<'r> {
             waits: vec![false; sessions.count()],
             writers,
             clocks_alive: 0,
-            looks: 0,
+            steps: 0,
             constraints: Constraints::new(
                 u32::try_from(registers.accesses.len()).unwrap_or(u32::MAX),
             ),
             missed: 0,
-            broken: None,
+            violation: None,
         }
     }
 
-    /// Goes on with a session up to this place of the history, and with all that waited for it.
-    fn go_on(&mut self, session: u32, upto: u32) -> Result<(), Exhausted> {
-        let mut awake = vec![session];
-        while let Some(session) = awake.pop() {
-            while let Some(place) = self.next(session).filter(|&place| place <= upto) {
-                let access = self.registers.accesses[place as usize];
-                if !self.is_written(&access) {
+    /// Visits a session's accesses up to index `upto`, and those of the sessions that this
+    /// unblocks.
+    fn advance_session(&mut self, session: u32, upto: u32) -> Result<(), Exhausted> {
+        let mut runnable = vec![session];
+        while let Some(session) = runnable.pop() {
+            while let Some(index) = self.next_access(session).filter(|&index| index <= upto) {
+                let access = self.registers.accesses[index as usize];
+                if !self.is_ready(&access) {
                     if !std::mem::replace(&mut self.waits[session as usize], true) {
                         self.waiting
                             .entry(access.version)
@@ -232,8 +235,8 @@ impl<'r> Walk<'r> {
                     }
                     break;
                 }
-                self.step(place, access)?;
-                if self.broken.is_some() {
+                self.visit(index, access)?;
+                if self.violation.is_some() {
                     return Ok(());
                 }
                 if access.is_write
@@ -242,27 +245,27 @@ impl<'r> Walk<'r> {
                     for &session in &waited {
                         self.waits[session as usize] = false;
                     }
-                    awake.extend(waited);
+                    runnable.extend(waited);
                 }
             }
         }
         Ok(())
     }
 
-    fn next(&self, session: u32) -> Option<u32> {
+    fn next_access(&self, session: u32) -> Option<u32> {
         let done = self.done[session as usize] as usize;
-        self.sessions.places(session).get(done).copied()
+        self.sessions.access_indices(session).get(done).copied()
     }
 
-    /// Whether a read can be explained by now.
-    fn is_written(&self, access: &Access) -> bool {
+    /// Whether an access can be visited: it is a write, or the write that it read has been visited.
+    fn is_ready(&self, access: &Access) -> bool {
         access.is_write
             || self.registers.write_of(access.version).is_none_or(|write| {
                 self.sessions.position(write) < self.done[self.sessions.session(write) as usize]
             })
     }
 
-    fn step(&mut self, place: u32, access: Access) -> Result<(), Exhausted> {
+    fn visit(&mut self, index: u32, access: Access) -> Result<(), Exhausted> {
         let (session, version) = (access.session as usize, access.version as usize);
         let count = self.sessions.count();
         let mut clock = self.clocks[session].take().unwrap_or_else(|| {
@@ -270,7 +273,7 @@ impl<'r> Walk<'r> {
             vec![0; count].into_boxed_slice()
         });
         if let Some(past) = self.of_write[version].as_ref().filter(|_| !access.is_write) {
-            self.looks += count as u64;
+            self.steps += count as u64;
             for (own, &other) in clock.iter_mut().zip(past.iter()) {
                 *own = (*own).max(other);
             }
@@ -283,7 +286,7 @@ impl<'r> Walk<'r> {
                 self.of_write[version] = Some(clock.clone());
             }
         } else {
-            self.look_back(place, access, &clock);
+            self.order_past_writes(index, access, &clock);
             let writer = self.registers.write_of(access.version);
             if writer.is_some_and(|write| self.sessions.session(write) != access.session) {
                 self.readers[version] -= 1;
@@ -293,32 +296,32 @@ impl<'r> Walk<'r> {
                 }
             }
         }
-        if self.done[session] as usize == self.sessions.places(access.session).len() {
+        if self.done[session] as usize == self.sessions.access_indices(access.session).len() {
             self.clocks_alive -= 1;
         } else {
             self.clocks[session] = Some(clock);
         }
-        if place.is_multiple_of(1024) || self.looks > 1 << 16 {
-            self.budget.spend(1024 + std::mem::take(&mut self.looks))?;
+        if index.is_multiple_of(1024) || self.steps > 1 << 16 {
+            self.budget.spend(1024 + std::mem::take(&mut self.steps))?;
             self.budget
                 .hold(self.clocks_alive * 4 * count as u64 + self.constraints.bytes())?;
         }
         Ok(())
     }
 
-    /// The writes of the key in the past of a read come before the one that it saw.
-    fn look_back(&mut self, place: u32, access: Access, clock: &[u32]) {
+    /// Orders the writes to the key in a read's causal past before the write that it observed.
+    fn order_past_writes(&mut self, index: u32, access: Access, clock: &[u32]) {
         let registers = self.registers;
         let sessions = self.sessions;
         let seen = registers.write_of(access.version);
         let seen_clock = self.of_write[access.version as usize].as_deref();
-        self.looks += self.writers[access.key as usize].len() as u64;
+        self.steps += self.writers[access.key as usize].len() as u64;
         for writer in &mut self.writers[access.key as usize] {
-            let Some(write) = writer.last_of(clock[writer.session as usize]) else {
+            let Some(write) = writer.last_write_within(clock[writer.session as usize]) else {
                 continue;
             };
             let Some(seen) = seen else {
-                self.broken = Some(Violation::Initial { write, read: place });
+                self.violation = Some(Violation::Initial { write, read: index });
                 return;
             };
             let is_before = |one: u32, other: u32, clock: Option<&[u32]>| {
@@ -328,18 +331,18 @@ impl<'r> Walk<'r> {
                 }
                 clock.is_some_and(|clock| clock[session as usize] > sessions.position(one))
             };
-            if is_before(write, seen, seen_clock) || writer.told == (write, seen) {
+            if is_before(write, seen, seen_clock) || writer.last_constraint == (write, seen) {
                 continue;
             }
-            writer.told = (write, seen);
+            writer.last_constraint = (write, seen);
             self.missed += 1;
             if self.level == Level::Convergent {
-                self.constraints.add(write, seen, Link::Missed(place));
+                self.constraints.add(write, seen, Link::Missed(index));
                 continue;
             }
             let version = registers.accesses[write as usize].version;
             if is_before(seen, write, self.of_write[version as usize].as_deref()) {
-                self.broken = Some(Violation::Cycle(vec![
+                self.violation = Some(Violation::Cycle(vec![
                     Before {
                         from: seen,
                         to: write,
@@ -348,7 +351,7 @@ impl<'r> Walk<'r> {
                     Before {
                         from: write,
                         to: seen,
-                        why: Link::Missed(place),
+                        why: Link::Missed(index),
                     },
                 ]));
                 return;
@@ -357,25 +360,26 @@ impl<'r> Walk<'r> {
         debug_assert!(access.version != INITIAL || seen.is_none());
     }
 
-    /// Sessions that wait for each other: each reads what another writes after what it waits for.
-    fn wait_in_a_circle(&self) -> Option<Violation> {
+    /// Finds a cycle of blocked sessions, each waiting for a write that follows another's blocked
+    /// read.
+    fn find_wait_cycle(&self) -> Option<Violation> {
         let first = (0..self.done.len()).find(|&session| self.waits[session])?;
         let mut reads: Vec<u32> = Vec::new();
         let mut at = u32::try_from(first).ok()?;
         let mut seen = vec![false; self.done.len()];
         while !std::mem::replace(&mut seen[at as usize], true) {
-            let read = self.next(at)?;
+            let read = self.next_access(at)?;
             reads.push(read);
-            at = self.sessions.session(self.write_seen(read)?);
+            at = self.sessions.session(self.observed_write(read)?);
         }
         let start = reads
             .iter()
             .position(|&read| self.sessions.session(read) == at)?;
-        let circle = &reads[start..];
+        let blocked_reads = &reads[start..];
         let mut cycle = Vec::new();
-        for (index, &read) in circle.iter().enumerate().rev() {
-            let write = self.write_seen(read)?;
-            let from = circle[(index + 1) % circle.len()];
+        for (index, &read) in blocked_reads.iter().enumerate().rev() {
+            let write = self.observed_write(read)?;
+            let from = blocked_reads[(index + 1) % blocked_reads.len()];
             cycle.push(Before {
                 from,
                 to: write,
@@ -384,13 +388,13 @@ impl<'r> Walk<'r> {
             cycle.push(Before {
                 from: write,
                 to: read,
-                why: Link::Saw,
+                why: Link::ReadsFrom,
             });
         }
         Some(Violation::Cycle(cycle))
     }
 
-    fn write_seen(&self, read: u32) -> Option<u32> {
+    fn observed_write(&self, read: u32) -> Option<u32> {
         self.registers
             .write_of(self.registers.accesses[read as usize].version)
     }

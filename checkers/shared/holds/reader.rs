@@ -13,13 +13,13 @@ use crate::shared::error_codes::error_code;
 use crate::shared::faults::{ClientFaults, faults};
 use crate::shared::host_problems;
 
-/// The function that does something under a lock, and shows no token to anybody.
+/// The function for an action under a lock that presents no fencing token.
 const ACT: &str = "act";
 
-/// The holds, with every lease counted from its request.
+/// Builds the holds, with every lease starting at its acquire's invocation.
 pub(super) fn read(history: &History) -> Holds<'_> {
     let actors = Actors::of(history);
-    let fates = ClientFaults::of(history, &actors, &faults(history));
+    let client_faults = ClientFaults::of(history, &actors, &faults(history));
     let mut reader = Reader {
         actors,
         meanings: history.meanings(),
@@ -33,7 +33,7 @@ pub(super) fn read(history: &History) -> Holds<'_> {
         of_owner: FxHashMap::default(),
         releases_not_owned: 0,
     };
-    let mut kills = fates.ended.iter().peekable();
+    let mut kills = client_faults.ended.iter().peekable();
     for event in history.events() {
         while let Some((at, owner)) = kills.next_if(|(at, _)| *at <= event.index()) {
             // An observed holder survives the kill of another service on its node.
@@ -48,13 +48,13 @@ pub(super) fn read(history: &History) -> Holds<'_> {
         holds: reader.holds,
         acts: reader.acts,
         releases_not_owned: reader.releases_not_owned,
-        fates,
+        client_faults,
     }
 }
 
 struct Reader<'h> {
     actors: Actors,
-    /// What each function does, by its number.
+    /// The meaning of each function, by function id.
     meanings: Vec<Meaning>,
     ttl_default: Option<u64>,
     holds: Vec<Hold<'h>>,
@@ -66,7 +66,7 @@ struct Reader<'h> {
     newest_request: FxHashMap<(u32, u32), usize>,
     /// The latest hold of a key with a token.
     by_token: FxHashMap<(u32, i128), usize>,
-    /// The latest hold of a thread with a token: a resource may have another name than its lock.
+    /// The latest hold of a thread with a token. A resource's key may differ from its lock's.
     by_owner_and_token: FxHashMap<(u32, i128), usize>,
     /// The holds of a thread since all of them last ended; some may have ended already.
     of_owner: FxHashMap<u32, Vec<usize>>,
@@ -76,28 +76,28 @@ struct Reader<'h> {
 impl<'h> Reader<'h> {
     fn read(&mut self, event: EventRef<'h>) {
         if let Some(from) = host_problems::suspended_at(event) {
-            // By clocks that went on meanwhile, any lease may be over.
+            // Other clocks kept running during the suspension, so any lease may have expired.
             let live = self.holds.iter_mut().filter(|hold| hold.end.is_none());
             live.for_each(|hold| hold.shortened = Some((from, 0)));
         }
         let meaning = self.meaning(event);
         if event.is_unasked() {
             if meaning == Meaning::Lost {
-                self.lost(event);
+                self.on_lost_report(event);
             }
         } else if event.kind() == Kind::Invoke {
             match meaning {
-                Meaning::Acquire | Meaning::Renew => self.asked(event.op()),
-                Meaning::Release => self.release(event.op()),
-                Meaning::Guarded => self.act(event.op()),
+                Meaning::Acquire | Meaning::Renew => self.on_lease_request(event.op()),
+                Meaning::Release => self.on_release(event.op()),
+                Meaning::Guarded => self.on_guarded_invocation(event.op()),
                 _ => {}
             }
         } else if let Some(invoke) = event.partner() {
             let op = invoke.op();
             match meaning {
-                Meaning::Acquire => self.acquired(op, event),
-                Meaning::Renew => self.renewed(op, event),
-                Meaning::Guarded => self.answered(op, event),
+                Meaning::Acquire => self.on_acquire_response(op, event),
+                Meaning::Renew => self.on_renew_response(op, event),
+                Meaning::Guarded => self.on_guarded_response(op, event),
                 _ => {}
             }
         }
@@ -107,15 +107,15 @@ impl<'h> Reader<'h> {
         self.meanings[event.f_id() as usize]
     }
 
-    /// A request for a lease by one who has it: it may end sooner than the one that he has.
-    fn asked(&mut self, op: Op<'h>) {
+    /// Records a holder's request for a lease, which may expire sooner than its current one.
+    fn on_lease_request(&mut self, op: Op<'h>) {
         let renews = self.meaning(op.invoke) == Meaning::Renew;
-        let may_work = match op.outcome() {
+        let may_take_effect = match op.outcome() {
             Outcome::Ok => renews || op.output().is_some_and(is_grant),
             Outcome::Fail => false,
             Outcome::Info => true,
         };
-        let Some(index) = self.hold_of(op.invoke).filter(|_| may_work) else {
+        let Some(index) = self.hold_of(op.invoke).filter(|_| may_take_effect) else {
             return;
         };
         let hold = &mut self.holds[index];
@@ -124,23 +124,23 @@ impl<'h> Reader<'h> {
             return;
         };
         let until = |(from, ttl): (u64, u64)| from.saturating_add(ttl);
-        let asked = (op.start(), ttl);
+        let requested = (op.start(), ttl);
         if hold.end.is_none()
             && hold
                 .shortened
-                .is_none_or(|other| until(asked) < until(other))
+                .is_none_or(|other| until(requested) < until(other))
         {
-            hold.shortened = Some(asked);
+            hold.shortened = Some(requested);
         }
     }
 
-    fn acquired(&mut self, op: Op<'h>, event: EventRef<'h>) {
-        let Some(answer) = op.output().filter(|&answer| is_grant(answer)) else {
+    fn on_acquire_response(&mut self, op: Op<'h>, event: EventRef<'h>) {
+        let Some(grant) = op.output().filter(|&grant| is_grant(grant)) else {
             return;
         };
         let key = op.key_id().unwrap_or(NONE);
         let owner = self.actors.of_process(op.process_id());
-        let token = token(answer);
+        let token = token(grant);
         let index = self.holds.len();
         let newest = self.newest_request.entry((owner, key)).or_default();
         let is_superseded = *newest > op.invoke.index();
@@ -163,8 +163,8 @@ impl<'h> Reader<'h> {
             acquire: op,
             granted: event,
             token,
-            term: integer_at(answer, "term"),
-            ttl: ttl_of(answer)
+            term: integer_at(grant, "term"),
+            ttl: ttl_of(grant)
                 .or_else(|| ttl_of(op.input()))
                 .or(self.ttl_default),
             begun: op.start(),
@@ -182,7 +182,7 @@ impl<'h> Reader<'h> {
         });
     }
 
-    /// The hold under which something is done, ended or not.
+    /// The hold, ended or not, that an event refers to by token or by key.
     fn hold_of(&self, event: EventRef<'h>) -> Option<usize> {
         let owner = self.actors.of_process(event.process_id());
         let key = event.key_id().unwrap_or(NONE);
@@ -206,7 +206,7 @@ impl<'h> Reader<'h> {
         })
     }
 
-    fn renewed(&mut self, op: Op<'h>, event: EventRef<'h>) {
+    fn on_renew_response(&mut self, op: Op<'h>, event: EventRef<'h>) {
         let Some(index) = self.hold_of_response(op) else {
             return;
         };
@@ -234,22 +234,24 @@ impl<'h> Reader<'h> {
             }
             (Outcome::Ok | Outcome::Info, _) => {}
             (Outcome::Fail, error) => {
-                let is_owed =
+                let is_guaranteed =
                     hold.given_up.is_none() && hold.end.is_none_or(|(_, end)| end == End::Lost);
-                if error == Some("not-held") && is_owed {
+                if error == Some("not-held") && is_guaranteed {
                     hold.refused = Some(event);
                 }
                 match error {
-                    None | Some("not-held") => self.failed(index, op, event, End::RenewRefused),
-                    Some("stale-token") => self.failed(index, op, event, End::TokenRefused),
-                    Some("deadline-passed") => self.failed(index, op, event, End::Lost),
+                    None | Some("not-held") => {
+                        self.end_by_failure(index, op, event, End::RenewRefused)
+                    }
+                    Some("stale-token") => self.end_by_failure(index, op, event, End::TokenRefused),
+                    Some("deadline-passed") => self.end_by_failure(index, op, event, End::Lost),
                     Some(_) => {}
                 }
             }
         }
     }
 
-    fn release(&mut self, op: Op<'h>) {
+    fn on_release(&mut self, op: Op<'h>) {
         if token(op.input()).is_none() {
             let owner = self.actors.of_process(op.process_id());
             let key = op.key_id().unwrap_or(NONE);
@@ -265,10 +267,10 @@ impl<'h> Reader<'h> {
         }
     }
 
-    fn lost(&mut self, event: EventRef<'h>) {
+    fn on_lost_report(&mut self, event: EventRef<'h>) {
         let token = event.value().get("token");
-        let names_one = event.key_id().is_some() || token.is_some_and(|token| !token.is_null());
-        if !names_one {
+        let names_lock = event.key_id().is_some() || token.is_some_and(|token| !token.is_null());
+        if !names_lock {
             let owner = self.actors.of_process(event.process_id());
             self.end_all(owner, event, End::Lost);
         } else if let Some(index) = self.hold_of(event) {
@@ -276,7 +278,7 @@ impl<'h> Reader<'h> {
         }
     }
 
-    fn act(&mut self, op: Op<'h>) {
+    fn on_guarded_invocation(&mut self, op: Op<'h>) {
         let hold = self.hold_of(op.invoke);
         if op.f() == ACT && op.is_ok() {
             let owner = hold.map(|index| self.holds[index].owner);
@@ -292,8 +294,9 @@ impl<'h> Reader<'h> {
         }
     }
 
-    /// The answer to a guarded operation; some failures tell the holder that it is none.
-    fn answered(&mut self, op: Op<'h>, event: EventRef<'h>) {
+    /// Handles the completion of a guarded operation; some errors tell the holder that it lost the
+    /// lock.
+    fn on_guarded_response(&mut self, op: Op<'h>, event: EventRef<'h>) {
         let end = match error_code(&op) {
             Some("stale-token") => End::TokenRefused,
             Some("not-held" | "deadline-passed") => End::Lost,
@@ -302,12 +305,12 @@ impl<'h> Reader<'h> {
         if op.outcome() == Outcome::Fail
             && let Some(index) = self.hold_of_response(op)
         {
-            self.failed(index, op, event, end);
+            self.end_by_failure(index, op, event, end);
         }
     }
 
     /// Ends a hold because an operation failed with `event`.
-    fn failed(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
+    fn end_by_failure(&mut self, index: usize, op: Op<'h>, event: EventRef<'h>, end: End) {
         let hold = &mut self.holds[index];
         if hold
             .end

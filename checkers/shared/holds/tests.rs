@@ -3,7 +3,7 @@
 use super::*;
 use crate::script;
 
-fn holds(script: &str) -> Vec<(u64, u64, Option<End>)> {
+fn certain_holds(script: &str) -> Vec<(u64, u64, Option<End>)> {
     let history = script::history("lock", script);
     let all = Holds::of(&history);
     let drift = Drift::of_header(&history);
@@ -21,9 +21,9 @@ fn holds(script: &str) -> Vec<(u64, u64, Option<End>)> {
 }
 
 #[test]
-fn a_lease_is_certain_from_its_grant_to_the_last_renewal_and_its_ttl() {
+fn a_lease_is_certain_until_one_ttl_after_its_last_renewal() {
     assert_eq!(
-        holds(
+        certain_holds(
             r#"
             param drift_ms 500
             0-100 A acquire L {"ttl_ms":4000} -> {"token":1}
@@ -37,9 +37,9 @@ fn a_lease_is_certain_from_its_grant_to_the_last_renewal_and_its_ttl() {
 }
 
 #[test]
-fn refused_acquires_are_no_holds() {
+fn refused_acquires_create_no_holds() {
     assert_eq!(
-        holds(
+        certain_holds(
             r#"
             0-1 A acquire L {"ttl_ms":4000} -> false
             0-1 B acquire L {"ttl_ms":4000} -> fail held
@@ -50,7 +50,7 @@ fn refused_acquires_are_no_holds() {
     );
 }
 
-/// Many locks have no fencing tokens: that it is ok says that it was granted.
+/// Many locks have no fencing tokens, so `ok` alone is a grant.
 #[test]
 fn a_grant_needs_no_token() {
     for answer in [
@@ -61,37 +61,38 @@ fn a_grant_needs_no_token() {
         r#"{"token":"a7"}"#,
     ] {
         let text = format!("0-1 A acquire L {{\"ttl_ms\":4000}} -> {answer}");
-        assert_eq!(holds(&text), [(1, 3800, None)], "{answer}");
+        assert_eq!(certain_holds(&text), [(1, 3800, None)], "{answer}");
     }
 }
 
-/// Whoever waits for a lock has its lease since the others were through with it.
+/// A waiter's lease begins when the preceding holds end.
 #[test]
-fn a_lease_that_was_waited_for_begins_after_those_before_it() {
+fn the_lease_of_a_waiter_begins_after_the_preceding_holds() {
     let text = r#"
         param drift_ms 0
         0-10 A acquire L {"ttl_ms":1000} -> {"token":1}
         1-1100 B acquire L {"ttl_ms":1000} -> {"token":2}
         2-2100 C acquire L {"ttl_ms":1000} -> {"token":3}"#;
-    let until = |text: &str| -> Vec<u64> { holds(text).iter().map(|hold| hold.1).collect() };
+    let until =
+        |text: &str| -> Vec<u64> { certain_holds(text).iter().map(|hold| hold.1).collect() };
     assert_eq!(until(text), [1000, 2000, 3000]);
-    // Its lease may have begun with the request, and have been on when it was told.
+    // B's lease may have begun with its request and still been active at the grant.
     assert_eq!(
         until(&text.replace("1-1100", "101-1100")),
         [1000, 1101, 2101]
     );
-    // Nobody knows when A had it.
+    // A's grant is so late that the time of its hold is unknown.
     assert_eq!(
         until(&text.replace("0-10 A", "0-1050 A"))[1..],
         [1001, 1002]
     );
-    // A client that waited with a session says how little is left of that.
+    // A client that waited within a session reports the session's remaining TTL.
     let left = text.replace(r#"{"token":2}"#, r#"{"token":2,"ttl_ms":5}"#);
     assert_eq!(until(&left)[1], 6);
 }
 
 #[test]
-fn a_hold_goes_on_in_the_next_process_of_its_thread() {
+fn a_hold_continues_in_the_next_process_of_its_thread() {
     let text = r#"
         param threads 2
         param drift_ms 0
@@ -99,8 +100,8 @@ fn a_hold_goes_on_in_the_next_process_of_its_thread() {
         1000-2000 0 renew L {"ttl_ms":4000,"token":1} -> info timeout
         3000-3100 2 renew L {"ttl_ms":4000,"token":1} -> null
         5000-5100 2 renew L {"ttl_ms":4000,"token":1} -> info timeout"#;
-    assert_eq!(holds(text), [(100, 7000, None)]);
-    let ended = |end: &str| holds(&format!("{text}\n{end}"));
+    assert_eq!(certain_holds(text), [(100, 7000, None)]);
+    let ended = |end: &str| certain_holds(&format!("{text}\n{end}"));
     for (end, why, at) in [
         (
             "6000-6100 4 release L {\"token\":1} -> null",
@@ -124,8 +125,8 @@ fn a_hold_goes_on_in_the_next_process_of_its_thread() {
 }
 
 #[test]
-fn every_end_is_told_apart() {
-    let found = holds(
+fn each_reason_for_ending_a_hold_is_distinguished() {
+    let found = certain_holds(
         r#"
         param clients {"K":"c9"}
         0-1 A acquire L null -> {"token":1}
@@ -166,7 +167,7 @@ fn a_renewal_obtains_the_ttl_that_was_granted() {
             0-100 A acquire L {{"ttl_ms":4000}} -> {{"ttl_ms":{granted}}}
             1000-1100 A renew L {{"ttl_ms":4000}} -> null"#
         );
-        assert_eq!(holds(&text), [(100, until, None)]);
+        assert_eq!(certain_holds(&text), [(100, until, None)]);
     }
 }
 
@@ -185,7 +186,7 @@ fn a_late_response_does_not_affect_a_newer_hold_of_its_thread() {
         "150-300 1 renew L null -> null",
     ] {
         assert_eq!(
-            holds(&format!("{text}\n{late}"))[0],
+            certain_holds(&format!("{text}\n{late}"))[0],
             (110, 1200, None),
             "{late}"
         );
@@ -195,7 +196,7 @@ fn a_late_response_does_not_affect_a_newer_hold_of_its_thread() {
 #[test]
 fn a_grant_that_arrives_after_its_release_holds_nothing() {
     let text = "param threads 1\n0-300 0 acquire L null -> null\n100-310 1 release L null -> null";
-    assert_eq!(holds(text), [(300, 300, Some(End::Replaced))]);
+    assert_eq!(certain_holds(text), [(300, 300, Some(End::Replaced))]);
 }
 
 #[test]
@@ -203,5 +204,5 @@ fn a_hold_is_uncertain_from_the_moment_of_a_kill() {
     let text = r#"
         0-1 A acquire L null -> null
         90 nemesis kill - {"id":1,"phase":"begin","target":"A","since_ns":50000000}"#;
-    assert_eq!(holds(text), [(1, 50, Some(End::Died))]);
+    assert_eq!(certain_holds(text), [(1, 50, Some(End::Died))]);
 }

@@ -8,43 +8,49 @@ use testing::made::cases;
 use super::*;
 use crate::script;
 
-/// Who led since when, in ms: `n1 0, n2 1000`.
-fn led(history: &History) -> String {
+/// Each leader with its start time in ms: `n1 0, n2 1000`.
+fn describe_leaders(history: &History) -> String {
     let leaders = Leaders::of(history);
     let leaderships = leaders.leaderships.iter();
-    let told = leaderships.map(|led| format!("{} {}", led.name(), led.from / 1_000_000));
-    told.collect::<Vec<_>>().join(", ")
+    let descriptions = leaderships.map(|led| format!("{} {}", led.name(), led.from / 1_000_000));
+    descriptions.collect::<Vec<_>>().join(", ")
 }
 
-/// One answer a line: when it was asked for in ms, when it came, the node, whom it named, and what
-/// it said of terms: `5` or `applied 5`. `!` is no answer.
-fn answers(text: &str) -> History {
+/// Parses one status response per line: request and response time in ms, node, reported leader (`!`
+/// for no response), and term (`5` or `applied 5`).
+fn status_history(text: &str) -> History {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let observed = lines.map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
         let [times, node, leader, term @ ..] = &words[..] else {
             panic!("`{line}`");
         };
-        let (asked, came) = times.split_once('-').unwrap_or((times, times));
+        let (asked, responded) = times.split_once('-').unwrap_or((times, times));
         let leader = Some(*leader).filter(|leader| !["-", "!"].contains(leader));
-        let mut value = json!({"leader": leader, "asked_ns": ms(asked)});
+        let mut value = json!({"leader": leader, "asked_ns": ms_to_ns(asked)});
         match term {
             ["applied", term] => value["applied_term"] = json!(term.parse::<u64>().unwrap()),
             [term] => value["term"] = json!(term.parse::<u64>().unwrap()),
             _ => {}
         }
-        let mut event = Event::new(ms(came), Process::observer(), Kind::Info, "leader", value);
+        let mut event = Event::new(
+            ms_to_ns(responded),
+            Process::observer(),
+            Kind::Info,
+            "leader",
+            value,
+        );
         event.error = (words[2] == "!").then(|| "timed out".to_owned());
         event.with_node(*node)
     });
-    build(observed.collect())
+    build_history(observed.collect())
 }
 
-fn ms(text: &str) -> u64 {
+fn ms_to_ns(text: &str) -> u64 {
     text.parse::<u64>().expect("milliseconds") * 1_000_000
 }
 
-fn build(mut events: Vec<Event>) -> History {
+fn build_history(mut events: Vec<Event>) -> History {
     events.sort_by_key(|event| event.time);
     let mut builder = HistoryBuilder::new(Header::new("register", &[]));
     for event in &events {
@@ -54,7 +60,7 @@ fn build(mut events: Vec<Event>) -> History {
 }
 
 #[test]
-fn a_deposed_leader_may_name_itself_for_as_long_as_it_likes() {
+fn a_deposed_leader_may_name_itself_indefinitely() {
     for (old, new) in [("5", "8"), ("applied 5", "applied 8")] {
         let text = format!(
             "0 n1 n1 {old}
@@ -64,12 +70,12 @@ fn a_deposed_leader_may_name_itself_for_as_long_as_it_likes() {
             400 n1 n1 {old}
             500 n3 n2 {new}"
         );
-        assert_eq!(led(&answers(&text)), "n1 0, n2 100");
+        assert_eq!(describe_leaders(&status_history(&text)), "n1 0, n2 100");
     }
 }
 
 #[test]
-fn old_views_raise_no_terms() {
+fn stale_reports_do_not_count_as_new_terms() {
     let history = script::history(
         "register",
         r#"
@@ -99,16 +105,20 @@ fn without_a_newer_term_a_majority_decides() {
             220 n3 -{term}
             300 n1 n1{term}"
         );
-        assert_eq!(led(&answers(&text)), "n1 0", "{term}");
-        // What the third node says makes two, and the second said it first.
+        assert_eq!(describe_leaders(&status_history(&text)), "n1 0", "{term}");
+        // The third node's report makes a majority; the leadership dates from the second node's.
         let more = format!("{text}\n320 n3 n2{term}\n400 n1 n1{term}\n420 n3 n2{term}");
-        assert_eq!(led(&answers(&more)), "n1 0, n2 100", "{term}");
+        assert_eq!(
+            describe_leaders(&status_history(&more)),
+            "n1 0, n2 100",
+            "{term}"
+        );
     }
 }
 
 #[test]
-fn an_answer_belongs_to_when_it_was_asked_for() {
-    let history = answers(
+fn a_response_is_dated_by_its_request() {
+    let history = status_history(
         "0 n1 n1
         10 n2 n1
         20 n3 n1
@@ -118,8 +128,8 @@ fn an_answer_belongs_to_when_it_was_asked_for() {
         920 n3 n2
         930 n1 n2",
     );
-    // Two nodes named the old leader after the new one was known, and were asked before.
-    assert_eq!(led(&history), "n1 0, n2 200");
+    // Two responses name the old leader after the new one was known, but were requested earlier.
+    assert_eq!(describe_leaders(&history), "n1 0, n2 200");
 }
 
 #[test]
@@ -131,12 +141,15 @@ fn of_two_nodes_one_is_enough_if_the_other_is_dead() {
         200 n1 !
         210 n2 n2
         300 n1 !";
-    assert_eq!(led(&answers(text)), "n1 0, n2 210");
-    assert_eq!(led(&answers(&text.replace('!', "n1"))), "n1 0");
+    assert_eq!(describe_leaders(&status_history(text)), "n1 0, n2 210");
+    assert_eq!(
+        describe_leaders(&status_history(&text.replace('!', "n1"))),
+        "n1 0"
+    );
 }
 
 #[test]
-fn who_does_not_answer_may_know_a_leader() {
+fn unresponsive_nodes_do_not_prove_a_leaderless_period() {
     let text = "0 n1 n1
         10 n2 n1
         20 n3 n1
@@ -146,91 +159,94 @@ fn who_does_not_answer_may_know_a_leader() {
         1000 n1 n1
         1010 n2 n1
         1020 n3 n1";
-    assert!(Leaders::of(&answers(text)).leaderless.is_empty());
-    let leaderless = Leaders::of(&answers(&text.replace('!', "-"))).leaderless;
-    // Certain only from the answer on, and until the next question.
+    assert!(Leaders::of(&status_history(text)).leaderless.is_empty());
+    let leaderless = Leaders::of(&status_history(&text.replace('!', "-"))).leaderless;
+    // The period runs from the response that proves it to the next request that ends it.
     assert_eq!(leaderless, [(610_000_000, 1_010_000_000)]);
 }
 
-/// What a cluster tells of its terms.
+/// Which kind of term a simulated cluster reports.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Terms {
-    Told,
+    Current,
     Applied,
     None,
 }
 
-/// A true history of elections: each reign has a leader whom a majority knows, and the rest is cut
-/// off with what it knew before, or frozen.
+/// One simulated term. A majority knows its leader; the other nodes are partitioned with stale
+/// knowledge, or paused.
 #[derive(Debug, Clone)]
-struct Reign {
+struct SimulatedTerm {
     leader: usize,
-    /// In steps of 100 ms.
+    /// The duration, in steps of 100 ms.
     lasts: u64,
-    /// For each node: whether it is in the majority (the first numbers are), or else frozen.
+    /// For each node: its rank for joining the majority (lowest first), and whether it is otherwise
+    /// paused.
     order: Vec<u8>,
     frozen: Vec<bool>,
-    /// How long each answer takes, in ms, in turn.
+    /// The response delays in ms, used in rotation.
     delays: Vec<u64>,
 }
 
-fn reigns(nodes: usize) -> impl Strategy<Value = Vec<Reign>> {
-    let reign = (
+fn elections(nodes: usize) -> impl Strategy<Value = Vec<SimulatedTerm>> {
+    let election = (
         0..nodes,
         6u64..9,
         prop::collection::vec(any::<u8>(), nodes),
         prop::collection::vec(any::<bool>(), nodes),
         prop::collection::vec(0u64..250, 1..9),
     );
-    let reign = reign.prop_map(|(leader, lasts, order, frozen, delays)| Reign {
+    let election = election.prop_map(|(leader, lasts, order, frozen, delays)| SimulatedTerm {
         leader,
         lasts,
         order,
         frozen,
         delays,
     });
-    prop::collection::vec(reign, 1..7)
+    prop::collection::vec(election, 1..7)
 }
 
-/// Who of the nodes knows of a reign: its leader, and as many others as make a majority.
-fn majority(reign: &Reign) -> Vec<usize> {
-    let mut nodes: Vec<usize> = (0..reign.order.len()).collect();
-    nodes.sort_by_key(|&node| (node != reign.leader, reign.order[node]));
+/// The nodes that know of a term: its leader, and enough others for a majority.
+fn majority(election: &SimulatedTerm) -> Vec<usize> {
+    let mut nodes: Vec<usize> = (0..election.order.len()).collect();
+    nodes.sort_by_key(|&node| (node != election.leader, election.order[node]));
     nodes.truncate(nodes.len() / 2 + 1);
     nodes
 }
 
-/// What observers see of it, who ask each node every 100 ms, unless it has yet to answer.
-fn observe(reigns: &[Reign], terms: Terms) -> History {
-    let count = reigns[0].order.len();
+/// Simulates observers that poll each node every 100 ms, unless a poll is still pending.
+fn simulate_polls(elections: &[SimulatedTerm], terms: Terms) -> History {
+    let count = elections[0].order.len();
     let mut known: Vec<Option<(usize, u64)>> = vec![None; count];
     let mut applied = vec![0; count];
     let mut free_at = vec![0; count];
     let mut events = Vec::new();
     let mut begin = 0;
-    for (term, reign) in (1u64..).zip(reigns) {
-        let majority = majority(reign);
-        for step in 0..reign.lasts {
+    for (term, election) in (1u64..).zip(elections) {
+        let majority = majority(election);
+        for step in 0..election.lasts {
             for node in 0..count {
                 let asked = (begin + step) * 100 + node as u64 * 7;
                 if majority.contains(&node) {
-                    known[node] = Some((reign.leader, term));
+                    known[node] = Some((election.leader, term));
                     // The first entry of a term is applied a while after the election.
                     applied[node] = if step < 2 { applied[node] } else { term };
                 }
                 if free_at[node] > asked {
                     continue;
                 }
-                let delay = reign.delays[(step as usize + node) % reign.delays.len()];
+                let delay = election.delays[(step as usize + node) % election.delays.len()];
                 free_at[node] = asked + delay + 1;
                 let leader = known[node].map(|(leader, _)| format!("n{leader}"));
                 let mut value = json!({"leader": leader, "asked_ns": asked * 1_000_000});
                 match terms {
-                    Terms::Told => value["term"] = json!(known[node].map_or(0, |(_, term)| term)),
+                    Terms::Current => {
+                        value["term"] = json!(known[node].map_or(0, |(_, term)| term))
+                    }
                     Terms::Applied => value["applied_term"] = json!(applied[node]),
                     Terms::None => {}
                 }
-                let is_frozen = !majority.contains(&node) && reign.frozen[node];
+                let is_frozen = !majority.contains(&node) && election.frozen[node];
                 let value = if is_frozen { Value::Null } else { value };
                 let time = (asked + delay) * 1_000_000;
                 let mut event = Event::new(time, Process::observer(), Kind::Info, "leader", value);
@@ -238,9 +254,9 @@ fn observe(reigns: &[Reign], terms: Terms) -> History {
                 events.push(event.with_node(format!("n{node}")));
             }
         }
-        begin += reign.lasts;
+        begin += election.lasts;
     }
-    build(events)
+    build_history(events)
 }
 
 proptest! {
@@ -248,19 +264,19 @@ proptest! {
 
     #[test]
     fn the_true_leaders_are_found(
-        reigns in prop_oneof![reigns(1), reigns(3), reigns(5)],
-        terms in prop::sample::select(vec![Terms::Told, Terms::Applied, Terms::None]),
+        elections in prop_oneof![elections(1), elections(3), elections(5)],
+        terms in prop::sample::select(vec![Terms::Current, Terms::Applied, Terms::None]),
     ) {
-        let history = observe(&reigns, terms);
+        let history = simulate_polls(&elections, terms);
         let found = Leaders::of(&history);
         let mut names: Vec<String> = found.leaderships.iter().map(Leadership::name).collect();
-        let mut truth: Vec<String> = reigns.iter().map(|reign| format!("n{}", reign.leader)).collect();
-        if terms == Terms::Told {
+        let mut truth: Vec<String> = elections.iter().map(|election| format!("n{}", election.leader)).collect();
+        if terms == Terms::Current {
             let mut begin = 0;
-            for (reign, led) in reigns.iter().zip(&found.leaderships) {
-                let (from, to) = (begin * 100_000_000, (begin + reign.lasts) * 100_000_000);
+            for (election, led) in elections.iter().zip(&found.leaderships) {
+                let (from, to) = (begin * 100_000_000, (begin + election.lasts) * 100_000_000);
                 prop_assert!((from..to).contains(&led.from), "{} in {from}..{to}", led.from);
-                begin += reign.lasts;
+                begin += election.lasts;
             }
         } else {
             names.dedup();

@@ -1,10 +1,10 @@
-//! What happened to the requests of one unit, and the three ways in which it can be stalled.
+//! The outcomes of one unit's requests, and the three ways in which a unit can be stalled.
 
 use std::collections::VecDeque;
 
 use history::{EventRef, Op, Outcome};
 
-use super::units::{Place, Unit};
+use super::units::{Scope, Unit};
 use crate::shared::error_codes::error_code;
 
 const SECOND: u64 = 1_000_000_000;
@@ -20,37 +20,37 @@ const INTERVALS: u64 = 10;
 /// The requests of one unit. Times are in nanoseconds.
 #[derive(Default)]
 pub(super) struct Tally<'h> {
-    /// The latest success, or decision against a request.
-    answer: Option<EventRef<'h>>,
-    /// The first and the latest success, and their number.
+    /// The latest response that was a success or a failed precondition.
+    response: Option<EventRef<'h>>,
+    /// The times of the first and the latest success, and the number of successes.
     successes: Option<(u64, u64, u64)>,
-    /// The failures since then, after the faults.
+    /// The failures since `response` that ended after the faults were healed.
     failures: Vec<Op<'h>>,
-    /// When the last of them ended.
+    /// When the last failure ended.
     failed_ns: u64,
-    /// Whether the system refused one of them while it served other requests.
-    is_singled_out: bool,
-    /// The failed and all requests before the faults.
+    /// Whether the system refused one of the failed requests while it served others.
+    is_refused_selectively: bool,
+    /// The numbers of failed requests and of all requests before the faults.
     baseline: (u64, u64),
     /// The end of each recent request after the faults, and whether it failed.
     recent: VecDeque<(u64, bool)>,
 }
 
 impl<'h> Tally<'h> {
-    pub(super) fn answered(&mut self, reply: EventRef<'h>, is_success: bool) {
-        self.answer = Some(reply);
+    pub(super) fn record_response(&mut self, reply: EventRef<'h>, is_success: bool) {
+        self.response = Some(reply);
         self.failures.clear();
-        self.is_singled_out = false;
+        self.is_refused_selectively = false;
         if is_success {
             let (first, _, count) = self.successes.unwrap_or((reply.time(), 0, 0));
             self.successes = Some((first, reply.time(), count + 1));
         }
     }
 
-    pub(super) fn failed(&mut self, op: Op<'h>, end: u64, is_singled_out: bool) {
+    pub(super) fn record_failure(&mut self, op: Op<'h>, end: u64, is_refused_selectively: bool) {
         self.failures.push(op);
         self.failed_ns = end;
-        self.is_singled_out |= is_singled_out;
+        self.is_refused_selectively |= is_refused_selectively;
     }
 
     pub(super) fn count_before_faults(&mut self, has_failed: bool) {
@@ -65,8 +65,8 @@ impl<'h> Tally<'h> {
         }
     }
 
-    pub(super) fn last_answer(&self) -> Option<EventRef<'h>> {
-        self.answer
+    pub(super) fn last_response(&self) -> Option<EventRef<'h>> {
+        self.response
     }
 
     pub(super) fn failures(&self) -> &[Op<'h>] {
@@ -81,22 +81,22 @@ impl<'h> Tally<'h> {
     /// Whether the system answered most failed requests with a refusal, and served others meanwhile.
     pub(super) fn is_refused_outright(&self) -> bool {
         let refusals = self.failures.iter().filter(|op| is_refusal(op));
-        self.is_singled_out && refusals.count() * 2 > self.failures.len()
+        self.is_refused_selectively && refusals.count() * 2 > self.failures.len()
     }
 
     pub(super) fn is_sustained(&self) -> bool {
         self.failures.len() >= FAILURES_MIN
     }
 
-    /// Since when every request has failed, if the unit was answered before.
+    /// The time since which every request has failed, if the unit was served before.
     pub(super) fn refused_since(&self, unit: &Unit<'_>, healed: u64, now: u64) -> Option<u64> {
-        let answered = self.answer?.time();
+        let answered = self.response?.time();
         let first = self.failures.iter().map(|op| op.start()).min()?;
         let since = first.max(answered).max(healed);
         let is_in_use = now - self.failed_ns <= IN_USE;
-        let is_stalled = match unit.place {
-            Place::Anywhere if self.is_singled_out && !unit.is_steady => true,
-            Place::Server(_) | Place::Group(_) if unit.is_steady && answered < healed => true,
+        let is_stalled = match unit.scope {
+            Scope::Anywhere if self.is_refused_selectively && !unit.is_steady => true,
+            Scope::Server(_) | Scope::Group(_) if unit.is_steady && answered < healed => true,
             _ => self.is_sustained() && is_in_use && now.saturating_sub(since) >= SECOND,
         };
         is_stalled.then_some(since.min(now))
@@ -110,18 +110,19 @@ impl<'h> Tally<'h> {
             let usual = interval.filter(|_| count >= least);
             usual.is_some_and(|usual| now - last > RECENT.max(usual.saturating_mul(INTERVALS)))
         };
-        let is_stalled = match unit.place {
-            Place::Anywhere => is_overdue(5) || self.answer?.time() < healed,
-            // A few requests in a burst say nothing about the rhythm of one key among many.
-            Place::Key(_) | Place::Group(_) => is_overdue(INTERVALS),
+        let is_stalled = match unit.scope {
+            Scope::Anywhere => is_overdue(5) || self.response?.time() < healed,
+            // A short burst of requests does not establish the usual interval of one key among
+            // many.
+            Scope::Key(_) | Scope::Group(_) => is_overdue(INTERVALS),
             // Work may move to another server.
-            Place::Server(_) => false,
+            Scope::Server(_) => false,
         };
         is_stalled.then_some(last)
     }
 
-    /// The failed and all recent requests, if some keep failing that did not before the faults. A
-    /// shard that replies do not name looks like this.
+    /// The numbers of failed and of all recent requests, if the failure rate is far higher than
+    /// before the faults. This is how an unavailable shard appears if replies do not name it.
     pub(super) fn partly_refused(&self, now: u64) -> Option<(u64, u64)> {
         let recent = self.recent.iter().filter(|one| one.0 + RECENT >= now);
         let (failed, tried) = recent.fold((0, 0), |(failed, tried), one| {

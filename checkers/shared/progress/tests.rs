@@ -11,12 +11,13 @@ const PAUSE: &str = r#"
     2000 nemesis freeze - {"id":1,"phase":"begin","target":"n2","programs":"frozen","majority":true}
     4000 nemesis freeze - {"id":1,"phase":"end","target":"n2"}"#;
 
-/// One request every 50 ms, which `request` describes from its number and whether the fault is over.
+/// The stalls of a run with one request every 50 ms. `request` builds each from its number and from
+/// whether the fault is over.
 fn stalls_of(faults: &str, request: impl Fn(u64, bool) -> String) -> Vec<Stall> {
     stalls_led_by(|_| Some("n1"), faults, request)
 }
 
-/// The same, with the leader that the servers name at each time, in milliseconds.
+/// Like `stalls_of`, with the leader that the servers report at each time in milliseconds.
 fn stalls_led_by(
     leader: fn(u64) -> Option<&'static str>,
     faults: &str,
@@ -33,13 +34,13 @@ fn stalls_led_by(
     stalls(&script::history("", &text), window)
 }
 
-fn register(i: u64, error: Option<&str>) -> String {
+fn register_op(i: u64, error: Option<&str>) -> String {
     let f = ["write", "read"][i as usize % 2];
     let reply = error.map_or("1".to_owned(), |error| format!("fail {error}"));
     format!("{f} k{} 1 -> {reply}", i % 5)
 }
 
-fn violated(stalls: &[Stall]) -> Option<&str> {
+fn violation_title(stalls: &[Stall]) -> Option<&str> {
     let violation = stalls.iter().find_map(|stall| stall.violation.as_ref())?;
     violation.summary.split(" failed").next()
 }
@@ -48,32 +49,32 @@ fn violated(stalls: &[Stall]) -> Option<&str> {
 fn each_kind_of_unit_must_recover() {
     let refusing = |is_refused: fn(u64) -> bool| {
         stalls_of(PAUSE, |i, healed| {
-            register(i, (healed && is_refused(i)).then_some("unavailable"))
+            register_op(i, (healed && is_refused(i)).then_some("unavailable"))
         })
     };
     assert!(refusing(|_| false).is_empty());
     assert!(refusing(|i| i < 300).is_empty(), "it recovered");
     assert_eq!(
-        violated(&refusing(|i| i % 2 == 1)),
+        violation_title(&refusing(|i| i % 2 == 1)),
         Some("A function never recovered: read")
     );
     assert_eq!(
-        violated(&refusing(|i| i % 3 == 2)),
+        violation_title(&refusing(|i| i % 3 == 2)),
         Some("A server never recovered: read at n3")
     );
     assert_eq!(
-        violated(&refusing(|i| i % 5 == 4)),
+        violation_title(&refusing(|i| i % 5 == 4)),
         Some("A key never recovered: read on key k4")
     );
 }
 
 #[test]
-fn a_stall_without_proof_is_no_violation() {
+fn an_unproven_stall_is_not_a_violation() {
     let unproven = |error: &'static str, is_hit: fn(u64) -> bool| {
         let stalls = stalls_of(PAUSE, |i, healed| {
-            register(i, (healed && is_hit(i)).then_some(error))
+            register_op(i, (healed && is_hit(i)).then_some(error))
         });
-        assert_eq!(violated(&stalls), None);
+        assert_eq!(violation_title(&stalls), None);
         stalls.first().expect("a stall").description.clone()
     };
     assert!(unproven("unavailable", |i| i > 500).contains("failed for the last"));
@@ -86,7 +87,7 @@ fn a_stall_without_proof_is_no_violation() {
 fn a_deposed_leader_may_decline_like_the_other_followers() {
     for error in ["not-leader", "read-only"] {
         let stalls = stalls_of(PAUSE, |i, healed| {
-            register(i, (i % 3 != u64::from(healed)).then_some(error))
+            register_op(i, (i % 3 != u64::from(healed)).then_some(error))
         });
         assert!(stalls.is_empty(), "{error}: {stalls:?}");
     }
@@ -100,7 +101,7 @@ fn reads_do_not_hide_that_transactions_cannot_write() {
         (_, true) => r#"txn - [["w",1,1]] -> fail unavailable"#.to_owned(),
     });
     assert_eq!(
-        violated(&stalls),
+        violation_title(&stalls),
         Some("A function never recovered: writing txn")
     );
 }
@@ -113,13 +114,13 @@ fn only_servers_that_stay_down_are_excused() {
             4000 nemesis kill - {{"id":1,"phase":"begin","target":"{target}","programs":"ended"}}"#
         );
         stalls_of(&kill, |i, after| {
-            register(i, (after && is_refused(i)).then_some("unreachable"))
+            register_op(i, (after && is_refused(i)).then_some("unreachable"))
         })
     };
     assert!(killed("n2", |i| i % 3 == 1).is_empty());
     assert!(killed("n2,n3", |_| true).is_empty());
     assert_eq!(
-        violated(&killed("n2", |i| i % 3 != 0)),
+        violation_title(&killed("n2", |i| i % 3 != 0)),
         Some("A server never recovered: read at n3")
     );
 }
@@ -139,13 +140,13 @@ fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
             events += &format!("\n{}000 observer host - {value} @n{node}", second + 1);
         }
         stalls_of(&events, |i, healed| {
-            register(i, (healed && i % 2 == 1).then_some(error))
+            register_op(i, (healed && i % 2 == 1).then_some(error))
         })
     };
-    assert!(violated(&refusing("unavailable", 400)).is_some());
-    assert_eq!(violated(&refusing("unavailable", 700)), None);
-    assert!(violated(&refusing("timeout", 100)).is_some());
-    assert_eq!(violated(&refusing("timeout", 400)), None);
+    assert!(violation_title(&refusing("unavailable", 400)).is_some());
+    assert_eq!(violation_title(&refusing("unavailable", 700)), None);
+    assert!(violation_title(&refusing("timeout", 100)).is_some());
+    assert_eq!(violation_title(&refusing("timeout", 400)), None);
 }
 
 #[test]
@@ -163,9 +164,12 @@ fn requests_that_usually_wait_have_not_failed_while_they_are_pending() {
 fn a_missing_leader_explains_refusals_only_in_a_system_with_leaders() {
     let refusing = |leader| {
         stalls_led_by(leader, PAUSE, |i, healed| {
-            register(i, (healed && i % 2 == 1).then_some("unavailable"))
+            register_op(i, (healed && i % 2 == 1).then_some("unavailable"))
         })
     };
-    assert!(violated(&refusing(|_| None)).is_some());
-    assert_eq!(violated(&refusing(|ms| (ms < 2000).then_some("n1"))), None);
+    assert!(violation_title(&refusing(|_| None)).is_some());
+    assert_eq!(
+        violation_title(&refusing(|ms| (ms < 2000).then_some("n1"))),
+        None
+    );
 }

@@ -10,14 +10,15 @@ use crate::shared::error_codes::{arises_in_client, error_code, is_decided};
 use crate::shared::final_state::FinalState;
 use crate::shared::groups::GroupNames;
 
-/// Errors that say that there was nothing to receive.
+/// Error codes that mean that there was nothing to receive.
 const NOTHING_TO_DO: &[&str] = &["empty", "no-message", "duplicate"];
 /// The error of a server that does not lead.
 const REDIRECT: &str = "not-leader";
 /// A request without a reply has failed once it is this old, in nanoseconds, and twice as old as
 /// is usual for its function: some wait for a notification.
 const HANGS_AFTER: u64 = 1_000_000_000;
-/// A server that begins with so many equal refusals is a follower that uses another error.
+/// A server whose first responses are this many identical refusals is a follower that redirects
+/// with that error.
 const REDIRECTS_MIN: usize = 3;
 
 /// The name of a key.
@@ -29,20 +30,20 @@ pub(super) enum Key<'h> {
 
 /// The part of the system that a unit is about, from the broadest to the narrowest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Place<'h> {
+pub(super) enum Scope<'h> {
     Anywhere,
     Group(&'h str),
     Server(&'h str),
     Key(Key<'h>),
 }
 
-impl Place<'_> {
+impl Scope<'_> {
     pub(super) fn noun(self) -> &'static str {
         match self {
-            Place::Anywhere => "A function",
-            Place::Group(_) => "A group",
-            Place::Server(_) => "A server",
-            Place::Key(_) => "A key",
+            Scope::Anywhere => "A function",
+            Scope::Group(_) => "A group",
+            Scope::Server(_) => "A server",
+            Scope::Key(_) => "A key",
         }
     }
 }
@@ -50,13 +51,13 @@ impl Place<'_> {
 /// One unit of progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Unit<'h> {
-    pub(super) place: Place<'h>,
+    pub(super) scope: Scope<'h>,
     function: &'h str,
     /// For a transaction, whether it writes.
     writes: Option<bool>,
     pub(super) is_steady: bool,
-    /// False if its requests go to the protected resource.
-    pub(super) asks_system: bool,
+    /// False if the unit's requests go to the protected resource.
+    pub(super) targets_system: bool,
 }
 
 impl fmt::Display for Unit<'_> {
@@ -67,22 +68,22 @@ impl fmt::Display for Unit<'_> {
             None => "",
         };
         write!(f, "{kind}{}", self.function)?;
-        match self.place {
-            Place::Anywhere => Ok(()),
-            Place::Group(group) => write!(f, " in group {group}"),
-            Place::Server(server) => write!(f, " at {server}"),
-            Place::Key(Key::Number(key)) => write!(f, " on key {key}"),
-            Place::Key(Key::Text(key)) => write!(f, " on key {key}"),
+        match self.scope {
+            Scope::Anywhere => Ok(()),
+            Scope::Group(group) => write!(f, " in group {group}"),
+            Scope::Server(server) => write!(f, " at {server}"),
+            Scope::Key(Key::Number(key)) => write!(f, " on key {key}"),
+            Scope::Key(Key::Text(key)) => write!(f, " on key {key}"),
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum RequestOutcome {
     Success,
-    /// The system decided against it.
+    /// The system rejected the request by its normal rules, such as a failed precondition.
     Decided,
-    /// A follower declined it, which shows only that this server works.
+    /// A follower declined the request, which shows only that this server works.
     Redirected,
     Failed,
 }
@@ -93,9 +94,9 @@ pub(super) struct Units<'a, 'h> {
     keys: Keys,
     state: &'a FinalState<'h>,
     groups: GroupNames<'h>,
-    /// For each server unit, its first refusal and how often it has come in a row; `None` after any
-    /// other answer.
-    openings: FxHashMap<Unit<'h>, Option<(&'h str, usize)>>,
+    /// For each server unit, its initial refusal and how often it has repeated; `None` after any
+    /// other response.
+    initial_refusals: FxHashMap<Unit<'h>, Option<(&'h str, usize)>>,
     /// The errors by which followers decline requests.
     redirects: Vec<&'h str>,
     /// When the system first served a request after the faults.
@@ -116,7 +117,7 @@ impl<'a, 'h> Units<'a, 'h> {
             keys: operations.keys,
             state,
             groups: GroupNames::of(history),
-            openings: FxHashMap::default(),
+            initial_refusals: FxHashMap::default(),
             redirects: vec![REDIRECT],
             serving_since: None,
         };
@@ -141,10 +142,10 @@ impl<'a, 'h> Units<'a, 'h> {
     }
 
     /// All units, the broadest first.
-    pub(super) fn in_order(&self) -> Vec<(&Unit<'h>, &Tally<'h>)> {
+    pub(super) fn sorted(&self) -> Vec<(&Unit<'h>, &Tally<'h>)> {
         let mut all: Vec<_> = self.tallies.iter().collect();
-        all.retain(|(unit, _)| match unit.place {
-            Place::Group(group) => !self.state.retired_groups.contains(&group),
+        all.retain(|(unit, _)| match unit.scope {
+            Scope::Group(group) => !self.state.retired_groups.contains(&group),
             _ => true,
         });
         all.sort_unstable_by_key(|(unit, _)| *unit);
@@ -152,74 +153,78 @@ impl<'a, 'h> Units<'a, 'h> {
     }
 
     fn add(&mut self, op: Op<'h>, reply: Option<EventRef<'h>>, operation: Operation, end: u64) {
-        let asks_system = operation.access != Access::Resource;
-        let unit = |place| Unit {
-            place,
+        let targets_system = operation.access != Access::Resource;
+        let unit = |scope| Unit {
+            scope,
             function: op.f(),
             writes: (operation.access == Access::Transaction)
                 .then(|| operation.writes(op.invoke.value())),
             is_steady: operation.steady,
-            asks_system,
+            targets_system,
         };
-        let server = op.invoke.node().filter(|_| asks_system);
+        let server = op.invoke.node().filter(|_| targets_system);
         let is_excused = server.is_some_and(|server| self.state.down.contains(&server));
-        let at_server = server.filter(|_| !is_excused).map(Place::Server);
-        let ending = self.ending(op, reply, at_server.map(unit));
-        let places = [
-            Some(Place::Anywhere),
-            self.groups.of_op(op).map(Place::Group),
-            self.key(op).map(Place::Key),
+        let at_server = server.filter(|_| !is_excused).map(Scope::Server);
+        let ending = self.classify(op, reply, at_server.map(unit));
+        let scopes = [
+            Some(Scope::Anywhere),
+            self.groups.of_op(op).map(Scope::Group),
+            self.key(op).map(Scope::Key),
         ];
-        let has_failed = ending == Ending::Failed;
-        let counts = ending != Ending::Redirected && !(has_failed && is_excused);
-        let places = places.into_iter().flatten().filter(|_| counts);
+        let has_failed = ending == RequestOutcome::Failed;
+        let counts = ending != RequestOutcome::Redirected && !(has_failed && is_excused);
+        let scopes = scopes.into_iter().flatten().filter(|_| counts);
         let healed = self.state.healed_ns;
-        let is_singled_out = op.outcome() == Outcome::Fail
+        let is_refused_selectively = op.outcome() == Outcome::Fail
             && error_code(&op) != Some("unreachable")
             && self.serving_since.is_some_and(|since| since < op.start());
-        for place in places.chain(at_server) {
-            let tally = self.tallies.entry(unit(place)).or_default();
+        for scope in scopes.chain(at_server) {
+            let tally = self.tallies.entry(unit(scope)).or_default();
             match reply.filter(|_| !has_failed) {
-                Some(reply) => tally.answered(reply, ending == Ending::Success),
-                None if end > healed => tally.failed(op, end, is_singled_out),
+                Some(reply) => tally.record_response(reply, ending == RequestOutcome::Success),
+                None if end > healed => tally.record_failure(op, end, is_refused_selectively),
                 None => {}
             }
-            if place == Place::Anywhere && end < self.state.first_fault_ns {
+            if scope == Scope::Anywhere && end < self.state.first_fault_ns {
                 tally.count_before_faults(has_failed);
-            } else if place == Place::Anywhere && op.start() > healed {
+            } else if scope == Scope::Anywhere && op.start() > healed {
                 tally.count_after_faults(end, has_failed);
             }
         }
-        if ending == Ending::Success && asks_system && op.start() > healed {
+        if ending == RequestOutcome::Success && targets_system && op.start() > healed {
             self.serving_since.get_or_insert(end);
         }
     }
 
-    fn ending(
+    fn classify(
         &mut self,
         op: Op<'h>,
         reply: Option<EventRef<'h>>,
         at_server: Option<Unit<'h>>,
-    ) -> Ending {
+    ) -> RequestOutcome {
         let Some(reply) = reply else {
-            return Ending::Failed;
+            return RequestOutcome::Failed;
         };
         let refusal = error_code(&op).filter(|_| op.outcome() == Outcome::Fail);
         let ending = match op.outcome() {
-            Outcome::Ok if history::is_grant(reply.value()) => Ending::Success,
-            _ if is_decided(&op) => Ending::Decided,
-            _ if refusal.is_some_and(|code| NOTHING_TO_DO.contains(&code)) => Ending::Decided,
-            _ if refusal.is_some_and(|code| self.redirects.contains(&code)) => Ending::Redirected,
-            _ => Ending::Failed,
+            Outcome::Ok if history::is_grant(reply.value()) => RequestOutcome::Success,
+            _ if is_decided(&op) => RequestOutcome::Decided,
+            _ if refusal.is_some_and(|code| NOTHING_TO_DO.contains(&code)) => {
+                RequestOutcome::Decided
+            }
+            _ if refusal.is_some_and(|code| self.redirects.contains(&code)) => {
+                RequestOutcome::Redirected
+            }
+            _ => RequestOutcome::Failed,
         };
         if let Some(unit) = at_server {
-            let refusal = refusal.filter(|_| ending == Ending::Failed);
-            let opening = self.openings.entry(unit);
-            let opening = opening.or_insert(refusal.map(|code| (code, 0)));
-            *opening = opening
+            let refusal = refusal.filter(|_| ending == RequestOutcome::Failed);
+            let initial_refusal = self.initial_refusals.entry(unit);
+            let initial_refusal = initial_refusal.or_insert(refusal.map(|code| (code, 0)));
+            *initial_refusal = initial_refusal
                 .filter(|&(code, _)| refusal == Some(code))
                 .map(|(code, count)| (code, count + 1));
-            if let Some((code, REDIRECTS_MIN)) = *opening
+            if let Some((code, REDIRECTS_MIN)) = *initial_refusal
                 && self.has_served(unit)
             {
                 self.redirects.push(code);
@@ -231,11 +236,11 @@ impl<'a, 'h> Units<'a, 'h> {
     /// Whether another server is serving the function of this unit.
     fn has_served(&self, unit: Unit<'h>) -> bool {
         let anywhere = Unit {
-            place: Place::Anywhere,
+            scope: Scope::Anywhere,
             ..unit
         };
         let tally = self.tallies.get(&anywhere);
-        tally.is_some_and(|tally| tally.last_answer().is_some())
+        tally.is_some_and(|tally| tally.last_response().is_some())
     }
 
     fn key(&self, op: Op<'h>) -> Option<Key<'h>> {
@@ -250,7 +255,8 @@ impl<'a, 'h> Units<'a, 'h> {
     }
 }
 
-/// The median latency of the successful operations of each function, by its number; 0 if it has none.
+/// The median latency of the successful operations of each function, by function id; 0 if it has
+/// none.
 fn median_latencies(history: &History) -> Vec<u64> {
     let mut latencies = vec![Vec::new(); history.functions().count()];
     for op in history.ops().filter(|op| op.is_ok()) {

@@ -8,14 +8,14 @@ use crate::shared::constraints::Before;
 use crate::shared::registers::{Access, Registers};
 use crate::words::{self, Story};
 
-/// Tells of constraints that contradict each other in a circle.
+/// Builds the counterexample for a cycle of constraints.
 pub(super) fn explain(
     history: &History,
     registers: &Registers,
     cycle: &[Before<Dependency>],
 ) -> Checked {
     let explainer = Explainer { history, registers };
-    // The read that went back is told as the one that did wrong, the last one if several did.
+    // Start the explanation at the stale read; at the last one if there are several.
     let read_of = |edge: &Before<Dependency>| match edge.why {
         Dependency::ThenRead(_, read) => Some(read),
         _ => None,
@@ -26,41 +26,44 @@ pub(super) fn explain(
     let mut story = Story::default();
     let rotated: Vec<Before<Dependency>> = [&cycle[main..], &cycle[..main]].concat();
     for edge in &rotated {
-        explainer.rows(edge.why, &mut story);
+        explainer.add_rows(edge.why, &mut story);
     }
     let summary = match &rotated[..] {
         [main, other] if other.why == Dependency::Initial => {
-            explainer.said(main.why, ", the initial value,")
+            explainer.describe_dependency(main.why, ", the initial value,")
         }
-        _ => explainer.said(rotated[0].why, "") + &explainer.because(&rotated[1..]),
+        _ => {
+            explainer.describe_dependency(rotated[0].why, "")
+                + &explainer.describe_path(&rotated[1..])
+        }
     };
     story.add_faults_within(history);
     Checked::invalid(story.finish(summary))
 }
 
-/// Puts accesses and the reasons for their order into words.
+/// Formats accesses and the reasons for their order.
 struct Explainer<'r> {
     history: &'r History,
     registers: &'r Registers,
 }
 
 impl Explainer<'_> {
-    fn access(&self, place: u32) -> &Access {
-        &self.registers.accesses[place as usize]
+    fn access(&self, index: u32) -> &Access {
+        &self.registers.accesses[index as usize]
     }
 
-    fn who(&self, place: u32) -> String {
-        words::who(self.history.event(self.access(place).event as usize))
+    fn who(&self, index: u32) -> String {
+        words::who(self.history.event(self.access(index).event as usize))
     }
 
-    fn value(&self, place: u32) -> String {
-        self.registers.value(self.history, self.access(place))
+    fn value(&self, index: u32) -> String {
+        self.registers.value(self.history, self.access(index))
     }
 
-    fn row(&self, place: u32, story: &mut Story) {
-        let access = self.access(place);
+    fn add_row(&self, index: u32, story: &mut Story) {
+        let access = self.access(index);
         let op = self.history.event(access.event as usize).op();
-        let (who, value) = (words::who(op.invoke), self.value(place));
+        let (who, value) = (words::who(op.invoke), self.value(index));
         let key = self.registers.key(self.history, access.key);
         let is_cas = op.f() == "cas";
         let note = match (access.is_write, access.answered) {
@@ -81,23 +84,23 @@ impl Explainer<'_> {
         );
     }
 
-    fn rows(&self, why: Dependency, story: &mut Story) {
+    fn add_rows(&self, why: Dependency, story: &mut Story) {
         match why {
             Dependency::Wrote(a, b)
             | Dependency::ReadThenWrote(a, b)
             | Dependency::ThenRead(a, b) => {
-                self.row(a, story);
-                self.row(b, story);
+                self.add_row(a, story);
+                self.add_row(b, story);
             }
-            Dependency::Acknowledged(place) => self.row(place, story),
-            Dependency::AskedFor(place) => {
-                let invoke = self.history.event(self.access(place).event as usize);
+            Dependency::Acknowledged(index) => self.add_row(index, story),
+            Dependency::Invoked(index) => {
+                let invoke = self.history.event(self.access(index).event as usize);
                 story.add(
                     invoke,
                     format!(
                         "{} invokes a write of {}",
                         words::who(invoke),
-                        self.value(place)
+                        self.value(index)
                     ),
                 );
             }
@@ -105,9 +108,9 @@ impl Explainer<'_> {
         }
     }
 
-    /// What a session did that puts one version before another. `remark` describes the value of a
-    /// read that went back.
-    fn said(&self, why: Dependency, remark: &str) -> String {
+    /// Describes the operations that order one version before another. `remark` qualifies the value
+    /// of a stale read.
+    fn describe_dependency(&self, why: Dependency, remark: &str) -> String {
         match why {
             Dependency::ThenRead(a, b) => {
                 let had = if self.access(a).is_write {
@@ -141,11 +144,11 @@ impl Explainer<'_> {
         }
     }
 
-    /// Why what was read is the older one.
-    fn because(&self, path: &[Before<Dependency>]) -> String {
+    /// The `although` clause that explains why the value read is the older one.
+    fn describe_path(&self, path: &[Before<Dependency>]) -> String {
         match path {
             [] => String::new(),
-            [one] => format!(", although {}", self.said(one.why, "")),
+            [one] => format!(", although {}", self.describe_dependency(one.why, "")),
             [
                 Before {
                     why: Dependency::Acknowledged(first),
@@ -153,7 +156,7 @@ impl Explainer<'_> {
                 },
                 ..,
                 Before {
-                    why: Dependency::AskedFor(second),
+                    why: Dependency::Invoked(second),
                     ..
                 },
             ] if path[1..path.len() - 1]
