@@ -2,8 +2,8 @@
 //!
 //! A violation needs writes that a healthy majority could have served. [`phases`] determines who
 //! could have served them, [`demand`] when clients sent them, and [`gaps`] how long they went
-//! unserved. [`crate::shared::groups`] does the same for each consensus group that replies name, and
-//! [`crate::shared::progress`] finds the units that never recovered.
+//! unserved. [`crate::shared::groups`] does the same for each consensus group that replies name,
+//! and [`crate::shared::progress`] finds the units that never recovered.
 
 mod analysis;
 mod blind_spots;
@@ -178,7 +178,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 }
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
-    let host = host::excusing(history);
+    let host = host::excusing_all(history);
     Analysis::of(history).map_or_else(Vec::new, |analysis| {
         find_violations(history, &analysis, &analysis.measure(&host), &host)
     })
@@ -219,7 +219,7 @@ fn check_gaps(history: &History, analysis: &Analysis<'_>, host: &Host) -> Checke
         .with(Count::ms("longest_gap", words::ms(gap.length)));
     let result = match history.header.rules() {
         1 => result,
-        _ => blind_spots::add_to(result, &measured, &analysis.gaps),
+        _ => blind_spots::add_blind_spots(result, &measured, &analysis.gaps),
     };
     let result = match bound {
         Some(bound) => result.with(Count::ms("gap_bound", words::ms(bound))),

@@ -104,7 +104,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
             )),
             Ok(found) => {
                 orders = found.missed;
-                match (&found.violation, registers.ambiguity(history)) {
+                match (&found.violation, registers.describe_ambiguity(history)) {
                     (Some(violation), _) => causality::explain(history, &registers, &of, violation),
                     (None, Some(why)) => Checked::unknown(Reason::Coverage(why)),
                     (None, None) => Checked::valid(),

@@ -143,11 +143,11 @@ impl<'h> WriteIndex<'h> {
                     end: None,
                 });
             }
-            if let Some(answer) = op.completion.filter(|_| op.is_ok()) {
-                let end = ties.end(answer);
+            if let Some(response) = op.completion.filter(|_| op.is_ok()) {
+                let end = ties.end(response);
                 let known = &mut written.values[at as usize].end;
                 if known.is_none_or(|(earlier, _)| end < earlier) {
-                    *known = Some((end, answer));
+                    *known = Some((end, response));
                 }
             }
         }

@@ -259,12 +259,12 @@ impl<'h> Findings<'h> {
                 ("add", Kind::Invoke)
                     if !(fail_is_certain && event.op().outcome() == Outcome::Fail) =>
                 {
-                    let by = amount(event.value()).ok_or_else(|| not_a_number(event))?;
+                    let by = amount(event.value()).ok_or_else(|| non_integer_reason(event))?;
                     at(&mut states, state).request(by);
                 }
                 ("add", Kind::Ok) => {
                     let invoked = event.partner().unwrap_or(event);
-                    let by = amount(invoked.value()).ok_or_else(|| not_a_number(invoked))?;
+                    let by = amount(invoked.value()).ok_or_else(|| non_integer_reason(invoked))?;
                     at(&mut states, state).acknowledge(by);
                     found.additions += 1;
                 }
@@ -281,7 +281,7 @@ impl<'h> Findings<'h> {
                         value if value.is_null() => Some(initial),
                         value => integer(value),
                     };
-                    let value = value.ok_or_else(|| not_a_number(event))?;
+                    let value = value.ok_or_else(|| non_integer_reason(event))?;
                     let state = at(&mut states, state);
                     let invoked = state.invoked;
                     let read = BoundedRead {
@@ -316,7 +316,7 @@ impl<'h> Findings<'h> {
     }
 }
 
-fn not_a_number(event: EventRef<'_>) -> Reason {
+fn non_integer_reason(event: EventRef<'_>) -> Reason {
     Reason::NotApplicable(format!(
         "event {}: `{}` of {}, which is not an integer",
         event.recorded(),

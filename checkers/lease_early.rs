@@ -117,7 +117,7 @@ fn check(history: &History, _budget: &Budget) -> Checked {
         Some(early) => explain(history, &holds, early),
     };
     let result = match OutageResults::of(history, &holds) {
-        Some(outages) => outages.apply(result),
+        Some(outages) => outages.merge_into(result),
         None => result,
     };
     result
@@ -204,7 +204,7 @@ impl<'h> LiveLeases<'h> {
     }
 
     /// The leases of the other threads, latest deadline first. A thread has at most one.
-    fn of_others(&self, owner: u32) -> impl Iterator<Item = Lease<'h>> {
+    fn leases_of_others(&self, owner: u32) -> impl Iterator<Item = Lease<'h>> {
         let others = self.by_deadline.iter().rev();
         let others = others.filter(move |&&(_, other)| other != owner);
         others.map(|(_, other)| self.of_owner[other])
@@ -291,7 +291,7 @@ fn find_early_expiries<'h>(
             LeaseEvent::Granted => {
                 let now = hold.granted.time();
                 let taken = live
-                    .of_others(hold.owner)
+                    .leases_of_others(hold.owner)
                     .take_while(|lease| clocks.earliest(lease.deadline) > now)
                     .find(|&lease| {
                         proves_early_expiry(lease, &holds[lease.hold], hold, (drift, clocks))

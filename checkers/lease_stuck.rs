@@ -233,11 +233,15 @@ impl<'h> Sweep<'h> {
             .iter()
             .filter(|fault| fault.degrades() && fault.affects_servers());
         for fault in degrading {
-            outages.extend(groups.iter().flat_map(|group| group.led_by_target(fault)));
+            outages.extend(
+                groups
+                    .iter()
+                    .flat_map(|group| group.periods_led_by_target(fault)),
+            );
         }
         // A host problem may restart a server's lease timers like an outage, and delay requests
         // like a fault.
-        let breaks = host.breaks();
+        let breaks = host.bound_breaks();
         let and_breaks = |mut spans: Spans| {
             spans.extend(&breaks);
             join(spans)
@@ -383,7 +387,7 @@ impl<'h> Sweep<'h> {
         };
         let slack = self.slack.unwrap_or(default);
         let due = lock.expires_at.max(counted).saturating_add(self.lock_delay);
-        let stalled_ns = self.host.uncounted(lock.last_time, op.start());
+        let stalled_ns = self.host.excluded_time(lock.last_time, op.start());
         let overdue = op
             .start()
             .saturating_sub(self.clocks.latest(due.saturating_add(stalled_ns)));

@@ -4,13 +4,13 @@
 //! The operations are those of Jepsen's Kafka tests: lists of `["send", LOG, VALUE]`, which returns
 //! `["send", LOG, [OFFSET, VALUE]]`, and `["poll"]`, which returns `["poll", {LOG: [[OFFSET,
 //! VALUE], ...]}]`. [`log`] reconstructs each log, [`consumers`] tracks each client's position, and
-//! [`story`] builds the counterexample.
+//! [`counterexample`] builds the counterexample.
 
 mod consumers;
+mod counterexample;
 mod log;
 mod operations;
 mod replicas;
-mod story;
 
 use history::History;
 use verdict::params;
@@ -106,8 +106,8 @@ fn check(history: &History, _budget: &Budget) -> Checked {
     }
     let found = &logs.found;
     let result = match found.anomalies().next() {
-        Some(anomaly) => Checked::invalid(story::explain(history, &logs, anomaly)),
-        None => incomplete_replica(history, &logs)
+        Some(anomaly) => Checked::invalid(counterexample::explain(history, &logs, anomaly)),
+        None => check_replicas(history, &logs)
             .unwrap_or_else(|| verdict_without_anomalies(history, &logs)),
     };
     result
@@ -127,15 +127,15 @@ fn check(history: &History, _budget: &Budget) -> Checked {
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Counterexample> {
     let logs = analyze(history);
-    let (anomalies, replica) = (logs.found.anomalies(), incomplete_replica(history, &logs));
+    let (anomalies, replica) = (logs.found.anomalies(), check_replicas(history, &logs));
     anomalies
-        .map(|anomaly| story::explain(history, &logs, anomaly))
+        .map(|anomaly| counterexample::explain(history, &logs, anomaly))
         .chain(replica.and_then(|checked| checked.counterexample))
         .collect()
 }
 
 /// Checks that every server has all messages. Only runs replay the logs through each server.
-fn incomplete_replica<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
+fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Checked> {
     let header = &history.header;
     let applies =
         header.is_of_run() && header.rules() >= 2 && DELIVERY.word(header) != "at-most-once";
@@ -309,7 +309,7 @@ mod tests {
     type Record = (String, u64, Value);
 
     /// The log, value and offset of each message that an operation sent.
-    fn sends(op: Op<'_>) -> Vec<(String, Value, Option<u64>)> {
+    fn sent_messages(op: Op<'_>) -> Vec<(String, Value, Option<u64>)> {
         let parts = op.output().unwrap_or(op.input()).to_json();
         let parts = parts.as_array().cloned().unwrap_or_default();
         let sent = parts.iter().filter(|part| part[0] == "send").map(|part| {
@@ -388,7 +388,7 @@ mod tests {
     fn violates_property(history: &History) -> bool {
         let ops: Vec<Op<'_>> = history.ops().collect();
         let placed = |op: &Op<'_>| {
-            let sent = sends(*op).into_iter();
+            let sent = sent_messages(*op).into_iter();
             let sent = sent.filter_map(|(log, value, offset)| Some((log, offset?, value)));
             sent.chain(polled_batches(*op).concat())
                 .collect::<Vec<Record>>()
@@ -400,7 +400,7 @@ mod tests {
             .collect();
         let sent: Vec<_> = ops
             .iter()
-            .flat_map(|&op| sends(op).into_iter().map(move |sent| (op, sent)))
+            .flat_map(|&op| sent_messages(op).into_iter().map(move |sent| (op, sent)))
             .collect();
         let steps = consecutive_offsets(history);
         let conflict = records.iter().any(|(log, offset, value)| {
@@ -464,7 +464,7 @@ mod tests {
         });
         let own = ops.iter().filter(|op| op.f() == "txn").any(|&op| {
             let delivered = polled_batches(op).concat();
-            sends(op).iter().any(|(log, value, _)| {
+            sent_messages(op).iter().any(|(log, value, _)| {
                 delivered
                     .iter()
                     .any(|other| (&other.0, &other.2) == (log, value))

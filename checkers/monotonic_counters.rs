@@ -78,7 +78,7 @@ fn check(history: &History, budget: &Budget) -> Checked {
         .filter(|op| READS.contains(&op.f()))
         .count() as u64;
     let constraints = observations.constraints(ORDER.word(&history.header) == "realtime");
-    let result = match constraints.cycle(budget) {
+    let result = match constraints.find_cycle(budget) {
         Ok(None) => Checked::valid(),
         Ok(Some(cycle)) => observations.explain(history, &cycle),
         Err(limit) => {

@@ -267,7 +267,7 @@ impl<'a> Prefixes<'a> {
             .certain
             .partition_point(|interval| clocks.latest(interval.start) <= act.start());
         self.furthest[begun.checked_sub(1)?]
-            .other_than(actor)
+            .latest_not_owned_by(actor)
             .filter(|other| other.end >= end && other.start < other.end)
             .map(|other| other.tag)
     }

@@ -81,7 +81,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
             }
             continue;
         }
-        deliveries::delivered(event, |value| {
+        deliveries::for_each_delivery(event, |value| {
             let element = elements.number(key, value);
             let (enqueued, delivered) = elements::at(&mut counts, element);
             *delivered += 1;

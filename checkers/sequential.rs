@@ -190,12 +190,12 @@ fn check_registers(
     let parts: Vec<Registers> = if by_key {
         let indices = registers.by_key();
         (0..registers.key_count())
-            .map(|key| registers.part(indices.of(key)))
+            .map(|key| registers.subset(indices.of(key)))
             .collect()
     } else {
         let all: Vec<u32> =
             (0..u32::try_from(registers.accesses.len()).unwrap_or(u32::MAX)).collect();
-        vec![registers.part(&all)]
+        vec![registers.subset(&all)]
     };
     for (at, part) in parts.iter().enumerate() {
         match decide_order(history, part, budget, choices) {
@@ -217,7 +217,7 @@ fn check_registers(
             }
         }
     }
-    match registers.ambiguity(history) {
+    match registers.describe_ambiguity(history) {
         Some(why) => Checked::unknown(Reason::Coverage(why)),
         None => Checked::valid(),
     }
@@ -230,7 +230,7 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
         budget.spend(0).ok()?;
         let closed = part.with_observed_writes(indices);
         let limits = Budget::new(STEPS_MAX, Budget::DEFAULT_BYTES);
-        let decided = decide_order(history, &part.part(&closed), &limits, &mut 0);
+        let decided = decide_order(history, &part.subset(&closed), &limits, &mut 0);
         matches!(decided, Ok(Decision::NoOrder | Decision::Causality(_))).then_some(closed)
     };
     let all = |part: &Registers| {
@@ -239,7 +239,7 @@ fn explain(history: &History, part: &Registers, budget: &Budget) -> Checked {
     let mut fails = |indices: &[u32]| fails_in(part, indices);
     let first = shortest_failing_prefix(all(part), &mut fails);
     let first = shortest_failing_suffix(&first, &mut fails).unwrap_or(first);
-    let part = &part.part(&first);
+    let part = &part.subset(&first);
     let first = all(part);
     let small = if first.len() <= SHRINKABLE_MAX {
         ddmin(first, TESTS_MAX, |indices| fails_in(part, indices))

@@ -7,7 +7,7 @@
 //! exceeds a configured bound or, without terms, persists after healing.
 
 mod blind_spots;
-mod doubts;
+mod conflicts;
 pub(crate) mod rivals;
 mod term_regression;
 
@@ -184,7 +184,7 @@ fn unknown_reason(
             _ => rivals.describe_unresolved(),
         });
     let unknown_reason = unreadable
-        .or_else(|| doubts::conflicting_reports(history))
+        .or_else(|| conflicts::conflicting_reports(history))
         .or_else(|| describe_unproven_leader(history, terms, claims));
     unknown_reason
         .map(Reason::Coverage)

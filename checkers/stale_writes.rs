@@ -142,7 +142,7 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
         return holds::nothing_to_check(history, why);
     }
     let sequences = Sequences::of(&writes, Ties::of(&history.header));
-    stale.extend(sequences.stale());
+    stale.extend(sequences.stale_writes());
     stale.sort_by_key(|found| {
         (
             found.op.invoke.index(),
@@ -188,10 +188,11 @@ fn check_ordered(history: &History, only: Option<Violation<'_>>) -> Checked {
     };
     let without_lock = || {
         only.is_none_or(|kind| kind == Violation::Ungranted)
-            .then(|| ungranted::accepted(history, &writes, &grants))?
+            .then(|| ungranted::check_accepted(history, &writes, &grants))?
     };
     let found = explain_most_severe(history, &grants, &stale, &disorder).or_else(without_lock);
-    let result = if let Some(result) = found.or_else(|| ungranted::undecided(&writes)) {
+    let result = if let Some(result) = found.or_else(|| ungranted::check_possibly_accepted(&writes))
+    {
         result
     } else if let Some(key) = key_with_ids {
         Checked::unknown(Reason::NotApplicable(Ids::describe_unchecked(history, key)))

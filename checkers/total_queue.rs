@@ -98,7 +98,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
             }
     };
     let wrong = accounts.iter().position(is_wrong);
-    let leaking = queues.iter().position(|queue| queue.lost() > 0);
+    let leaking = queues.iter().position(|queue| queue.lost_count() > 0);
     let result = match (wrong, leaking) {
         (Some(element), _) => {
             let account = accounts[element];
@@ -107,7 +107,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Checked {
         (None, Some(queue_index)) if guarantees.no_loss && Anomaly::Lost.is_selected_by(only) => {
             let element = accounts
                 .iter()
-                .position(|account| account.queue_index == queue_index && account.lost() > 0);
+                .position(|account| account.queue_index == queue_index && account.lost_count() > 0);
             explain_loss(
                 history,
                 &mut elements,
@@ -141,15 +141,15 @@ struct Queue {
 }
 
 impl Queue {
-    fn may_be_taken(&self) -> u64 {
+    fn possibly_taken_count(&self) -> u64 {
         match self.crashed_drains {
             0 => self.crashed_dequeues.min(self.missing),
             _ => self.missing,
         }
     }
 
-    fn lost(&self) -> u64 {
-        self.missing - self.may_be_taken()
+    fn lost_count(&self) -> u64 {
+        self.missing - self.possibly_taken_count()
     }
 }
 
@@ -193,7 +193,7 @@ struct ElementCounts {
 
 impl ElementCounts {
     /// How many deliveries are missing, including those that a crashed dequeue may have taken.
-    fn lost(self) -> u32 {
+    fn lost_count(self) -> u32 {
         self.due.saturating_sub(self.delivered)
     }
 }
@@ -224,7 +224,7 @@ fn count_elements(
             }
             continue;
         }
-        deliveries::delivered(event, |value| {
+        deliveries::for_each_delivery(event, |value| {
             let element = elements.number(key.unwrap_or(NONE), value);
             let account = elements::at(&mut accounts, element);
             account.queue_index = queue_index;
@@ -255,19 +255,19 @@ fn sum_counts(accounts: &[ElementCounts], queues: &mut [Queue]) -> Sums {
         sums.acknowledged += u64::from(account.acknowledged);
         sums.delivered += u64::from(delivered);
         sums.recovered += u64::from(enqueued.min(delivered).saturating_sub(account.acknowledged));
-        sums.undrained += u64::from(missing - account.lost());
+        sums.undrained += u64::from(missing - account.lost_count());
         if enqueued == 0 {
             sums.unexpected += excess;
         } else {
             sums.duplicated += excess;
         }
         if let Some(queue) = queues.get_mut(account.queue_index) {
-            queue.missing += u64::from(account.lost());
+            queue.missing += u64::from(account.lost_count());
         }
     }
     for queue in queues {
-        sums.lost += queue.lost();
-        sums.unaccounted += queue.may_be_taken();
+        sums.lost += queue.lost_count();
+        sums.unaccounted += queue.possibly_taken_count();
     }
     sums
 }
@@ -334,7 +334,7 @@ fn last_delivery(
     for event in history.events().rev() {
         let key = elements::key(event).unwrap_or(NONE);
         let mut delivers_element = false;
-        deliveries::delivered(event, |value| {
+        deliveries::for_each_delivery(event, |value| {
             if elements.number(key, value) == element {
                 delivers_element = true;
                 *name = words::value(value);
@@ -371,7 +371,7 @@ fn explain_loss(
         },
     );
     story.add_faults_within(history);
-    let others = match queue.may_be_taken() {
+    let others = match queue.possibly_taken_count() {
         0 => String::new(),
         taken => format!(
             " ({} elements are missing, and only {taken} of them may have been taken by crashed dequeues)",

@@ -77,10 +77,10 @@ impl<'h> Analysis<'h> {
         let (faults, leaders) = (faults(history), Leaders::per_group(history));
         let timeline = Topology::timeline(&faults, &Membership::of(history));
         let periods = Period::all(history, &timeline);
-        let (mut excluded, mut group_outages) = match connected_by_header(history) {
+        let (mut excluded, mut group_outages) = match declared_majority_periods(history) {
             Some(spans) => (complement(&spans), Spans::new()),
             None => (
-                without_majority(&faults, &periods),
+                majority_outages(&faults, &periods),
                 Period::spans(&periods, |p| p.groups.lack_quorum(None, &p.topology)),
             ),
         };
@@ -101,7 +101,7 @@ impl<'h> Analysis<'h> {
         let names = GroupNames::of(history);
         let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
             let ops = writes.invoked.iter().map(|event| event.op());
-            ops.filter(|&op| names.of_op(op) == name).collect()
+            ops.filter(|&op| names.group_of(op) == name).collect()
         };
         let group = |&name: &&'h str| {
             let ops = ops_of(Some(name));
@@ -111,7 +111,8 @@ impl<'h> Analysis<'h> {
             GroupWrites {
                 name,
                 served,
-                gaps: gaps.with_demand(group_demand::of_group(history, name, &ops, &periods)),
+                gaps: gaps
+                    .with_demand(group_demand::demand_of_group(history, name, &ops, &periods)),
                 excluded: Period::spans(&periods, |p| {
                     p.groups.lack_quorum(Some(name), &p.topology)
                 }),
@@ -124,8 +125,9 @@ impl<'h> Analysis<'h> {
             .filter(|ops| names.names.is_empty() || ops.iter().any(|op| !is_decided(op)));
         Some(Analysis {
             groups: names.names.iter().map(group).collect(),
-            ungrouped: ungrouped
-                .map(|ops| gaps.with_demand(group_demand::of_unknown_groups(&ops, &periods))),
+            ungrouped: ungrouped.map(|ops| {
+                gaps.with_demand(group_demand::demand_of_unknown_groups(&ops, &periods))
+            }),
             guessed_outages: guessed.collect(),
             gaps,
             writes,
@@ -140,7 +142,7 @@ impl<'h> Analysis<'h> {
 
     pub(super) fn measure(&self, host: &Host) -> Measurements<'_, 'h> {
         let checked_without = |more: &Spans| {
-            let mut excluded = host.breaks();
+            let mut excluded = host.bound_breaks();
             excluded.extend(self.excluded.iter().chain(more));
             complement(&join(excluded))
         };
@@ -154,7 +156,7 @@ impl<'h> Analysis<'h> {
         let group = self.groups.iter().find_map(|group| {
             let gap = group
                 .gaps
-                .worst(&checked_without(&group.excluded), &group.served, host);
+                .worst_gap(&checked_without(&group.excluded), &group.served, host);
             let bound = group.gaps.bound(gap).filter(|&bound| gap.length > bound)?;
             Some(GroupGap {
                 name: group.name,
@@ -171,17 +173,17 @@ impl<'h> Analysis<'h> {
         };
         let (served, first) = (&self.writes.served, self.writes.invoked[0].time());
         Measurements {
-            gap: self.gaps.worst(&checked, served, host),
+            gap: self.gaps.worst_gap(&checked, served, host),
             leaderless,
             group,
-            run_ns: host.counted(first, self.writes.last),
+            run_ns: host.counted_time(first, self.writes.last),
             suspended_ns: time_in(self.gaps.suspensions(), &checked),
-            suspended_gap: self.gaps.longest_suspended(&checked, served, host),
+            suspended_gap: self.gaps.longest_suspended_gap(&checked, served, host),
             guessed_ns: time_in(&self.guessed_outages, &checked_without(&Spans::new())),
             ungrouped_gap: self
                 .ungrouped
                 .as_ref()
-                .map(|gaps| gaps.worst(&checked, &[], host)),
+                .map(|gaps| gaps.worst_gap(&checked, &[], host)),
         }
     }
 }
@@ -189,7 +191,7 @@ impl<'h> Analysis<'h> {
 /// The periods without a connected majority. If a fault lost the majority only because a second
 /// fault started, only the second fault's duration is excused. A fault that degrades servers may
 /// move between them, and so lose the majority by itself at any time.
-fn without_majority(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
+fn majority_outages(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
     let (mut causes, others): (Vec<Fault<'_>>, Vec<Fault<'_>>) = faults
         .iter()
         .partition(|fault| majority(fault.begin.value()) == Some(false));
@@ -220,7 +222,7 @@ fn without_majority(faults: &[Fault<'_>], periods: &[Period<'_>]) -> Spans {
 }
 
 /// The periods with a connected majority that the header declares, if any.
-fn connected_by_header(history: &History) -> Option<Spans> {
+fn declared_majority_periods(history: &History) -> Option<Spans> {
     let list = history.header.params.get(MAJORITY_CONNECTED)?.as_array()?;
     let ns = |value: &Value| value.as_u64().map(|ms| ms.saturating_mul(1_000_000));
     let spans = list.iter().filter_map(|pair| {

@@ -7,8 +7,12 @@ use crate::words::{self, span};
 use crate::{Checked, Count, Reason, Verdict};
 
 /// Adds the blind spots to a result, and makes it unknown if one of them may hide an outage.
-pub(super) fn add_to(mut result: Checked, measured: &Measurements<'_, '_>, gaps: &Gaps) -> Checked {
-    let Some(far) = gaps.far_beyond_bound() else {
+pub(super) fn add_blind_spots(
+    mut result: Checked,
+    measured: &Measurements<'_, '_>,
+    gaps: &Gaps,
+) -> Checked {
+    let Some(far) = gaps.doubtful_gap_length() else {
         return result;
     };
     let mut doubt = None;

@@ -70,13 +70,13 @@ pub(super) fn demand(
             sweep.leaderless_demand = None;
         }
         for (attempt, is_direct) in &mut pending {
-            *is_direct &= current.0 == previous.0 && sweep.is_direct(attempt, phase);
+            *is_direct &= current.0 == previous.0 && sweep.is_at_working_server(attempt, phase);
             sweep.count_pending(attempt, phase, *is_direct);
         }
         pending.retain(|(attempt, _)| attempt.end > phase.to);
         while let Some(attempt) = attempts.next_if(|attempt| attempt.start < phase.to) {
             sweep.advance_to(attempt.start);
-            let is_direct = sweep.is_direct(&attempt, phase);
+            let is_direct = sweep.is_at_working_server(&attempt, phase);
             sweep.count_pending(&attempt, phase, is_direct);
             sweep.count_outcome(&attempt, phase);
             if attempt.end > phase.to {
@@ -222,7 +222,7 @@ impl<'h> Sweep<'h> {
     }
 
     /// Whether the write is known to be waiting at a server that should serve it.
-    fn is_direct(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
+    fn is_at_working_server(&self, attempt: &Attempt<'_>, phase: &Phase<'_>) -> bool {
         // Systems drop requests during a failover, which may be invisible without a status.
         let may_be_dropped = phase.leader.node().is_none()
             && self.election > 0

@@ -32,7 +32,7 @@ pub(super) struct Gap {
 
 impl Gap {
     pub(super) fn new(from: u64, to: u64, host: &Host) -> Gap {
-        let length = host.counted(from, to);
+        let length = host.counted_time(from, to);
         Gap { from, to, length }
     }
 
@@ -135,7 +135,7 @@ impl Gaps {
     }
 
     /// The gap length above which a pass is withheld even where the bound does not apply.
-    pub(super) fn far_beyond_bound(&self) -> Option<u64> {
+    pub(super) fn doubtful_gap_length(&self) -> Option<u64> {
         let extra = self.election.unwrap_or(0).saturating_mul(FAR_ELECTIONS);
         Some(self.bound?.saturating_add(extra))
     }
@@ -157,7 +157,7 @@ impl Gaps {
     }
 
     /// The longest gap that exceeds its bound, or else the longest gap.
-    pub(super) fn worst(&self, checked: &Spans, served: &[EventRef<'_>], host: &Host) -> Gap {
+    pub(super) fn worst_gap(&self, checked: &Spans, served: &[EventRef<'_>], host: &Host) -> Gap {
         let mut breaks = complement(checked);
         breaks.extend(&self.suspensions);
         let mut worst = (false, Gap::default());
@@ -171,7 +171,7 @@ impl Gaps {
     }
 
     /// The longest gap that overlaps a suspension of the bound.
-    pub(super) fn longest_suspended(
+    pub(super) fn longest_suspended_gap(
         &self,
         checked: &Spans,
         served: &[EventRef<'_>],
@@ -208,7 +208,7 @@ impl Gaps {
                     idle += next.0 - to;
                     to = next.1;
                 }
-                let length = host.counted(from, to).saturating_sub(idle);
+                let length = host.counted_time(from, to).saturating_sub(idle);
                 visit(Gap { from, to, length });
             }
         }

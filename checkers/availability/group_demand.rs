@@ -59,7 +59,7 @@ fn counted_failures<'a, 'h>(
 }
 
 /// The demand for the writes of one group.
-pub(super) fn of_group<'h>(
+pub(super) fn demand_of_group<'h>(
     history: &'h History,
     group: &str,
     writes: &[Op<'h>],
@@ -90,7 +90,7 @@ pub(super) fn of_group<'h>(
 }
 
 /// The periods in which some of these writes kept failing, even if others succeeded.
-pub(super) fn of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
+pub(super) fn demand_of_unknown_groups<'h>(writes: &[Op<'h>], periods: &[Period<'h>]) -> Spans {
     let failed = counted_failures(writes.iter().copied(), periods);
     let refused = failed.filter(|(op, _)| error_code(op) != Some("not-leader"));
     let span = |(op, period): (Op<'h>, &Period<'h>)| {

@@ -89,7 +89,7 @@ impl<'h> Ledger<'h> {
         }
     }
 
-    fn transfer(&self, op: Op<'_>) -> Option<Transfer> {
+    fn parse_transfer(&self, op: Op<'_>) -> Option<Transfer> {
         let account = |field| {
             let name = op.input().get(field)?.as_str()?;
             self.accounts.iter().position(|&known| known == name)
@@ -115,7 +115,7 @@ impl<'h> Ledger<'h> {
         let (mut acknowledged, mut last, mut uncertain) = (0, None, Vec::new());
         let transfers = self.history.ops_of(&["transfer"]);
         for op in transfers.filter(|op| op.outcome() != Outcome::Fail) {
-            let transfer = self.transfer(op)?;
+            let transfer = self.parse_transfer(op)?;
             match op.completion {
                 Some(ok) if op.is_ok() && ok.index() < read.invoke.index() => {
                     expected[transfer.from] -= transfer.amount;
@@ -176,7 +176,7 @@ impl<'h> Ledger<'h> {
         let mut events = Vec::new();
         let transfers = self.history.ops_of(&["transfer"]);
         for op in transfers.filter(|op| op.outcome() != Outcome::Fail) {
-            let transfer = self.transfer(op)?;
+            let transfer = self.parse_transfer(op)?;
             let ok = op.completion.filter(|_| op.is_ok());
             events.extend(
                 ok.into_iter()

@@ -50,7 +50,7 @@ impl OutageResults {
         }
         let analysis = Analysis::of(history, holds);
         let mut results = OutageResults::default();
-        for outage in quorum_loss::periods(history) {
+        for outage in quorum_loss::periods_without_quorum(history) {
             for hold in &holds.holds {
                 match analysis.lease_outcome(hold, outage) {
                     None => {}
@@ -69,7 +69,7 @@ impl OutageResults {
     }
 
     /// Merges these outcomes into the result of checking the ordinary deadlines.
-    pub(super) fn apply(self, ordinary: Checked) -> Checked {
+    pub(super) fn merge_into(self, ordinary: Checked) -> Checked {
         let result = match (&ordinary.verdict, self.violation, self.undecided) {
             (Verdict::Invalid, ..) | (Verdict::Unknown(_), None, _) => ordinary,
             (_, Some(violation), _) => Checked::invalid(violation),
@@ -214,7 +214,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
     }
 
     /// The holder's renewals that were invoked in this period.
-    fn attempts(&self, hold: &Hold<'_>, (from, to): (u64, u64)) -> &[Op<'h>] {
+    fn renewal_attempts(&self, hold: &Hold<'_>, (from, to): (u64, u64)) -> &[Op<'h>] {
         let all = self
             .attempts
             .get(&(hold.owner, hold.key))
@@ -226,7 +226,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
     /// Whether the holder ran throughout, never went a whole TTL without a renewal in flight, and
     /// never asked for a shorter lease.
     fn kept_renewing(&self, hold: &Hold<'_>, (from, to): (u64, u64), ttl: u64) -> bool {
-        let attempts = self.attempts(hold, (from, to));
+        let attempts = self.renewal_attempts(hold, (from, to));
         let in_flight = attempts
             .iter()
             .map(|op| (op.start(), op.completion.map_or(to, EventRef::time)));
@@ -265,7 +265,7 @@ impl<'a, 'h> Analysis<'a, 'h> {
                 "the last renewal before the outage is acknowledged",
             );
         }
-        let attempts = self.attempts(hold, (from, to.min(loss.time())));
+        let attempts = self.renewal_attempts(hold, (from, to.min(loss.time())));
         for (attempt, number) in attempts.iter().zip(1..) {
             if number == 1 || number == attempts.len() {
                 story.add(
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_must_survive_only_with_the_option() {
+    fn a_lease_must_survive_an_outage_only_with_survives_outages() {
         assert_eq!(
             check(LOST)
                 .counterexample

@@ -16,7 +16,7 @@ use crate::shared::spans::{Spans, complement, join};
 const LENGTH_MIN: u64 = 1_000_000_000;
 
 /// The periods without a quorum, in order.
-pub(super) fn periods(history: &History) -> Spans {
+pub(super) fn periods_without_quorum(history: &History) -> Spans {
     let membership = Membership::of(history);
     let mut possible = complement(&periods_implied_by_faults(history, &membership));
     possible.extend(signs_of_quorum(history, &membership));

@@ -151,7 +151,7 @@ mod tests {
     use crate::{Verdict, script};
 
     /// The verdict if n2 returns these messages, and nothing more until `last_ms`.
-    fn verdict(messages: &str, last_ms: u64) -> Option<Verdict> {
+    fn replay_verdict(messages: &str, last_ms: u64) -> Option<Verdict> {
         let text = format!(
             r#"0-1 A send - [["send","x",7]] -> [["send","x",[1,7]]]
             2-3 A send - [["send","x",8]] -> [["send","x",[2,8]]]
@@ -165,9 +165,12 @@ mod tests {
 
     #[test]
     fn a_server_must_have_the_whole_log() {
-        assert_eq!(verdict("[[1,7],[2,8]]", 9_000), None);
-        assert_eq!(verdict("[[2,8]]", 10), Some(Verdict::Invalid));
-        assert_eq!(verdict("[[1,7]]", 9_000), Some(Verdict::Invalid));
-        assert!(matches!(verdict("[[1,7]]", 10), Some(Verdict::Unknown(_))));
+        assert_eq!(replay_verdict("[[1,7],[2,8]]", 9_000), None);
+        assert_eq!(replay_verdict("[[2,8]]", 10), Some(Verdict::Invalid));
+        assert_eq!(replay_verdict("[[1,7]]", 9_000), Some(Verdict::Invalid));
+        assert!(matches!(
+            replay_verdict("[[1,7]]", 10),
+            Some(Verdict::Unknown(_))
+        ));
     }
 }

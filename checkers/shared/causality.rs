@@ -12,18 +12,18 @@
 //! session 4                            read y --- read b       so a comes before b
 //! ```
 //!
-//! [`walk`] computes causal pasts and the resulting constraints; [`story`] builds counterexamples.
-//! Sources: Ahamad et al., Causal Memory (1995); Bouajjani et al., On Verifying Causal Consistency
-//! (2017), which defines the bad patterns checked here.
+//! [`walk`] computes causal pasts and the resulting constraints; [`counterexample`] explains
+//! violations. Sources: Ahamad et al., Causal Memory (1995); Bouajjani et al., On Verifying Causal
+//! Consistency (2017), which defines the bad patterns checked here.
 
-mod story;
+mod counterexample;
 mod walk;
 
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::Registers;
 use crate::{Budget, Exhausted};
 
-pub(crate) use story::explain;
+pub(crate) use counterexample::explain;
 pub(crate) use walk::Sessions;
 
 /// Why one access precedes another. Accesses are identified by index.
@@ -94,6 +94,6 @@ pub(crate) fn causal_order(
             found.constraints.add(write, index, Link::ReadsFrom);
         }
     }
-    found.violation = found.constraints.cycle(budget)?.map(Violation::Cycle);
+    found.violation = found.constraints.find_cycle(budget)?.map(Violation::Cycle);
     Ok(found)
 }

@@ -48,7 +48,7 @@ impl<W: Copy> Constraints<W> {
     }
 
     /// The memory that the constraints and the cycle search need, in bytes.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub(crate) fn heap_bytes(&self) -> u64 {
         (self.list.capacity() * size_of::<Before<W>>() + self.list.len() * 4) as u64
             + u64::from(self.count) * 12
     }
@@ -58,9 +58,9 @@ impl<W: Copy> Constraints<W> {
     ///
     /// # Errors
     /// If the budget is exhausted.
-    pub(crate) fn cycle(&self, budget: &Budget) -> Result<Option<Vec<Before<W>>>, Exhausted> {
+    pub(crate) fn find_cycle(&self, budget: &Budget) -> Result<Option<Vec<Before<W>>>, Exhausted> {
         budget.spend(self.list.len() as u64 + u64::from(self.count))?;
-        budget.hold(self.bytes())?;
+        budget.hold(self.heap_bytes())?;
         let adjacency = Adjacency::of(self);
         let remaining = adjacency.nodes_after_cycles();
         if !remaining.contains(&true) {
@@ -248,10 +248,10 @@ mod tests {
             for (at, &(from, to)) in edges.iter().enumerate() {
                 constraints.add(from, to, at);
             }
-            let found = constraints.cycle(&Budget::unlimited()).expect("no limit");
+            let found = constraints.find_cycle(&Budget::unlimited()).expect("the budget is unlimited");
             prop_assert_eq!(found.as_ref().map(Vec::len), shortest_cycle_length(8, &edges));
             for (at, edge) in found.iter().flatten().enumerate() {
-                let cycle = found.as_ref().expect("there is one");
+                let cycle = found.as_ref().expect("a cycle");
                 prop_assert_eq!(edge.to, cycle[(at + 1) % cycle.len()].from);
                 prop_assert_eq!(edges[edge.why], (edge.from, edge.to));
             }
@@ -264,7 +264,9 @@ mod tests {
         for node in 0..1_000_000 {
             constraints.add(node, (node + 1) % 1_000_000, ());
         }
-        let found = constraints.cycle(&Budget::unlimited()).expect("no limit");
+        let found = constraints
+            .find_cycle(&Budget::unlimited())
+            .expect("the budget is unlimited");
         assert_eq!(found.map(|cycle| cycle.len()), Some(1_000_000));
     }
 }

@@ -33,7 +33,7 @@ impl<'h> DamagedNodes<'h> {
     }
 
     /// The earliest time at which this node may have been damaged.
-    pub(crate) fn since(&self, node: &str) -> Option<u64> {
+    pub(crate) fn damaged_since(&self, node: &str) -> Option<u64> {
         let own = self.0.iter().filter(|(fault, _)| fault.involves(node));
         own.map(|(fault, _)| fault.begin_time()).min()
     }

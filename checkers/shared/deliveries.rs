@@ -79,7 +79,7 @@ impl DeliveryGuarantees {
 }
 
 /// Calls `each` for every element that a response delivers.
-pub(crate) fn delivered<'h>(response: EventRef<'h>, mut each: impl FnMut(ValueRef<'h>)) {
+pub(crate) fn for_each_delivery<'h>(response: EventRef<'h>, mut each: impl FnMut(ValueRef<'h>)) {
     if response.kind() != Kind::Ok {
         return;
     }
@@ -114,7 +114,7 @@ pub(crate) fn explain(
             }
         } else {
             let mut delivers_element = false;
-            delivered(event, |value| {
+            for_each_delivery(event, |value| {
                 delivers_element |= elements.number(key, value) == element;
             });
             if delivers_element {

@@ -94,9 +94,9 @@ fn write_section(page: &mut String, checker: &dyn Checker) {
             escape_cell(param.about)
         );
     }
-    counts(page, checker.counts());
-    evidence(page, checker);
-    example(page, &checker.example());
+    write_counts(page, checker.counts());
+    write_evidence(page, checker);
+    write_example(page, &checker.example());
     if checker.name() == "linearizable" {
         write_models(page);
     }
@@ -117,7 +117,7 @@ fn write_models(page: &mut String) {
     }
 }
 
-fn counts(page: &mut String, metrics: &[Metric]) {
+fn write_counts(page: &mut String, metrics: &[Metric]) {
     let _ = writeln!(page, "\n| count | meaning |\n|---|---|");
     for metric in metrics {
         let unit = match metric.unit {
@@ -138,7 +138,7 @@ fn counts(page: &mut String, metrics: &[Metric]) {
 }
 
 /// Appends the minimum counts that a pass requires.
-fn evidence(page: &mut String, checker: &dyn Checker) {
+fn write_evidence(page: &mut String, checker: &dyn Checker) {
     let required = checker.evidence().iter();
     let required = required
         .map(|required| format!("{} (at least {})", required.about(checker), required.least));
@@ -146,7 +146,7 @@ fn evidence(page: &mut String, checker: &dyn Checker) {
     let _ = writeln!(page, "\nA pass requires {}.", required.join(", and "));
 }
 
-fn example(page: &mut String, example: &Example) {
+fn write_example(page: &mut String, example: &Example) {
     let (from, to) = example.change;
     let change = match to {
         "" => format!("without `{from}`"),

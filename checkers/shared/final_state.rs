@@ -67,7 +67,7 @@ impl<'h> FinalState<'h> {
             can_serve,
             must_serve: topology.is_intact() || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
             down,
-            retired_groups: groups.retired(),
+            retired_groups: groups.retired_groups(),
         }
     }
 }

@@ -40,7 +40,7 @@ impl<'h> GroupNames<'h> {
     }
 
     /// The group that the reply names, or else the group of its key.
-    pub(crate) fn of_op(&self, op: Op<'h>) -> Option<&'h str> {
+    pub(crate) fn group_of(&self, op: Op<'h>) -> Option<&'h str> {
         if self.names.is_empty() {
             return None;
         }
@@ -103,28 +103,28 @@ impl<'h> Groups<'h> {
         }
     }
 
-    fn current(&self) -> impl Iterator<Item = &Group<'h>> {
+    fn live_groups(&self) -> impl Iterator<Item = &Group<'h>> {
         self.0.values().filter(|group| !group.replicas.is_empty())
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.current().count()
+        self.live_groups().count()
     }
 
     /// The groups that no server has a replica of any more.
-    pub(crate) fn retired(&self) -> Vec<&'h str> {
+    pub(crate) fn retired_groups(&self) -> Vec<&'h str> {
         let empty = self.0.iter().filter(|(_, group)| group.replicas.is_empty());
         empty.filter_map(|(name, _)| *name).collect()
     }
 
     /// Whether there are groups, and `status` lists the voters of each.
     pub(crate) fn have_voters(&self) -> bool {
-        self.count() > 0 && self.current().all(|group| group.voters.is_some())
+        self.count() > 0 && self.live_groups().all(|group| group.voters.is_some())
     }
 
     /// The voters of a system that has a single group, if `status` lists them.
     pub(crate) fn sole_voters(&self) -> Option<&[&'h str]> {
-        let only = self.current().next().filter(|_| self.count() == 1)?;
+        let only = self.live_groups().next().filter(|_| self.count() == 1)?;
         only.voters.as_deref()
     }
 
@@ -144,7 +144,7 @@ impl<'h> Groups<'h> {
                 group.replicas.iter().copied().collect()
             }
             None => {
-                let leaders: BTreeSet<&str> = self.current().filter_map(|g| g.leader).collect();
+                let leaders: BTreeSet<&str> = self.live_groups().filter_map(|g| g.leader).collect();
                 leaders.into_iter().collect()
             }
         };
@@ -163,7 +163,7 @@ impl<'h> Groups<'h> {
         };
         match name.and_then(|name| self.0.get(&Some(name))) {
             Some(group) => lacks(group),
-            None => self.current().any(lacks),
+            None => self.live_groups().any(lacks),
         }
     }
 }

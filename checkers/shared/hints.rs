@@ -2,7 +2,7 @@
 
 use history::{History, Op, ValueRef};
 
-use crate::shared::{lock_readings, vocabulary};
+use crate::shared::{lock_interpretations, vocabulary};
 
 /// Target functions, and common names for them.
 const SYNONYMS: &[(&str, &[&str])] = &[
@@ -77,7 +77,7 @@ pub(crate) fn rules(history: &History, functions: &[&str]) -> String {
         let renamed = renamings.iter().find(|(from, _)| *from == op.f());
         history.header.meaning(renamed.map_or(op.f(), |(_, to)| to))
     };
-    let paths = lock_readings::key_paths(history, &meaning);
+    let paths = lock_interpretations::key_paths(history, &meaning);
     rules.extend(paths.first().map(|path| format!("{path}=key")));
     rules.join(",")
 }

@@ -366,7 +366,7 @@ fn earliest_lease_start(
     let (earlier, later) = before.split_at(since);
     let earlier = earlier
         .last()
-        .and_then(|(_, furthest)| furthest.other_than(hold.owner));
+        .and_then(|(_, furthest)| furthest.latest_not_owned_by(hold.owner));
     let later = later.iter().map(|&(other, _)| other);
     let others = later.filter(|other| other.owner != hold.owner);
     for other in earlier.into_iter().chain(others) {

@@ -63,7 +63,7 @@ struct Wait {
 
 impl Wait {
     /// How much of the waiting may fall within `from..to`.
-    fn within(&self, from: u64, to: u64) -> u64 {
+    fn waited_within(&self, from: u64, to: u64) -> u64 {
         let overlap = self.until.min(to).saturating_sub(self.from.max(from));
         self.waited.min(overlap)
     }
@@ -72,7 +72,7 @@ impl Wait {
 impl Host {
     /// The periods that a bound may not span: host problems, and the time after the workload
     /// stopped.
-    pub(crate) fn breaks(&self) -> Spans {
+    pub(crate) fn bound_breaks(&self) -> Spans {
         let after = self.end.map(|end| (end, u64::MAX));
         join(self.problems.iter().copied().chain(after).collect())
     }
@@ -83,30 +83,30 @@ impl Host {
     }
 
     /// How much of `from..to` counts toward a bound, in nanoseconds.
-    pub(crate) fn counted(&self, from: u64, to: u64) -> u64 {
-        to.saturating_sub(from) - self.uncounted(from, to)
+    pub(crate) fn counted_time(&self, from: u64, to: u64) -> u64 {
+        to.saturating_sub(from) - self.excluded_time(from, to)
     }
 
     /// How much of `from..to` counts after the last host problem in it, in nanoseconds. Unlike
-    /// [`Host::counted`], it includes time after the workload's time limit.
-    pub(crate) fn undisturbed(&self, from: u64, to: u64) -> u64 {
+    /// [`Host::counted_time`], it includes time after the workload's time limit.
+    pub(crate) fn undisturbed_time(&self, from: u64, to: u64) -> u64 {
         let earlier = self.problems.iter().filter(|span| span.0 < to);
         let from = earlier.map(|span| span.1).fold(from, u64::max).min(to);
         let end = self.end.unwrap_or(u64::MAX).clamp(from, to);
-        self.counted(from, end) + (to - end).saturating_sub(self.waited(end, to))
+        self.counted_time(from, end) + (to - end).saturating_sub(self.cpu_wait_time(end, to))
     }
 
     /// How long the slowest node ran during `from..to`, excluding host problems and their
     /// aftermath. Use it for a server that responds promptly, where the delays of different nodes
     /// do not add up.
-    pub(crate) fn running(&self, from: u64, to: u64) -> u64 {
+    pub(crate) fn running_time(&self, from: u64, to: u64) -> u64 {
         let problems = self.problems.iter();
         let problems = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
         let excluded = join(problems.chain(self.stalls.iter().copied()).collect());
         let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
         for wait in &self.waits {
             let total = by_node.entry(&wait.node).or_default();
-            *total = total.saturating_add(wait.within(from, to));
+            *total = total.saturating_add(wait.waited_within(from, to));
         }
         let lost =
             covered(&excluded, from, to).saturating_add(by_node.into_values().max().unwrap_or(0));
@@ -114,18 +114,20 @@ impl Host {
     }
 
     /// How much of `from..to` does not count toward a bound.
-    pub(crate) fn uncounted(&self, from: u64, to: u64) -> u64 {
+    pub(crate) fn excluded_time(&self, from: u64, to: u64) -> u64 {
         let to = to.max(from);
-        let waited = self.waited(from, to);
+        let waited = self.cpu_wait_time(from, to);
         covered(&self.excluded, from, to)
             .saturating_add(waited)
             .min(to - from)
     }
 
     /// The sum of all nodes' CPU waits within `from..to`, since each may have delayed the others.
-    fn waited(&self, from: u64, to: u64) -> u64 {
+    fn cpu_wait_time(&self, from: u64, to: u64) -> u64 {
         let begun = self.waits.partition_point(|wait| wait.from < to);
-        let waits = self.waits[..begun].iter().map(|wait| wait.within(from, to));
+        let waits = self.waits[..begun]
+            .iter()
+            .map(|wait| wait.waited_within(from, to));
         waits.fold(0, u64::saturating_add)
     }
 
@@ -145,11 +147,11 @@ impl Host {
 /// cannot be attributed to the system or to the host.
 pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Checked {
     let timeline = HostTimeline::of(history);
-    let excused = check(&timeline.excusing());
-    if excused.verdict != Verdict::Valid || timeline.is_quiet() {
+    let excused = check(&timeline.excusing_all());
+    if excused.verdict != Verdict::Valid || timeline.has_no_problems() {
         return excused;
     }
-    let strict = check(&timeline.strict());
+    let strict = check(&timeline.excusing_standstills());
     match &strict.counterexample {
         Some(violation) if strict.verdict == Verdict::Invalid => Checked {
             verdict: Verdict::Unknown(Reason::Host(format!(
@@ -165,14 +167,14 @@ pub(crate) fn check(history: &History, check: impl Fn(&Host) -> Checked) -> Chec
 }
 
 /// The [`Host`] that excuses all problems: a bound that is exceeded even then is violated.
-pub(crate) fn excusing(history: &History) -> Host {
-    HostTimeline::of(history).excusing()
+pub(crate) fn excusing_all(history: &History) -> Host {
+    HostTimeline::of(history).excusing_all()
 }
 
 /// The periods of host problems, extended by [`AFTERMATH`], and the time after the workload
 /// stopped.
-pub(crate) fn disturbed(history: &History) -> Spans {
-    let host = excusing(history);
+pub(crate) fn disturbed_periods(history: &History) -> Spans {
+    let host = excusing_all(history);
     let problems = host.problems.iter();
     let extended = problems.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
     join(extended.chain(host.excluded).collect())
@@ -313,7 +315,7 @@ impl HostTimeline {
     }
 
     /// Whether there was no host problem that could excuse a violation.
-    fn is_quiet(&self) -> bool {
+    fn has_no_problems(&self) -> bool {
         self.problems().next().is_none() && self.waits.is_empty()
     }
 
@@ -324,7 +326,7 @@ impl HostTimeline {
     }
 
     /// The [`Host`] that excuses all problems.
-    fn excusing(&self) -> Host {
+    fn excusing_all(&self) -> Host {
         let problems = join(self.problems().collect());
         let after = self.end.map(|end| (end, u64::MAX));
         let excluded = self.stopped.iter().chain(&problems).copied().chain(after);
@@ -338,7 +340,7 @@ impl HostTimeline {
     }
 
     /// The [`Host`] that excludes only standstills and the time after the workload stopped.
-    fn strict(&self) -> Host {
+    fn excusing_standstills(&self) -> Host {
         let after = self.end.map(|end| (end, u64::MAX));
         Host {
             problems: Spans::new(),
@@ -435,7 +437,7 @@ mod tests {
         assert_eq!(
             check_gap_with(&host_event("stopped", 3000, 3200)).verdict,
             Verdict::Invalid,
-            "nobody loses a leader by this"
+            "a stall this short deposes no leader"
         );
     }
 
@@ -496,7 +498,7 @@ mod tests {
         assert_eq!(
             check_gap_with(&host_event("out-of-memory", 500, 1000)).verdict,
             Verdict::Invalid,
-            "memory ran out elsewhere on this machine"
+            "no process of the system was killed"
         );
     }
 

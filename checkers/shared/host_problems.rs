@@ -1,4 +1,5 @@
-//! Parses the `host` and `asked` events of a history. [`super::host`] describes their effect on bounds.
+//! Parses the `host` and `asked` events of a history. [`super::host`] describes their effect on
+//! bounds.
 
 use history::{EventRef, History, ValueRef};
 

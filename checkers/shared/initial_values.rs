@@ -14,7 +14,7 @@ pub(crate) struct Unwritten {
 }
 
 /// The values that were read before any write of them was invoked, in history order.
-pub(crate) fn unwritten(history: &History) -> Vec<Unwritten> {
+pub(crate) fn unwritten_values(history: &History) -> Vec<Unwritten> {
     let (mut known, mut found) = (FxHashSet::default(), Vec::new());
     for event in history.events() {
         let is_ok = event.kind() == Kind::Ok;

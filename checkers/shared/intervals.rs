@@ -82,7 +82,7 @@ pub(crate) fn overlapping_pairs(
         .iter()
         .filter(|interval| interval.start < interval.end);
     lasting.filter_map(move |&interval| {
-        let other = furthest.other_than(interval.owner);
+        let other = furthest.latest_not_owned_by(interval.owner);
         furthest.add(interval);
         Some((other.filter(|other| other.end > interval.start)?, interval))
     })
@@ -114,7 +114,7 @@ impl Furthest {
     }
 
     /// The latest-ending interval that does not belong to `owner`.
-    pub(crate) fn other_than(&self, owner: u32) -> Option<Interval> {
+    pub(crate) fn latest_not_owned_by(&self, owner: u32) -> Option<Interval> {
         self.first
             .filter(|first| first.owner != owner)
             .or(self.second)
@@ -172,7 +172,7 @@ mod tests {
             }
             let best = all.iter().filter(|interval| interval.owner != owner)
                 .map(|interval| interval.end).max();
-            prop_assert_eq!(furthest.other_than(owner).map(|interval| interval.end), best);
+            prop_assert_eq!(furthest.latest_not_owned_by(owner).map(|interval| interval.end), best);
         }
     }
 }

@@ -334,7 +334,7 @@ impl<'h> Leaders<'h> {
 
     /// The parts of a fault's duration in which one of its targets led; the whole duration if no
     /// leader is known.
-    pub(crate) fn led_by_target(&self, fault: &Fault<'_>) -> Spans {
+    pub(crate) fn periods_led_by_target(&self, fault: &Fault<'_>) -> Spans {
         let (begin, end) = (fault.begin_time(), fault.end_time());
         if self.leaderships.is_empty() {
             return vec![(begin, end)];

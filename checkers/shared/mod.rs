@@ -1,9 +1,9 @@
 //! Code that is not itself a property.
 //!
 //! Most modules are analyses that several checkers use, such as [`holds`] (locks and leases),
-//! [`sets`], [`deliveries`] (queues), [`faults`], [`host`] (host stalls) and [`leaders`]. The others
-//! build on the checkers: [`registry`] lists them, [`autodetect`] selects them, [`readings`] runs
-//! them and [`docs`] documents them.
+//! [`sets`], [`deliveries`] (queues), [`faults`], [`host`] (host stalls) and [`leaders`]. The
+//! others build on the checkers: [`registry`] lists them, [`autodetect`] selects them,
+//! [`interpretations`] runs them and [`docs`] documents them.
 
 pub(crate) mod anomalies;
 pub(crate) mod autodetect;
@@ -22,18 +22,18 @@ pub(crate) mod hints;
 pub(crate) mod holds;
 pub(crate) mod host;
 pub(crate) mod host_problems;
+pub(crate) mod initial_state;
 pub(crate) mod initial_values;
+pub(crate) mod interpretations;
 pub(crate) mod intervals;
 pub mod leaders;
-pub(crate) mod leftovers;
-pub(crate) mod lock_readings;
+pub(crate) mod lock_interpretations;
 pub(crate) mod membership;
 #[cfg(test)]
 pub(crate) mod oracle;
 pub mod params;
 pub mod progress;
 pub(crate) mod property;
-pub(crate) mod readings;
 pub(crate) mod registers;
 pub(crate) mod registry;
 pub(crate) mod sessions;

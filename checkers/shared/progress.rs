@@ -54,7 +54,7 @@ impl Window {
 
     /// How much of the time since `from_ns` counts toward `within_ns`: host problems do not.
     pub fn elapsed_since(self, from_ns: u64, history: &History) -> u64 {
-        host::excusing(history).undisturbed(from_ns, self.until_ns)
+        host::excusing_all(history).undisturbed_time(from_ns, self.until_ns)
     }
 
     /// The observer event; the recorder sets its time.
@@ -80,7 +80,7 @@ pub struct Stall {
 
 /// The stalled units, the broadest first. Host stalls do not count toward a violation.
 pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
-    find_stalls(history, window, &host::excusing(history))
+    find_stalls(history, window, &host::excusing_all(history))
 }
 
 /// The broadest violation in the recorded window.
@@ -107,7 +107,7 @@ fn find_stalls(history: &History, window: Window, host: &Host) -> Vec<Stall> {
     };
     let tallies = units.sorted().into_iter();
     tallies
-        .filter_map(|(unit, tally)| detector.stall(unit, tally))
+        .filter_map(|(unit, tally)| detector.detect_stall(unit, tally))
         .collect()
 }
 
@@ -121,7 +121,7 @@ struct StallDetector<'a> {
 }
 
 impl StallDetector<'_> {
-    fn stall(&self, unit: &Unit<'_>, tally: &Tally<'_>) -> Option<Stall> {
+    fn detect_stall(&self, unit: &Unit<'_>, tally: &Tally<'_>) -> Option<Stall> {
         let (now, healed) = (self.window.until_ns, self.state.healed_ns);
         let stall = |description, is_refused| Stall {
             description,
@@ -145,7 +145,9 @@ impl StallDetector<'_> {
             let description = format!("{unit} has not succeeded since {}", words::at(since));
             return Some(stall(description, false));
         }
-        let (failed, tried) = tally.partly_refused(now).filter(|_| self.state.is_intact)?;
+        let (failed, tried) = tally
+            .elevated_failure_rate(now)
+            .filter(|_| self.state.is_intact)?;
         let description = format!(
             "{failed} of the last {tried} requests for {unit} failed, far more than before the faults"
         );
@@ -163,8 +165,8 @@ impl StallDetector<'_> {
         let bound = self.history.header.param_ms("availability_bound_ms");
         let allowed = self.window.within_ns.max(bound.unwrap_or(0));
         let elapsed_ns = match tally.is_refused_outright() {
-            true => self.host.running(since, now),
-            false => self.host.undisturbed(since, now),
+            true => self.host.running_time(since, now),
+            false => self.host.undisturbed_time(since, now),
         };
         let is_proven = unit.targets_system
             && self.state.must_serve
@@ -191,7 +193,7 @@ impl StallDetector<'_> {
         story.add_faults(self.history, 0..ends[0].invoke.index());
         Some(story.finish(format!(
             "{} never recovered: {description}; {} is allowed",
-            unit.scope.noun(),
+            unit.scope.title(),
             words::span(allowed)
         )))
     }

@@ -171,9 +171,9 @@ impl Registers {
         for (count, op) in history.ops().enumerate() {
             if count.is_multiple_of(4096) {
                 budget.spend(4096)?;
-                budget.hold(reader.bytes())?;
+                budget.hold(reader.heap_bytes())?;
             }
-            reader.read(op);
+            reader.add_op(op);
         }
         Ok(reader.finish())
     }
@@ -225,7 +225,7 @@ impl Registers {
 
     /// The accesses at these sorted indices, without the indeterminate writes that none of them
     /// read. The indices must include every write that they read.
-    pub(crate) fn part(&self, indices: &[u32]) -> Registers {
+    pub(crate) fn subset(&self, indices: &[u32]) -> Registers {
         let mut seen = vec![false; self.writes.len() + 1];
         for &index in indices {
             let access = &self.accesses[index as usize];
@@ -308,7 +308,7 @@ impl Registers {
     }
 
     /// Explains why some reads cannot be matched to a write; `None` if all can.
-    pub(crate) fn ambiguity(&self, history: &History) -> Option<String> {
+    pub(crate) fn describe_ambiguity(&self, history: &History) -> Option<String> {
         let (key, events) = (0u32..)
             .zip(&self.ambiguous)
             .find_map(|(key, events)| Some((key, (*events)?)))?;
@@ -361,12 +361,12 @@ fn written_value(op: Op<'_>) -> ValueRef<'_> {
 }
 
 impl<'h> Reader<'h> {
-    fn bytes(&self) -> u64 {
+    fn heap_bytes(&self) -> u64 {
         let slots = self.slots.len() * (size_of::<Slot>() + 2 * size_of::<((u32, u64), u32)>());
         (self.found.accesses.capacity() * size_of::<Access>() + slots) as u64
     }
 
-    fn read(&mut self, op: Op<'h>) {
+    fn add_op(&mut self, op: Op<'h>) {
         let outcome = match op.outcome() {
             Outcome::Fail if self.fails_uncertain => Outcome::Info,
             outcome => outcome,
@@ -426,7 +426,7 @@ impl<'h> Reader<'h> {
             self.found.keys.push(id);
             self.found.ambiguous.push(None);
         }
-        let slot = self.slot(key, value);
+        let slot = self.slot_index(key, value);
         let event = u32::try_from(op.invoke.index()).unwrap_or(NONE);
         let session = self.session(op.invoke, answered);
         let mut version = slot;
@@ -455,7 +455,7 @@ impl<'h> Reader<'h> {
     }
 
     /// The index in `slots` of a key's value, allocated on first use.
-    fn slot(&mut self, key: u32, value: ValueRef<'_>) -> u32 {
+    fn slot_index(&mut self, key: u32, value: ValueRef<'_>) -> u32 {
         let bits = match Ident::of(value) {
             Ident::Word(bits) => bits,
             text @ Ident::Text(_) => {

@@ -15,7 +15,7 @@
 //! The last two do not constrain reads, so on their own they cannot be violated. They are checked
 //! against the order that sessions observe, assuming monotonic reads.
 
-mod story;
+mod counterexample;
 
 use history::{History, HistoryBuilder, Kind, Meaning, NONE};
 use verdict::params::{Param, Takes};
@@ -194,11 +194,11 @@ impl<'r> Check<'r> {
             if self.registers.ambiguous[key].is_some() {
                 self.undecided += 1;
             }
-            match self.key(by_key.of(key)) {
+            match self.check_key(by_key.of(key)) {
                 Ok(None) => {}
                 Ok(Some(Contradiction::Guarantee(cycle))) => {
                     if result.counterexample.is_none() {
-                        result = story::explain(self.history, self.registers, &cycle);
+                        result = counterexample::explain(self.history, self.registers, &cycle);
                     }
                 }
                 Ok(Some(Contradiction::Reads)) => {
@@ -226,7 +226,10 @@ impl<'r> Check<'r> {
         if result.counterexample.is_some() {
             return result;
         }
-        let ambiguous = self.registers.ambiguity(self.history).map(Reason::Coverage);
+        let ambiguous = self
+            .registers
+            .describe_ambiguity(self.history)
+            .map(Reason::Coverage);
         match unknown_reason.or(ambiguous) {
             Some(reason) => Checked::unknown(reason),
             None if self.pairs == 0 => Checked::unknown(Reason::NotApplicable(
@@ -237,12 +240,12 @@ impl<'r> Check<'r> {
     }
 
     /// Checks one key, and returns the contradiction if no write order satisfies the guarantee.
-    fn key(&mut self, indices: &[u32]) -> Result<Option<Contradiction>, Exhausted> {
+    fn check_key(&mut self, indices: &[u32]) -> Result<Option<Contradiction>, Exhausted> {
         let mut constraints = self.constraints(indices, true)?;
         if self.order == Order::Realtime {
             self.add_real_time_order(indices, &mut constraints);
         }
-        let Some(cycle) = constraints.cycle(self.budget)? else {
+        let Some(cycle) = constraints.find_cycle(self.budget)? else {
             return Ok(None);
         };
         let by_reads = matches!(
@@ -252,7 +255,7 @@ impl<'r> Check<'r> {
         if by_reads
             && self
                 .constraints(indices, false)?
-                .cycle(self.budget)?
+                .find_cycle(self.budget)?
                 .is_some()
         {
             return Ok(Some(Contradiction::Reads));

@@ -39,12 +39,12 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
     let nodes = polls_by_node(history);
     let mut faults = faults(history);
     faults.retain(Fault::affects_servers);
-    let stalls = host::disturbed(history);
+    let stalls = host::disturbed_periods(history);
     let is_never_readable = nodes.values().all(|polls| polls.last_readable.is_none());
     let (membership, damaged) = (Membership::of(history), DamagedNodes::of(history));
     nodes.iter().find_map(|(node, polls)| {
         let mut expected = membership.absences(node);
-        expected.extend(damaged.since(node).map(|since| (since, u64::MAX)));
+        expected.extend(damaged.damaged_since(node).map(|since| (since, u64::MAX)));
         expected.extend(&stalls);
         let lengths = polls.silences.iter().map(|silence| {
             let excuses = if silence.is_malformed || is_never_readable {

@@ -40,7 +40,7 @@ struct Rivalry<'c, 'h> {
 }
 
 impl Rivalry<'_, '_> {
-    fn names(&self) -> String {
+    fn format_names(&self) -> String {
         let [one, other] = self.claims.map(|claim| View::of(claim.last));
         let (one_name, other_name) = (one.node(), other.node());
         format!("{one_name} and {other_name}{}", one.group_suffix())
@@ -122,7 +122,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
             "Two leaders persist for {} with no fault active (bound {}): {}",
             words::span(lasted),
             words::span(limit),
-            rivalry.names()
+            rivalry.format_names()
         )))
     }
 
@@ -146,7 +146,7 @@ impl<'c, 'h> Rivals<'c, 'h> {
         Some(format!(
             "{} both still claimed to lead when the history ended, too early to tell whether they \
              would persist; run it again on an idle host, or for longer",
-            rivalry.names()
+            rivalry.format_names()
         ))
     }
 
@@ -156,14 +156,18 @@ impl<'c, 'h> Rivals<'c, 'h> {
         self.all.first()?;
         let faults = self.faults.iter();
         let faults = faults.map(|&(from, to)| (from, to.saturating_add(AFTERMATH)));
-        let failovers = join(faults.chain(host::disturbed(self.history)).collect());
+        let failovers = join(
+            faults
+                .chain(host::disturbed_periods(self.history))
+                .collect(),
+        );
         let rivalry = self.all.iter().find(|&&Rivalry { from, to, .. }| {
             to - from > self.step_down || covered(&failovers, from, to) == 0
         })?;
         Some(format!(
             "{} both claimed to lead for {} from {}, and no term shows that one was deposed; \
              report `term` in `status`, or set the checker parameter {LEADERS_BOUND}",
-            rivalry.names(),
+            rivalry.format_names(),
             words::span(rivalry.to - rivalry.from),
             words::at(rivalry.from)
         ))

@@ -96,9 +96,9 @@ impl<'a, 'h> Sequences<'a, 'h> {
         unusable_keys.map(|(&key, _)| key)
     }
 
-    pub(super) fn stale(&self) -> Vec<Stale<'h>> {
+    pub(super) fn stale_writes(&self) -> Vec<Stale<'h>> {
         let all = self.shared.iter().chain(self.by_key.values().flatten());
-        all.flat_map(Sequence::stale).collect()
+        all.flat_map(Sequence::stale_writes).collect()
     }
 }
 
@@ -202,7 +202,7 @@ impl<'a, 'h> Sequence<'a, 'h> {
     }
 
     /// The writes that follow a newer token, and one for each gap that only such writes can fill.
-    fn stale(&self) -> Vec<Stale<'h>> {
+    fn stale_writes(&self) -> Vec<Stale<'h>> {
         let mut stale = Vec::new();
         let mut keys: FxHashMap<u32, KeyState<'h>> = FxHashMap::default();
         // Of the first `admitted` unplaced writes, those that would be stale from here on.
@@ -226,8 +226,11 @@ impl<'a, 'h> Sequence<'a, 'h> {
                     && !gap.spans_refusal
                     && let Some(write) = outdated.last().map(|&index| self.unplaced[index])
                     && let Some(token) = write.token
-                    && let Some(found) =
-                        Stale::after(keys[&write.key].maxima.above(token), write, slot.proof)
+                    && let Some(found) = Stale::if_preceded_by(
+                        keys[&write.key].maxima.larger_than(token),
+                        write,
+                        slot.proof,
+                    )
                 {
                     stale.push(Stale {
                         gap: Some(gap.last),
@@ -237,8 +240,8 @@ impl<'a, 'h> Sequence<'a, 'h> {
             }
             if let Some(accepted) = slot.write.acceptance() {
                 let key = keys.entry(slot.write.key).or_default();
-                let newer = key.maxima.above(accepted.token);
-                stale.extend(Stale::after(newer, slot.write, slot.proof));
+                let newer = key.maxima.larger_than(accepted.token);
+                stale.extend(Stale::if_preceded_by(newer, slot.write, slot.proof));
                 key.maxima.add(accepted);
                 key.drain_superseded(&mut outdated);
             }
@@ -259,7 +262,7 @@ impl KeyState<'_> {
     /// Moves the writes whose token has been superseded to `outdated`.
     fn drain_superseded(&mut self, outdated: &mut Vec<usize>) {
         while let Some(&Reverse((token, index))) = self.current.peek()
-            && !self.maxima.above(token).is_empty()
+            && !self.maxima.larger_than(token).is_empty()
         {
             self.current.pop();
             outdated.push(index);

@@ -57,7 +57,7 @@ impl NewerBounds {
 
     /// Whether real time and reads show that `write` did not take effect after any of the newer
     /// writes.
-    fn follows(&self, write: &Write<'_>, horizon: &Horizon) -> bool {
+    fn is_known_to_follow(&self, write: &Write<'_>, horizon: &Horizon) -> bool {
         match write.proof {
             Some(proof) if write.overwrites() => proof.index() < self.current,
             Some(proof) => proof.index() < self.invoked,
@@ -74,13 +74,16 @@ fn suspects_of_key<'h>(
 ) -> Vec<Suspect<'h>> {
     let placed = || writes.iter().filter(|write| write.seq.is_some());
     let last_seq = placed().filter_map(|write| write.seq).max();
-    let observed_at = placed().map(|write| last_current(write).time()).max();
+    let observed_at = placed()
+        .map(|write| last_event_as_latest(write).time())
+        .max();
     let positions = |write: &Write<'h>| match (sequence, write.seq) {
         (None, _) => (i128::MIN, i128::MAX),
         (Some(_), Some(seq)) => (seq, seq),
         (Some(_), None) if write.op.is_ok() => (i128::MIN, i128::MAX),
         (Some(sequence), None) => {
-            let is_over = write.proof.is_none() && observed_at > Some(horizon.of_write(write));
+            let is_over =
+                write.proof.is_none() && observed_at > Some(horizon.observation_deadline(write));
             let limit = last_seq.filter(|_| is_over);
             (
                 sequence.earliest_seq(write),
@@ -100,7 +103,7 @@ fn suspects_of_key<'h>(
             };
             if let Some(newer) = newer
                 && newer.seq < latest
-                && !newer.follows(write, horizon)
+                && !newer.is_known_to_follow(write, horizon)
             {
                 suspects.push(Suspect {
                     op: write.op,
@@ -112,7 +115,7 @@ fn suspects_of_key<'h>(
                 token,
                 seq: earliest,
                 invoked: write.op.invoke.index(),
-                current: last_current(write).index(),
+                current: last_event_as_latest(write).index(),
                 read_at: write.last_read.map(EventRef::time),
             };
             so_far = Some(so_far.map_or(own, |others| others.min(own)));
@@ -122,7 +125,7 @@ fn suspects_of_key<'h>(
 }
 
 /// The last event after which an accepted write was, at some moment, the latest of its key.
-fn last_current<'h>(write: &Write<'h>) -> EventRef<'h> {
+fn last_event_as_latest<'h>(write: &Write<'h>) -> EventRef<'h> {
     let invoke = write.op.invoke;
     write
         .last_read
@@ -151,7 +154,7 @@ impl Horizon {
     }
 
     /// When the client had given up and the faults that may have delayed the request were over.
-    fn of_write(&self, write: &Write<'_>) -> u64 {
+    fn observation_deadline(&self, write: &Write<'_>) -> u64 {
         let given_up = write.op.completion.map_or(u64::MAX, EventRef::time);
         let begun = &self.faults[..self.faults.partition_point(|span| span.0 <= given_up)];
         let healed = begun.last().map_or(0, |span| span.1);

@@ -8,7 +8,7 @@ use crate::shared::holds::Hold;
 use crate::words::{self, Story};
 use crate::{Checked, Reason};
 
-fn ungranted<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<'h>> {
+fn ungranted_writes<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<'h>> {
     writes.iter().filter(|write| {
         write
             .op
@@ -20,12 +20,12 @@ fn ungranted<'a, 'h>(writes: &'a [Write<'h>]) -> impl Iterator<Item = &'a Write<
 }
 
 /// The `invalid` verdict for the first accepted write without a grant, if there is one.
-pub(super) fn accepted(
+pub(super) fn check_accepted(
     history: &History,
     writes: &[Write<'_>],
     grants: &[&Hold<'_>],
 ) -> Option<Checked> {
-    let (op, proof) = ungranted(writes).find_map(|write| Some((write.op, write.proof?)))?;
+    let (op, proof) = ungranted_writes(writes).find_map(|write| Some((write.op, write.proof?)))?;
     let (who, f) = (words::who(op.invoke), op.f());
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
     let mut story = Story::default();
@@ -46,8 +46,8 @@ pub(super) fn accepted(
 }
 
 /// The `unknown` verdict if a write without a grant may have been accepted.
-pub(super) fn undecided(writes: &[Write<'_>]) -> Option<Checked> {
-    let write = ungranted(writes).find(|write| write.may_be_accepted())?;
+pub(super) fn check_possibly_accepted(writes: &[Write<'_>]) -> Option<Checked> {
+    let write = ungranted_writes(writes).find(|write| write.may_be_accepted())?;
     Some(Checked::unknown(Reason::Coverage(format!(
         "{} wrote without ever having been granted the lock, and it is unknown whether the write \
          was accepted",

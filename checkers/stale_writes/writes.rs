@@ -70,14 +70,14 @@ impl<'h> Maxima<'h> {
     }
 
     /// The acceptances with a token larger than `token`.
-    pub(super) fn above(&self, token: i128) -> &[Acceptance<'h>] {
+    pub(super) fn larger_than(&self, token: i128) -> &[Acceptance<'h>] {
         &self.0[self.0.partition_point(|other| other.token <= token)..]
     }
 
     /// The acceptances with a larger token that were proven before `event`. They must have been
     /// added in event order.
-    fn above_before(&self, token: i128, event: EventRef<'_>) -> &[Acceptance<'h>] {
-        let above = self.above(token);
+    fn larger_proven_before(&self, token: i128, event: EventRef<'_>) -> &[Acceptance<'h>] {
+        let above = self.larger_than(token);
         &above[..above.partition_point(|other| other.event.index() < event.index())]
     }
 }
@@ -97,7 +97,7 @@ pub(super) struct Stale<'h> {
 
 impl<'h> Stale<'h> {
     /// The violation, if any `newer` acceptance preceded the write.
-    pub(super) fn after(
+    pub(super) fn if_preceded_by(
         newer: &[Acceptance<'h>],
         write: &Write<'h>,
         event: EventRef<'h>,
@@ -203,8 +203,9 @@ impl<'h> Writes<'h> {
         let resource = self.resources.entry(write.key).or_default();
         let newer = resource
             .accepted
-            .above_before(accepted.token, write.op.invoke);
-        self.stale.extend(Stale::after(newer, write, event));
+            .larger_proven_before(accepted.token, write.op.invoke);
+        self.stale
+            .extend(Stale::if_preceded_by(newer, write, event));
         resource.accepted.add(accepted);
         if write.overwrites() {
             resource.visible.add(accepted);
@@ -239,7 +240,7 @@ impl<'h> Writes<'h> {
         let resource = self.resources.entry(key).or_default();
         resource.accepted.add(read);
         resource.visible.add(read);
-        let newer = resource.visible.above_before(token, op.invoke);
+        let newer = resource.visible.larger_proven_before(token, op.invoke);
         let Some(newest) = newer.last() else { return };
         let landed_later = |write: &&Write<'h>| match (read.seq, newest.seq) {
             (Some(read), Some(newest)) => read > newest,
@@ -249,7 +250,8 @@ impl<'h> Writes<'h> {
         };
         let lags = read.seq.is_some() && read.seq < newest.seq;
         if let Some(write) = write.filter(landed_later) {
-            self.stale.extend(Stale::after(newer, write, event));
+            self.stale
+                .extend(Stale::if_preceded_by(newer, write, event));
         } else if !lags && resource.sources.contains_key(&(None, Some(token))) {
             let newer = newest.token;
             self.old_reads.push(Suspect { op, token, newer });

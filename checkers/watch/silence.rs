@@ -53,7 +53,7 @@ pub(super) fn silent_watch(history: &History) -> Option<Counterexample> {
             poll.start().checked_sub(from_ns)? - covered(&excused, from_ns, poll.start());
         let node = watch.open.node().unwrap_or("its server");
         if silent_ns <= bound_ns
-            || damaged.since(node).is_some()
+            || damaged.damaged_since(node).is_some()
             || was_partitioned(history, &watch)
         {
             return None;

@@ -103,7 +103,7 @@ fn each_guarantee_is_violated_independently() {
         assert_eq!(good.verdict, Verdict::Valid, "{guarantee}: {good:?}");
         let bad = check(&format!("{commits}\n{}", valid.replacen(from, to, 1)));
         assert_eq!(bad.verdict, Verdict::Invalid, "{guarantee}");
-        let counterexample = bad.counterexample.clone().expect("it is invalid");
+        let counterexample = bad.counterexample.clone().expect("a violation");
         assert!(
             counterexample
                 .summary

@@ -304,7 +304,7 @@ impl<'r> Walk<'r> {
         if index.is_multiple_of(1024) || self.steps > 1 << 16 {
             self.budget.spend(1024 + std::mem::take(&mut self.steps))?;
             self.budget
-                .hold(self.clocks_alive * 4 * count as u64 + self.constraints.bytes())?;
+                .hold(self.clocks_alive * 4 * count as u64 + self.constraints.heap_bytes())?;
         }
         Ok(())
     }

@@ -53,15 +53,15 @@ fn refused_acquires_create_no_holds() {
 /// Many locks have no fencing tokens, so `ok` alone is a grant.
 #[test]
 fn a_grant_needs_no_token() {
-    for answer in [
+    for response in [
         "null",
         "true",
         r#""OK""#,
         r#"{"token":null}"#,
         r#"{"token":"a7"}"#,
     ] {
-        let text = format!("0-1 A acquire L {{\"ttl_ms\":4000}} -> {answer}");
-        assert_eq!(certain_holds(&text), [(1, 3800, None)], "{answer}");
+        let text = format!("0-1 A acquire L {{\"ttl_ms\":4000}} -> {response}");
+        assert_eq!(certain_holds(&text), [(1, 3800, None)], "{response}");
     }
 }
 

@@ -133,7 +133,7 @@ fn a_response_is_dated_by_its_request() {
 }
 
 #[test]
-fn of_two_nodes_one_is_enough_if_the_other_is_dead() {
+fn one_of_two_nodes_can_name_the_leader_if_the_other_is_down() {
     let text = "0 n1 n1
         10 n2 n1
         100 n1 !

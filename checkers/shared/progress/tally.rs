@@ -123,7 +123,7 @@ impl<'h> Tally<'h> {
 
     /// The numbers of failed and of all recent requests, if the failure rate is far higher than
     /// before the faults. This is how an unavailable shard appears if replies do not name it.
-    pub(super) fn partly_refused(&self, now: u64) -> Option<(u64, u64)> {
+    pub(super) fn elevated_failure_rate(&self, now: u64) -> Option<(u64, u64)> {
         let recent = self.recent.iter().filter(|one| one.0 + RECENT >= now);
         let (failed, tried) = recent.fold((0, 0), |(failed, tried), one| {
             (failed + u64::from(one.1), tried + 1)

@@ -38,7 +38,7 @@ pub(super) enum Scope<'h> {
 }
 
 impl Scope<'_> {
-    pub(super) fn noun(self) -> &'static str {
+    pub(super) fn title(self) -> &'static str {
         match self {
             Scope::Anywhere => "A function",
             Scope::Group(_) => "A group",
@@ -168,7 +168,7 @@ impl<'a, 'h> Units<'a, 'h> {
         let ending = self.classify(op, reply, at_server.map(unit));
         let scopes = [
             Some(Scope::Anywhere),
-            self.groups.of_op(op).map(Scope::Group),
+            self.groups.group_of(op).map(Scope::Group),
             self.key(op).map(Scope::Key),
         ];
         let has_failed = ending == RequestOutcome::Failed;

@@ -32,17 +32,17 @@ impl<'h> Explainer<'_, 'h> {
                 messages,
                 response,
             } => {
-                let [first, second] = messages.map(|message| self.value(message));
+                let [first, second] = messages.map(|message| self.format_value(message));
                 for (message, response) in messages.into_iter().zip(response) {
                     self.add_offset_row(message, offset, response);
                 }
-                let log = self.log_of(messages[0]);
+                let log = self.log_name_of(messages[0]);
                 format!("Two messages at offset {offset} of {log}: {first} and {second}")
             }
             Anomaly::Aborted(message) => {
                 self.add_send_row(message);
                 self.add_delivery_row(message);
-                let (value, log) = (self.value(message), self.log_of(message));
+                let (value, log) = (self.format_value(message), self.log_name_of(message));
                 format!("Aborted message: {value} of {log} was delivered, although its send failed")
             }
             Anomaly::Repeated {
@@ -53,7 +53,7 @@ impl<'h> Explainer<'_, 'h> {
                 self.add_send_row(message);
                 self.add_delivery_row(message);
                 self.add_offset_row(message, offset, response);
-                let (value, log) = (self.value(message), self.log_of(message));
+                let (value, log) = (self.format_value(message), self.log_name_of(message));
                 let first = self.logs.messages[message as usize].offset.unwrap_or(0);
                 format!(
                     "Duplicate message: {value} of {log} was sent once, and is at offsets {first} and {offset}"
@@ -68,8 +68,8 @@ impl<'h> Explainer<'_, 'h> {
                 {
                     self.add_offset_row(message, offset, response);
                 }
-                let [first, second] = messages.map(|message| self.value(message));
-                let (who, log) = (words::who(response[1]), self.log_of(messages[0]));
+                let [first, second] = messages.map(|message| self.format_value(message));
+                let (who, log) = (words::who(response[1]), self.log_name_of(messages[0]));
                 format!(
                     "Out of order: {who} sent {first} and then {second} to {log}, which stored \
                      them in reverse order"
@@ -82,9 +82,9 @@ impl<'h> Explainer<'_, 'h> {
             } => {
                 self.add_send_row(message);
                 self.add_delivery_row(message);
-                let log = self.log_of(message);
+                let log = self.log_name_of(message);
                 self.add_poll_rows(&log, offsets, polls);
-                let (who, value) = (words::who(polls[1]), self.value(message));
+                let (who, value) = (words::who(polls[1]), self.format_value(message));
                 let [from, to] = offsets;
                 format!(
                     "Skipped message: {who} advanced from offset {from} to {to} of {log} without \
@@ -103,8 +103,8 @@ impl<'h> Explainer<'_, 'h> {
                 format!("Poll went back: {who} received offset {to} of {log} after offset {from}")
             }
             Anomaly::Uncommitted { message, poll } => {
-                let (who, value) = (words::who(poll), self.value(message));
-                let log = self.log_of(message);
+                let (who, value) = (words::who(poll), self.format_value(message));
+                let log = self.log_name_of(message);
                 self.story.add(
                     poll,
                     format!(
@@ -122,7 +122,7 @@ impl<'h> Explainer<'_, 'h> {
     fn explain_lost(&mut self, message: u32) -> String {
         self.add_send_row(message);
         let known = &self.logs.messages[message as usize];
-        let (value, log) = (self.value(message), self.log_of(message));
+        let (value, log) = (self.format_value(message), self.log_name_of(message));
         let offset = known.offset.unwrap_or(0);
         if let Some((later, poll)) = self.logs.next_delivered(known.log, offset) {
             let who = words::who(poll);
@@ -139,11 +139,11 @@ impl<'h> Explainer<'_, 'h> {
         format!("log {}", self.logs.names[log as usize])
     }
 
-    fn log_of(&self, message: u32) -> String {
+    fn log_name_of(&self, message: u32) -> String {
         self.log_name(self.logs.messages[message as usize].log)
     }
 
-    fn value(&self, message: u32) -> String {
+    fn format_value(&self, message: u32) -> String {
         words::value(self.logs.messages[message as usize].value)
     }
 
@@ -152,8 +152,8 @@ impl<'h> Explainer<'_, 'h> {
         let Some(send) = self.logs.messages[message as usize].send else {
             return;
         };
-        let (who, value) = (words::who(send.invoke), self.value(message));
-        let log = self.log_of(message);
+        let (who, value) = (words::who(send.invoke), self.format_value(message));
+        let log = self.log_name_of(message);
         let outcome = match send.outcome() {
             Outcome::Ok => "which is acknowledged",
             Outcome::Fail => "which fails",
@@ -168,8 +168,8 @@ impl<'h> Explainer<'_, 'h> {
     /// Adds a row for the first delivery of a message, if there is one.
     fn add_delivery_row(&mut self, message: u32) {
         if let Some(poll) = self.logs.messages[message as usize].poll {
-            let (who, value) = (words::who(poll), self.value(message));
-            let log = self.log_of(message);
+            let (who, value) = (words::who(poll), self.format_value(message));
+            let log = self.log_name_of(message);
             self.story
                 .add(poll, format!("{who} receives {value} from {log}"));
         }
@@ -177,8 +177,8 @@ impl<'h> Explainer<'_, 'h> {
 
     /// Adds a row for a response that reports a message at an offset.
     fn add_offset_row(&mut self, message: u32, offset: u64, response: EventRef<'h>) {
-        let (who, value) = (words::who(response), self.value(message));
-        let log = self.log_of(message);
+        let (who, value) = (words::who(response), self.format_value(message));
+        let log = self.log_name_of(message);
         let is_send = |op: Op<'_>| op.f() == "send";
         let is_acknowledgement = response
             .partner()

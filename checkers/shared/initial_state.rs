@@ -22,7 +22,7 @@ struct SetupOp {
 /// The history with operations prepended that create its inferred initial state, and the number of
 /// prepended events; `None` if it started empty.
 pub(crate) fn prepend_initial_state(history: &History) -> Option<(History, usize)> {
-    prepend(history, &Leftovers::of(history).found)
+    prepend(history, &InitialState::of(history).found)
 }
 
 fn prepend(history: &History, found: &[SetupOp]) -> Option<(History, usize)> {
@@ -53,7 +53,7 @@ fn prepend(history: &History, found: &[SetupOp]) -> Option<(History, usize)> {
 /// before any operation could have written it.
 pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usize)> {
     let mut registers = FxHashSet::default();
-    let mut unwritten = crate::shared::initial_values::unwritten(history);
+    let mut unwritten = crate::shared::initial_values::unwritten_values(history);
     unwritten.retain(|seen| registers.insert(format!("{:?} {}", seen.key, seen.part)));
     let write = |seen: Unwritten| SetupOp {
         process: None,
@@ -72,15 +72,15 @@ pub(crate) fn prepend_initial_writes(history: &History) -> Option<(History, usiz
 
 /// The initial state inferred so far.
 #[derive(Default)]
-struct Leftovers {
+struct InitialState {
     found: Vec<SetupOp>,
     /// The elements already written or inferred, by key and part.
     known: FxHashSet<String>,
 }
 
-impl Leftovers {
-    fn of(history: &History) -> Leftovers {
-        let mut all = Leftovers::default();
+impl InitialState {
+    fn of(history: &History) -> InitialState {
+        let mut all = InitialState::default();
         for event in history.events() {
             match event.kind() {
                 Kind::Invoke => all.record_invocation(&event.to_event()),

@@ -11,7 +11,7 @@ use verdict::{Budget, Checked, Checker, Verdict};
 
 use crate::counter::LAGGING_READS;
 use crate::shared::deliveries::DELIVERY;
-use crate::shared::{autodetect, initial_values, leftovers, lock_readings, vocabulary};
+use crate::shared::{autodetect, initial_state, initial_values, lock_interpretations, vocabulary};
 
 /// Runs one checker. A violation is rechecked under other interpretations of the history, and a
 /// pass needs enough evidence: see [`verdict::weigh`].
@@ -27,7 +27,7 @@ pub fn run_beside(
     history: &History,
     budget: &Budget,
 ) -> Checked {
-    let found = lock_readings::check(checker, history, budget, &|history| {
+    let found = lock_interpretations::check(checker, history, budget, &|history| {
         let found = vocabulary::withhold_if_skipped(
             checker,
             requested,
@@ -49,8 +49,8 @@ fn check_as_declared(checker: &dyn Checker, history: &History, budget: &Budget) 
     let extended = match starts_empty == Some(&false.into())
         && uses_param(checker, history, STARTS_EMPTY.name)
     {
-        true if reads_registers(checker, history) => leftovers::prepend_initial_writes(history),
-        true => leftovers::prepend_initial_state(history),
+        true if reads_registers(checker, history) => initial_state::prepend_initial_writes(history),
+        true => initial_state::prepend_initial_state(history),
         false => None,
     };
     match extended {
@@ -127,7 +127,7 @@ fn recheck_violation(
 /// its default.
 fn alternatives(history: &History) -> Vec<(&'static str, Value, &'static str)> {
     // One initial value for all registers assumes less than one for each.
-    let initial = initial_values::unwritten(history).into_iter().next();
+    let initial = initial_values::unwritten_values(history).into_iter().next();
     let mut all = Vec::from_iter(initial.map(|seen| (INITIAL.name, seen.value, INITIAL.default)));
     all.extend([
         (STARTS_EMPTY.name, false.into(), "true"),
@@ -245,7 +245,7 @@ mod tests {
             r#":append ["a" "x"] ["a" "x"], :append ["a" "y"] ["a" "y"], :get ["a" nil] ["a" "oldxy"]"#,
             ":release nil nil, :acquire nil nil",
         ] {
-            let history_edn = edn(ops);
+            let history_edn = sequential_edn(ops);
             let verdict_with = |params: &[(&str, Value)]| check(&history_edn, params);
             assert!(
                 matches!(verdict_with(&[]), Verdict::Unknown(_)),
@@ -266,7 +266,7 @@ mod tests {
             ":acquire nil nil, :acquire nil nil",
             ":release nil nil, :release nil nil, :acquire nil nil",
         ] {
-            assert_eq!(check(&edn(ops), &[]), Verdict::Invalid, "{ops}");
+            assert_eq!(check(&sequential_edn(ops), &[]), Verdict::Invalid, "{ops}");
         }
     }
 
@@ -281,7 +281,7 @@ mod tests {
             (":add 1 1, :read nil [\"1\"]", "as strings"),
             (":write \"1\" \"1\", :read nil 1", "as strings"),
         ] {
-            assert_unknown_with(&check(&edn(ops), &[]), hint);
+            assert_unknown_with(&check(&sequential_edn(ops), &[]), hint);
         }
         let twice = "
             {:type :invoke, :f :acquire, :value nil, :process 3}
@@ -293,14 +293,14 @@ mod tests {
             Verdict::Invalid
         );
         // A stale read is a violation whether or not its value is a string.
-        let stale = edn(":write 1 1, :write 2 2, :read nil \"1\"");
+        let stale = sequential_edn(":write 1 1, :write 2 2, :read nil \"1\"");
         assert_eq!(check(&stale, &[]), Verdict::Invalid);
     }
 
     /// A counter whose replicas merge later, as in Maelstrom's counter test.
     #[test]
     fn reads_before_the_final_ones_may_lag() {
-        let history_edn = edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
+        let history_edn = sequential_edn(":add 2 2, :read nil 0, :add 1 1, :read nil 3");
         let marked = |history: &str| history.replace(":process 3", ":process 3, :final? true");
         assert_eq!(check(&history_edn, &[]), Verdict::Invalid);
         assert_unknown_with(
@@ -317,7 +317,7 @@ mod tests {
     }
 
     /// Builds an EDN history of sequential operations, each given as function, argument and result.
-    fn edn(ops: &str) -> String {
+    fn sequential_edn(ops: &str) -> String {
         let op = |(process, op): (usize, &str)| {
             let (f, values) = op.split_once(' ').expect("a function");
             let (argument, output) = split_pair(values);

@@ -52,7 +52,7 @@ impl Explainer<'_> {
         &self.registers.accesses[index as usize]
     }
 
-    fn who(&self, index: u32) -> String {
+    fn process_name(&self, index: u32) -> String {
         words::who(self.history.event(self.access(index).event as usize))
     }
 
@@ -120,7 +120,7 @@ impl Explainer<'_> {
                 };
                 format!(
                     "{} read {} of {}{remark} after it had {had} {}",
-                    self.who(b),
+                    self.process_name(b),
                     self.value(b),
                     self.registers.key(self.history, self.access(b).key),
                     self.value(a)
@@ -128,14 +128,14 @@ impl Explainer<'_> {
             }
             Dependency::Wrote(a, b) => format!(
                 "{} wrote {} after {}",
-                self.who(b),
+                self.process_name(b),
                 self.value(b),
                 self.value(a)
             ),
             Dependency::ReadThenWrote(a, b) => {
                 format!(
                     "{} had read {} when it wrote {}",
-                    self.who(b),
+                    self.process_name(b),
                     self.value(a),
                     self.value(b)
                 )
