@@ -10,7 +10,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 300
     # `./test all` installs Debian 12 packages, and its nodes need namespaces.
     container:
       image: rust:bookworm

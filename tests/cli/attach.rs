@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::sync::MutexGuard;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::lifecycle::{pause, result};
-use crate::machines::{Lab, lab};
+use crate::machines::Lab;
 use crate::support::{Finished, results, schism};
 
 const ATTACH: &str = r#"
@@ -59,7 +58,7 @@ fn wait_until(mut holds: impl FnMut() -> bool) {
 }
 
 struct Staging {
-    lab: MutexGuard<'static, Lab>,
+    lab: Lab,
     dir: TempDir,
     /// All keys with their values and revisions, before any run.
     data: Value,
@@ -68,7 +67,7 @@ struct Staging {
 impl Staging {
     fn new() -> Staging {
         let mut staging = Staging {
-            lab: lab(),
+            lab: Lab::new(),
             dir: tempfile::tempdir().unwrap(),
             data: Value::Null,
         };
@@ -151,15 +150,6 @@ impl Staging {
             store["header"]["revision"].as_u64().unwrap() > 11,
             "the run wrote nothing"
         );
-    }
-}
-
-impl Drop for Staging {
-    fn drop(&mut self) {
-        for host in 2..=4 {
-            self.lab.on(host, "sh /run/member stop KILL");
-        }
-        self.lab.on(1, "rm -rf /run/etcd /run/m*/allow-attach");
     }
 }
 

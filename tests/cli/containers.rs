@@ -4,7 +4,7 @@ mod engine;
 mod fixtures;
 mod images;
 
-use std::sync::LazyLock;
+use std::fs::File;
 
 use crate::lifecycle::Running;
 use crate::support::{program, results, schism};
@@ -30,14 +30,16 @@ fn docker(args: &[&str]) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Builds the image if it is missing.
-pub static IMAGE: LazyLock<()> = LazyLock::new(|| {
+/// Builds the image `schism/conclave`, unless another test has.
+pub fn ensure_image() {
     assert!(docker(&["version"]).is_some(), "Docker is not running");
+    let lock = File::create(concat!(env!("CARGO_TARGET_TMPDIR"), "/image.lock")).unwrap();
+    lock.lock().unwrap();
     if docker(&["image", "inspect", "schism/conclave"]).is_none() {
-        let made = schism(std::path::Path::new("/"), &["image", "build", "conclave"]);
-        assert_eq!(made.code, 0, "{}", made.stderr);
+        let out = schism(std::path::Path::new("/"), &["image", "build", "conclave"]);
+        assert_eq!(out.code, 0, "{}", out.stderr);
     }
-});
+}
 
 /// The containers of one controller.
 fn containers(controller: u32) -> String {
@@ -48,7 +50,7 @@ fn containers(controller: u32) -> String {
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_paused_holder_in_a_container_makes_a_stale_write() {
-    LazyLock::force(&IMAGE);
+    ensure_image();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
     let out = schism(dir.path(), &["run", "s.toml"]);
@@ -61,7 +63,7 @@ fn a_paused_holder_in_a_container_makes_a_stale_write() {
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn containers_are_removed_when_their_controller_is_killed() {
-    LazyLock::force(&IMAGE);
+    ensure_image();
     let mut running = Running::until_step("running workload", SPEC);
     let pid = running.pid();
     assert_ne!(containers(pid), "");
@@ -78,7 +80,7 @@ fn containers_are_removed_when_their_controller_is_killed() {
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_missing_image_is_named_with_a_remedy() {
-    LazyLock::force(&IMAGE);
+    ensure_image();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.toml"), SPEC).unwrap();
     let out = schism(
@@ -98,7 +100,7 @@ fn a_missing_image_is_named_with_a_remedy() {
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_user_defined_fault_is_healed_when_the_controller_is_killed() {
-    LazyLock::force(&IMAGE);
+    ensure_image();
     let system = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/faults/systems/scripted");
     let spec = format!(
         "name = 't'\n[[cell]]\nid = 'a'\nworkload = 'register'\nsystem = '{system}'\nimage = 'schism/conclave'\n\

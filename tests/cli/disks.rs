@@ -2,9 +2,8 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::LazyLock;
 
-use crate::containers::IMAGE;
+use crate::containers::ensure_image;
 use crate::lifecycle::{Running, pause, processes_of};
 use crate::support::{Finished, program, results, schism};
 
@@ -46,7 +45,7 @@ fn assert_lost_writes_and_kept_data(dir: &Path, out: &Finished) {
 #[test]
 #[ignore = "needs Docker, mmdebstrap and /dev/fuse: ./test all"]
 fn power_loss_works_in_containers() {
-    LazyLock::force(&IMAGE);
+    ensure_image();
     let dir = suite(&format!("{LOSES_WRITES}backend = \"docker\"\n"));
     let out = schism(dir.path(), &["run", "s.toml", "--keep-data"]);
     assert_lost_writes_and_kept_data(dir.path(), &out);
@@ -56,7 +55,7 @@ fn power_loss_works_in_containers() {
 #[test]
 #[ignore = "needs root, sshd and /dev/fuse: ./test all"]
 fn power_loss_works_over_ssh() {
-    let (lab, dir) = (crate::machines::lab(), tempfile::tempdir().unwrap());
+    let (lab, dir) = (crate::machines::Lab::new(), tempfile::tempdir().unwrap());
     let mut run = lab.run(dir.path(), LOSES_WRITES, &[]);
     let out = Finished::of(&run.arg("--keep-data").output().unwrap());
     assert_lost_writes_and_kept_data(dir.path(), &out);

@@ -8,7 +8,6 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns};
@@ -37,11 +36,12 @@ pub struct Lab {
     schism: PathBuf,
 }
 
-pub fn lab() -> MutexGuard<'static, Lab> {
-    static LAB: OnceLock<Mutex<Lab>> = OnceLock::new();
-    assert_eq!(missing_prerequisite(), None, "a prerequisite is missing");
-    let lab = LAB.get_or_init(|| Mutex::new(Lab::new()));
-    lab.lock().unwrap_or_else(PoisonError::into_inner)
+impl Drop for Lab {
+    fn drop(&mut self) {
+        // `wait` closes the script's input, which ends all hosts.
+        let _ = self.machines.wait();
+        let _ = fs::remove_dir_all(&self.home);
+    }
 }
 
 fn missing_prerequisite() -> Option<&'static str> {
@@ -58,9 +58,10 @@ fn missing_prerequisite() -> Option<&'static str> {
 }
 
 impl Lab {
-    fn new() -> Lab {
-        let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("machines");
-        let _ = fs::remove_dir_all(&home);
+    pub fn new() -> Lab {
+        assert_eq!(missing_prerequisite(), None, "a prerequisite is missing");
+        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"));
+        let home = home.unwrap().keep();
         fs::create_dir_all(home.join(".ssh")).unwrap();
         for key in ["key", "other", "host"] {
             run_tool(
@@ -87,6 +88,11 @@ impl Lab {
             home,
             schism,
         };
+        for machine in 1..=6 {
+            // Port 22, in hexadecimal.
+            let script = "until grep -q ':0016 ' /proc/net/tcp; do sleep 0.05; done";
+            lab.on(machine, &format!("timeout 60 sh -c \"{script}\""));
+        }
         lab.write_known_hosts(Some("host.pub"));
         let key = lab.home.join("key").display().to_string();
         let config = format!(
@@ -248,7 +254,7 @@ expect = "invalid:stale-writes"
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
-    let lab = lab();
+    let lab = Lab::new();
     let dir = tempfile::tempdir().unwrap();
     // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
@@ -298,7 +304,7 @@ fn assert_times_on_controller_clock(ledger: &Path) {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn a_port_in_use_is_refused_and_its_server_receives_nothing() {
-    let lab = lab();
+    let lab = Lab::new();
     let spec = r#"
 name = "t"
 [[cell]]
@@ -378,7 +384,7 @@ fn signal(process: &Child, signal: Signal) {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn a_killed_controller_leaves_nothing_on_machines() {
-    let lab = lab();
+    let lab = Lab::new();
     let dir = tempfile::tempdir().unwrap();
     let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGKILL);
@@ -389,7 +395,7 @@ fn a_killed_controller_leaves_nothing_on_machines() {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn hosts_clean_up_after_ten_seconds_without_the_controller() {
-    let lab = lab();
+    let lab = Lab::new();
     let dir = tempfile::tempdir().unwrap();
     let mut controller = start_with_faults(&lab, dir.path());
     signal(&controller, Signal::SIGSTOP);
@@ -402,7 +408,7 @@ fn hosts_clean_up_after_ten_seconds_without_the_controller() {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn host_errors_name_the_node_and_a_remedy() {
-    let lab = lab();
+    let lab = Lab::new();
     let spec = r#"
 name = "t"
 [[cell]]

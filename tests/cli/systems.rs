@@ -290,6 +290,7 @@ fn the_go_and_java_modules_match_the_python_module() {
 }
 
 #[test]
+#[ignore = "needs Redis, ZooKeeper, their Python clients and openssl: ./test all"]
 fn shipped_clients_agree_with_their_servers() {
     client_tests("test_clients");
 }

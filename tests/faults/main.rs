@@ -5,7 +5,6 @@
 mod support;
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
 use policy::{Exit, Outcome};
 use report::result::RunResult;
@@ -36,9 +35,6 @@ impl SuiteRun {
 
 /// Runs a suite, and asserts the expected outcome of each cell from `run` and from `check`.
 fn run(name: &str) -> SuiteRun {
-    // Each suite already runs several clusters at once.
-    static ALONE: Mutex<()> = Mutex::new(());
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let path = format!("{}/tests/faults/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let dir = tempfile::tempdir().unwrap();
     let out = support::schism(dir.path(), &["run", &path]);

@@ -1,5 +1,5 @@
 //! The guard test of the registries: every workload, checker and fault has a declaration, client
-//! checks, a cell that `./test all` runs, and a row in the defect matrix.
+//! checks, a cell that `./test all` runs, and a row in the defect matrix. Every system that Debian packages has a cell too.
 
 mod ci;
 
@@ -19,6 +19,15 @@ const WITHOUT_DEFECT: &[(&str, &str)] = &[
     ("election-churn", "the saboteur leaves `status` intact"),
     ("log-pattern", "the saboteur does not write to server logs"),
     ("coverage", "it is never violated, only undecided"),
+];
+
+/// Built-in systems whose servers Debian does not package.
+const NOT_IN_DEBIAN: &[&str] = &[
+    "consul",
+    "hashicorp-vault",
+    "kafka",
+    "kubernetes-lease",
+    "mongodb",
 ];
 
 fn defaults(workload: &dyn Workload) -> Params {
@@ -103,26 +112,30 @@ fn omissions(ci: &ci::Coverage, matrix: &Matrix) -> Vec<String> {
         ];
         require("fault", name, &requirements);
     }
+    for name in systems::SYSTEMS.iter().map(|system| system.name()) {
+        let has_cell = ci.systems.contains(name) || NOT_IN_DEBIAN.contains(&name);
+        require("system", name, &[("cell in `./test all`", has_cell)]);
+    }
     omissions
 }
 
 #[test]
 fn every_registry_entry_is_declared_and_tested() {
-    let omissions = omissions(&ci::Coverage::of(ci::SCRIPT), &Matrix::generate());
+    let omissions = omissions(&ci::Coverage::of(ci::CELLS), &Matrix::generate());
     let help = "see \"Registry entries\" in CONTRIBUTING.md";
     assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
 }
 
 #[test]
-fn the_guard_notices_a_removed_step_and_a_removed_row() {
-    let lines = ci::SCRIPT.lines().filter(|line| !line.contains("vm::"));
+fn the_guard_notices_a_removed_cell_and_a_removed_row() {
+    let lines = ci::CELLS.lines().filter(|line| !line.contains("zookeeper"));
     let ci = ci::Coverage::of(&lines.collect::<Vec<_>>().join("\n"));
     let mut matrix = Matrix::generate();
     matrix.pairs.retain(|pair| row_of(&pair.id) != "bank");
     let expected = [
         "the workload `bank` has no row in the matrix",
         "the checker `bank` has no row in the matrix",
-        "the fault `suspend` has no cell in `./test all`",
+        "the system `zookeeper` has no cell in `./test all`",
     ];
     let omissions = omissions(&ci, &matrix);
     for omission in expected {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
 
-use super::{Lab, lab, signal, until_verified};
+use super::{Lab, signal, until_verified};
 use crate::lifecycle::{pause, result};
 use crate::support::{Finished, results};
 
@@ -68,7 +68,7 @@ fn blocked_links(lab: &Lab) -> Vec<String> {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn partitions_block_exactly_their_links_and_ports() {
-    let lab = lab();
+    let lab = Lab::new();
     // With three hosts all nodes are isolated; with four, the servers use their hosts' addresses.
     for hosts in [3, 4] {
         let dir = tempfile::tempdir().unwrap();
@@ -111,7 +111,7 @@ checker-params = { max_terms = 9 }
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn three_hosts_run_a_partition_unless_a_firewall_blocks_the_tunnel() {
-    let lab = lab();
+    let lab = Lab::new();
     let run = |dir: &Path| Finished::of(&lab.run_on(3, dir, PARTITION, &[]).output().unwrap());
     lab.on(1, "rm -rf /run/m1/logs");
     let out = run(tempfile::tempdir().unwrap().path());
@@ -142,7 +142,7 @@ fn drop_input(lab: &Lab, host: u32, packets: &str) {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn logs_survive_a_lost_connection() {
-    let (lab, dir) = (lab(), tempfile::tempdir().unwrap());
+    let (lab, dir) = (Lab::new(), tempfile::tempdir().unwrap());
     let mut controller = until_verified(lab.run_on(3, dir.path(), CUTS, &[]), dir.path(), 2);
     let copy = results(dir.path(), "t").join("a/nodes/n1/conclave.log");
     let is_copied = || fs::read_to_string(&copy).is_ok_and(|log| log.contains("before the loss"));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Lab, lab, run_tool};
+use super::{Lab, run_tool};
 use crate::support::{Finished, program};
 
 /// Runs `doctor` for the host `db`, in a new home directory. `setup` is a script that runs in its
@@ -31,7 +31,7 @@ fn doctor(lab: &Lab, config: &str, setup: &str) -> Finished {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn supported_options_take_effect() {
-    let lab = lab();
+    let lab = Lab::new();
     for (config, setup) in [
         (
             "AddKeysToAgent confirm\nForwardAgent DIR/agent\nConnectTimeout 10s",
@@ -67,7 +67,7 @@ fn supported_options_take_effect() {
 #[test]
 #[ignore = "needs root, sshd and nftables: ./test all"]
 fn revoked_keys_and_unsupported_options_are_named() {
-    let lab = lab();
+    let lab = Lab::new();
     run_tool(&lab.home, "ssh-keygen", &["-kf", "krl", "host.pub"]);
     for (config, setup, expected) in [
         ("", "echo \"@revoked * $KEY\" >>known_hosts", "is revoked"),

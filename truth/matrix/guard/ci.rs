@@ -1,4 +1,4 @@
-//! The cells that `./test all` runs, found by reading the script and the suites that it names.
+//! The cells that `./test all` runs, found by reading their suites.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,7 +10,8 @@ use systems::System;
 
 use crate::pairs::Matrix;
 
-pub const SCRIPT: &str = include_str!("../../../test");
+/// The cells of shipped suites that run as tests.
+pub const CELLS: &str = include_str!("../../../tests/suites/cells.txt");
 
 /// The names of the registry entries that some cell uses.
 #[derive(Default)]
@@ -18,41 +19,23 @@ pub struct Coverage {
     pub workloads: BTreeSet<&'static str>,
     pub checkers: BTreeSet<&'static str>,
     pub faults: BTreeSet<&'static str>,
+    pub systems: BTreeSet<String>,
 }
 
 impl Coverage {
-    /// What the steps of the function `everything` in this script cover.
-    pub fn of(script: &str) -> Coverage {
+    /// The coverage of these cells, the suites of the end-to-end tests, and the matrix sample.
+    pub fn of(cells: &str) -> Coverage {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let script = script.replace("\\\n", " ");
-        let lines = script.lines().skip_while(|line| *line != "everything() {");
         let mut coverage = Coverage::default();
-        for line in lines.take_while(|line| *line != "}") {
-            // A step is `step "NAME" COMMAND`.
-            let Some((_, command)) = line
-                .split_once("step \"")
-                .and_then(|(_, rest)| rest.split_once('"'))
-            else {
-                continue;
-            };
-            match command.split_whitespace().collect::<Vec<_>>()[..] {
-                ["suite", name, ref options @ ..] => {
-                    let selected = options.windows(2).filter(|pair| pair[0] == "--cell");
-                    let selected: Vec<&str> = selected.map(|pair| pair[1]).collect();
-                    coverage.add_suite(&root.join(format!("suites/{name}.toml")), &selected);
-                }
-                ["target/debug/matrix", "--sample", ..] => coverage.add_sample(),
-                [.., "--test", "faults", "--", "--ignored"] => {
-                    for suite in suites_in(&root.join("tests/faults")) {
-                        coverage.add_suite(&suite, &[]);
-                    }
-                }
-                [.., "--ignored", "vm::"] => {
-                    coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
-                }
-                _ => {}
-            }
+        let lines = cells.lines().filter(|line| !line.starts_with('#'));
+        for (suite, cell) in lines.filter_map(|line| line.split_once(' ')) {
+            coverage.add_suite(&root.join(format!("suites/{suite}.toml")), &[cell.trim()]);
         }
+        for suite in suites_in(&root.join("tests/faults")) {
+            coverage.add_suite(&suite, &[]);
+        }
+        coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
+        coverage.add_sample();
         coverage
     }
 
@@ -92,6 +75,8 @@ impl Coverage {
         let given = cell["workload-params"].as_object().cloned();
         let params = Params::resolve(workload.params(), given.unwrap_or_default()).unwrap();
         self.workloads.insert(workload.name());
+        self.systems
+            .extend(cell["system"].as_str().map(str::to_owned));
         self.checkers.extend(workload.checkers(&params));
         // Custom checkers and faults are in no registry.
         let asserted = items(&cell["asserts"]).filter_map(|name| checkers::find(name.as_str()?));

@@ -1,0 +1,52 @@
+//! The shipped suites and the tutorial. Each line of `cells.txt` is a test.
+
+#[path = "../cli/support.rs"]
+mod support;
+
+use std::fs;
+use std::path::Path;
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use support::{Finished, program, results, schism};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+fn main() {
+    let lines = include_str!("cells.txt").lines();
+    let cells = lines.filter(|line| !line.starts_with('#'));
+    let cells = cells.filter_map(|line| line.split_once(' '));
+    let trials = cells
+        .map(|(suite, cell)| (suite, cell.trim()))
+        .map(|(suite, cell)| Trial::test(format!("{suite}::{cell}"), move || run_cell(suite, cell)))
+        .chain([Trial::test("tutorial", run_tutorial)])
+        // They need the packages that `./test all` installs.
+        .map(|trial| trial.with_ignored_flag(true));
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit();
+}
+
+/// Requires the outcome that the suite expects.
+fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
+    let dir = tempfile::tempdir()?;
+    let path = format!("{ROOT}/suites/{suite}.toml");
+    let out = schism(dir.path(), &["run", &path, "--cell", cell]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let result = results(dir.path(), suite).join(cell).join("result.json");
+    assert!(result.is_file(), "`{cell}` is not a whole cell id");
+    Ok(())
+}
+
+/// Runs the `sh` blocks of the tutorial, and compares schism's exit codes with those that it states.
+fn run_tutorial() -> Result<(), Failed> {
+    let dir = tempfile::tempdir()?;
+    let page = fs::read_to_string(Path::new(ROOT).join("docs/tutorial.md"))?;
+    let blocks = page.split("```sh\n").skip(1);
+    let commands: String = blocks.flat_map(|rest| rest.split("```").next()).collect();
+    let script =
+        format!("schism() {{ \"$0\" \"$@\" && echo 0 >>codes || echo $? >>codes; }}\n{commands}");
+    let args = ["-ec", &script, env!("CARGO_BIN_EXE_schism")];
+    let out = Finished::of(&program(dir.path(), "bash", &args).output()?);
+    let codes = fs::read_to_string(dir.path().join("codes"))?;
+    let actual = (out.code, codes.as_str());
+    assert_eq!(actual, (0, "1\n1\n0\n"), "{}{}", out.stdout, out.stderr);
+    Ok(())
+}
