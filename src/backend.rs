@@ -88,9 +88,6 @@ pub fn name_of(backend: &Backend) -> &str {
 }
 
 /// Checks that the container and VM images of the cells exist.
-///
-/// # Errors
-/// The missing image, and how to get it.
 pub async fn check_images_exist(cells: &[Cell]) -> Result<(), cluster::Error> {
     let mut backends = Vec::new();
     for cell in cells {

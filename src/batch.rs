@@ -24,10 +24,8 @@ use crate::power::{MutationScore, MutationScores};
 use crate::run::{self, RunSpec};
 use crate::suite::{Cell, Suite};
 
-/// The options of a suite run.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The results directory.
     pub results: PathBuf,
     /// Overrides the suite's `jobs`.
     pub jobs: Option<usize>,

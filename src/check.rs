@@ -16,11 +16,9 @@ use history::{Header, History};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
-/// The resource limits of one checker.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     pub time: Duration,
-    /// The memory limit.
     pub bytes: u64,
 }
 
@@ -36,7 +34,6 @@ impl Default for Limits {
     }
 }
 
-/// An unknown checker name.
 #[derive(Debug, thiserror::Error)]
 #[error("unknown checker `{name}`; {hint}")]
 pub struct UnknownChecker {
@@ -45,9 +42,6 @@ pub struct UnknownChecker {
 }
 
 /// Looks up checkers by name or alias.
-///
-/// # Errors
-/// The first unknown name, with a suggestion.
 pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
     let find = |name: &String| {
         checkers::find(name).ok_or_else(|| {
@@ -62,9 +56,6 @@ pub fn select(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChec
 }
 
 /// Like [`select`], but skips the names of the header's custom checkers.
-///
-/// # Errors
-/// The first name that is neither built in nor custom.
 pub fn select_built_in(
     names: &[String],
     header: &Header,

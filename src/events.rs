@@ -48,7 +48,6 @@ pub struct SuiteOutcome {
     pub exit: Exit,
 }
 
-/// A progress event of one cell.
 #[derive(Debug)]
 pub enum CellEvent {
     Began {
@@ -59,7 +58,6 @@ pub enum CellEvent {
     TimeLimit(u64),
     /// The cell runs differently from what the user may expect.
     Warning(String),
-    /// The named stage begins.
     Stage(&'static str),
     /// The workload is running.
     Driving {
@@ -82,7 +80,6 @@ pub enum CellEvent {
 
 /// A consumer that displays or stores events.
 pub trait Reporter: Send + 'static {
-    /// Handles one event.
     fn on_event(&mut self, event: &Event);
 }
 
@@ -116,7 +113,6 @@ impl Events {
             .retain(|reporter| reporter.send(event.clone()).is_ok());
     }
 
-    /// The emitter for one cell.
     pub fn of_cell(&self, id: &str) -> CellEvents {
         CellEvents {
             events: self.clone(),
@@ -131,7 +127,6 @@ impl Events {
     }
 }
 
-/// Emits the events of one cell.
 #[derive(Clone)]
 pub struct CellEvents {
     events: Events,
@@ -139,7 +134,6 @@ pub struct CellEvents {
 }
 
 impl CellEvents {
-    /// Sends an event to every reporter.
     pub fn emit(&self, what: CellEvent) {
         self.events.emit(Event::Cell {
             id: self.id.clone(),

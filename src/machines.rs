@@ -13,7 +13,6 @@ use crate::suite::{Cell, VAULT};
 pub const LINK_CAPABILITIES: [Capability; 3] =
     [Capability::Cut, Capability::Lose, Capability::Delay];
 
-/// The contents of a `--machines` file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MachinesFile {
@@ -21,9 +20,6 @@ struct MachinesFile {
 }
 
 /// Reads a `--machines` file.
-///
-/// # Errors
-/// The error in the file, with its location.
 pub fn load(path: &Path) -> Result<Vec<Machine>, SpecError> {
     let name = path.display().to_string();
     let source = std::fs::read_to_string(path);
@@ -35,9 +31,6 @@ pub fn load(path: &Path) -> Result<Vec<Machine>, SpecError> {
 
 /// Assigns a host to each node, in the order of the nodes. Each server gets its own host; the other
 /// nodes share the least loaded hosts, preferring those without a server.
-///
-/// # Errors
-/// If there are too few hosts for a role.
 pub fn assign(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, String> {
     let may_be = |at: usize, role| {
         let roles = &machines[at].roles;

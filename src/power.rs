@@ -195,9 +195,6 @@ impl MutationScores {
     }
 
     /// Stores the scores in the suite's results directory.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
     pub fn write(&self, results: &Path, suite: &str) -> Result<(), results::Error> {
         let text = serde_json::to_vec_pretty(self).unwrap_or_default();
         write_whole(&results.join(suite).join(FILE), &text)

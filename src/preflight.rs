@@ -47,7 +47,6 @@ pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
     can
 }
 
-/// The default parameters of a fault.
 pub fn default_params(fault: &dyn Fault) -> Params {
     Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
 }

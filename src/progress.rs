@@ -23,7 +23,6 @@ pub struct Progress {
     prints_summary: bool,
 }
 
-/// The progress of a running cell.
 struct CellProgress {
     /// The progress bar, on a terminal.
     bar: Option<ProgressBar>,

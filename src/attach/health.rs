@@ -29,7 +29,6 @@ impl Drop for KillGroupOnDrop {
 }
 
 impl HealthCheck {
-    /// Runs the command once.
     pub async fn check(&self) -> Result<(), String> {
         match timeout(self.timeout, self.run()).await {
             Ok(result) => result.map_err(|error| format!("the health command failed: {error}")),

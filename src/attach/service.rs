@@ -16,7 +16,6 @@ pub(super) struct RawService {
     log: Option<String>,
 }
 
-/// A running service on one host.
 #[derive(Debug)]
 pub struct Service {
     control: ServiceControl,

@@ -10,7 +10,6 @@ use super::service::Service;
 
 /// The running cluster that all cells of a suite test.
 pub struct Attach {
-    /// The services of each server node.
     pub services: BTreeMap<String, Vec<Service>>,
     /// The common start of all runs' key prefixes.
     pub key_prefix: String,

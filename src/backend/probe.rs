@@ -48,9 +48,6 @@ fn in_host_view(line: &str) -> String {
 }
 
 /// Finds a system's version and its client's capabilities. `exe` is the running executable.
-///
-/// # Errors
-/// The missing program or library, and where to install it.
 pub async fn probe_system(
     backend: &Backend,
     system: &System,

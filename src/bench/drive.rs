@@ -27,7 +27,6 @@ use crate::run::{deploy, own_executable, recorder::Recorder};
 /// The number of client threads, and so of concurrent operations, over all clients.
 const THREADS: usize = 1000;
 
-/// The result of one benchmark run.
 struct Measurement {
     ops: u64,
     seconds: f64,

@@ -2,7 +2,6 @@
 
 use crate::run::error::StageError;
 
-/// Why a benchmark failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     #[error(transparent)]

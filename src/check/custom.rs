@@ -22,10 +22,8 @@ const HEADER_FIELD: &str = "custom_checkers";
 /// How much of a checker's output an error message quotes.
 const QUOTED_CHARS: usize = 200;
 
-/// Custom checkers by name.
 pub type CustomCheckers = BTreeMap<String, CustomChecker>;
 
-/// The definition of a custom checker.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CustomChecker {
     /// A shell command.

@@ -10,7 +10,6 @@ use tokio::process::Command;
 
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
-/// The result of a command.
 pub(super) struct Output {
     pub(super) status: ExitStatus,
     pub(super) stdout: String,

@@ -270,7 +270,6 @@ fn report_no_checker(args: &CheckArgs, format: &str, history: &History) -> Exit 
     Exit::Inconclusive
 }
 
-/// Parses the rules of `--map`.
 fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
     if rules.is_empty() {
         return Ok(Mapping::default());

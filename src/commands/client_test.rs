@@ -524,7 +524,6 @@ fn hello_params(workload: &dyn Workload) -> serde_json::Map<String, serde_json::
     workload.header_params(&defaults)
 }
 
-/// Looks up the names of `--workload`.
 fn find_workloads(names: &[String]) -> Result<Vec<&'static dyn Workload>, Exit> {
     let find = |name: &String| match workloads::find(name) {
         Some(workload) if workload.client_checks().is_some() => Ok(workload),

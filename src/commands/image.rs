@@ -37,7 +37,6 @@ enum ImageError {
     NotRoot,
 }
 
-/// Builds an image.
 pub async fn image(args: ImageArgs) -> Exit {
     let ImageWhat::Build {
         system,

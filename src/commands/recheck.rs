@@ -12,7 +12,6 @@ use report::results;
 use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
 
-/// Why a run cannot be rechecked.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecheckError {
     #[error("its history is missing (SHA-256 {0})")]
@@ -27,7 +26,6 @@ fn unreadable(error: impl ToString) -> RecheckError {
     RecheckError::Unreadable(error.to_string())
 }
 
-/// A recomputed run.
 pub(super) struct Rechecked {
     pub(super) kept: PublishedRun,
     /// Why custom checkers gave no verdict. `kept` has their recorded results, so that the rest of

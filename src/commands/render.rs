@@ -10,7 +10,6 @@ use crate::output;
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
 
-/// Prints the job file.
 pub fn render(args: &RenderArgs) -> Exit {
     let suite = match super::read_suite(&args.spec) {
         Ok(suite) => suite,

@@ -36,7 +36,6 @@ use site::{Reply, Site};
 /// The maximum number of pages rendered at once. Histories may be large, and a suite may be running
 /// on this host.
 const RENDERS_MAX: usize = 2;
-/// The chunk size for sending files.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The refresh interval of the pages of a running suite, in seconds.
 const REFRESH_SECONDS: &str = "3";

@@ -165,7 +165,6 @@ struct Trial {
     clock: Clock,
     /// The deadline on `clock`, in nanoseconds.
     until: u64,
-    /// The temporary results directory.
     dir: PathBuf,
     /// The maximum number of runs per plan.
     tries: usize,

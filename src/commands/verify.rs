@@ -15,7 +15,6 @@ use crate::check::custom::Permission;
 use crate::cli::VerifyArgs;
 use crate::output;
 
-/// One verification of a report.
 struct Verification<'a> {
     dir: &'a Path,
     about: About,

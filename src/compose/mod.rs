@@ -33,9 +33,6 @@ pub use variables::value_in_files;
 
 /// Converts a file. `wanted` names the services that become servers, and `language` asks for a
 /// client scaffold even if there is a built-in client.
-///
-/// # Errors
-/// The error in the file, with its location.
 pub fn convert(
     path: &Path,
     wanted: &[String],

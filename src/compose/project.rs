@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::variables::Variables;
 
-/// The state of one conversion.
 pub(super) struct Project<'a> {
     pub dir: &'a Path,
     pub name: String,

@@ -20,7 +20,6 @@ use crate::preflight::clients::blocking_functions;
 /// The first of these that a built-in client supports is the workload of the suite.
 const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
 
-/// The result of a conversion.
 pub struct Conversion {
     /// The built-in system that the image was recognized as.
     pub product: Option<&'static str>,

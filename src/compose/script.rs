@@ -30,7 +30,6 @@ impl<'g> Scripts<'g> {
         }
     }
 
-    /// The script of a group's nodes.
     pub(super) fn start_script(&mut self, services: &[Service]) -> String {
         let mut script = CONTAINER_GUARD.to_owned();
         let is_shared = |(name, value): &(&String, &String)| {

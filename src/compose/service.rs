@@ -29,7 +29,6 @@ pub(super) struct Service {
     pub(super) qualified_names: Vec<String>,
     /// The host names by which other services reach it.
     pub(super) aliases: Vec<String>,
-    /// The static IPv4 addresses.
     pub(super) addresses: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
     /// The whole command, with `entrypoint` for the image's own.

@@ -106,7 +106,6 @@ fn normalize_scalar(text: &str) -> String {
     }
 }
 
-/// Passes each string value through `expand`.
 pub(super) fn expand_values(
     node: &mut Node,
     expand: &mut dyn FnMut(&str) -> Result<String, String>,

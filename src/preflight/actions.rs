@@ -75,9 +75,6 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
 }
 
 /// Sets a node up for an action, before its services start.
-///
-/// # Errors
-/// Why the node cannot run the action, with a remedy.
 pub async fn prepare(
     node: &Node,
     action: &Action,

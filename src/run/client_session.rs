@@ -41,17 +41,14 @@ pub struct Request<'a> {
     pub thread: u64,
     /// The server to address; `None` lets the client choose.
     pub node: Option<&'a str>,
-    /// The function name.
     pub f: &'a str,
     /// The key, or null.
     pub key: Value,
-    /// The argument.
     pub value: Value,
     /// How long the client may wait for the system.
     pub timeout: Duration,
 }
 
-/// A session with one client process.
 pub struct ClientSession {
     connection: ClientConnection,
     last_id: u64,
@@ -66,12 +63,10 @@ impl ClientSession {
         }
     }
 
-    /// The client's handshake response.
     pub fn hello(&self) -> &ClientHello {
         &self.connection.hello
     }
 
-    /// Whether the client supports a function.
     pub fn can(&self, function: &str) -> bool {
         self.connection.hello.can.iter().any(|can| can == function)
     }

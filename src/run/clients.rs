@@ -21,12 +21,9 @@ pub const CLIENT_SERVICE: &str = "client";
 /// The handshake timeout. It is long because some clients must start a JVM first.
 pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
 
-/// The launcher of each client node.
 pub type Launchers = BTreeMap<String, tokio::sync::Mutex<ClientLauncher>>;
 
-/// The client processes of a run.
 pub struct Clients {
-    /// The driver's link to each client.
     pub links: Vec<ClientLink>,
     /// The clients' output, with their index in `links`.
     pub incoming: mpsc::Receiver<(usize, FromClient)>,
@@ -50,7 +47,6 @@ pub enum FromClient {
 pub struct ClientLink {
     /// The name of the client's node.
     pub name: String,
-    /// The client's handshake response.
     pub hello: ClientHello,
     /// Queues requests until [`ClientLink::send`]. They are tagged with their ids.
     pub transport: Transport<u64>,
@@ -71,7 +67,6 @@ impl ClientLink {
     }
 }
 
-/// Why a client is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The node could not start the client, or write to it.
@@ -92,7 +87,6 @@ pub enum ClientError {
 
 /// A connection to a client process that has completed the handshake.
 pub struct ClientConnection {
-    /// The client's handshake response.
     pub hello: ClientHello,
     pub stdin: PipeWriter,
     pub stdout: PipeReader,
@@ -101,9 +95,6 @@ pub struct ClientConnection {
 }
 
 /// Starts a client process on a node and performs the handshake.
-///
-/// # Errors
-/// [`ClientError`], if the client does not start or fails the handshake.
 pub async fn start_and_handshake(
     node: &Node,
     spec: &ServiceSpec,

@@ -9,7 +9,6 @@ use super::deploy::Layout;
 use crate::events::CellEvents;
 use crate::suite::Cell;
 
-/// The arguments of a run.
 pub struct RunSpec {
     pub cell: Cell,
     /// The directory for the run's files. It must exist when the run starts.

@@ -101,7 +101,6 @@ struct PendingOp {
     served_by: ServedBy,
 }
 
-/// The arguments of [`Driver::new`].
 pub struct Setup {
     pub clock: Clock,
     pub recorder: Recorder,
@@ -112,11 +111,9 @@ pub struct Setup {
     pub external: mpsc::UnboundedReceiver<Event>,
     /// The total number of threads; thread `t` belongs to client `t % clients`.
     pub threads: usize,
-    /// The names of the server nodes.
     pub servers: Vec<String>,
     /// The timeout of one operation, in nanoseconds.
     pub op_timeout: u64,
-    /// Workload-specific handling of operations.
     pub interceptor: Option<Box<dyn Interceptor>>,
     /// Receives the number of successful operations.
     pub ok: Arc<AtomicU64>,

@@ -19,7 +19,6 @@ pub enum StageError {
         what: String,
         error: cluster::Error,
     },
-    /// A client is unusable.
     #[error("{node}: {error}{log}")]
     Client {
         node: String,
@@ -27,7 +26,6 @@ pub enum StageError {
         /// The tail of its standard error.
         log: String,
     },
-    /// A service exited unexpectedly.
     #[error("{node}: {service} exited ({how}){log}")]
     Ended {
         node: String,
@@ -47,7 +45,6 @@ pub enum StageError {
     /// Nodes did not become ready in time.
     #[error("not ready within {within}: {why}")]
     NotReady { within: String, why: String },
-    /// The source of observed events failed.
     #[error("{0}")]
     Events(String),
     /// A log could not be read in time.
@@ -60,13 +57,10 @@ pub enum StageError {
     /// The system's templates cannot be rendered for these nodes.
     #[error(transparent)]
     Spec(#[from] SpecError),
-    /// A secret cannot be fetched.
     #[error(transparent)]
     Secret(#[from] systems::secrets::SecretError),
-    /// The system's directory cannot be copied.
     #[error(transparent)]
     Folder(#[from] FolderError),
-    /// The cluster lacks a node.
     #[error("the node {0} is missing")]
     NoNode(String),
     #[error("cannot locate the schism executable: {0}")]
@@ -80,7 +74,6 @@ pub enum StageError {
     /// An attached cluster is unhealthy, or something else controls its services.
     #[error("{0}")]
     Attached(String),
-    /// The nemesis cannot start.
     #[error(transparent)]
     Nemesis(#[from] nemeses::Error),
 }

@@ -101,9 +101,6 @@ impl Exits {
 
     /// Checks that services of the protected resource exited only when a fault killed them.
     /// `killed` names a service once for each such fault.
-    ///
-    /// # Errors
-    /// The first unplanned exit.
     pub fn check_resource(&self, mut killed: Vec<String>) -> Result<(), StageError> {
         let Ok(state) = self.0.lock() else {
             return Ok(());
@@ -155,7 +152,6 @@ fn is_helper(exited: &ExitRecord) -> bool {
     HELPERS.contains(&exited.service.as_str())
 }
 
-/// An observer event for a node.
 pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
     Event::new(0, Process::observer(), Kind::Info, f, value).with_node(node)
 }

@@ -22,7 +22,6 @@ use crate::suite::{Cell, Expect};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a check is at least this many times as long as the check.
 const IDLE_FACTOR: u32 = 20;
-/// The time limit of one check.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// The memory limit for reading the history, and for each checker.
 const BYTES_MAX: u64 = 256 << 20;

@@ -57,7 +57,6 @@ struct LeaseRequest {
 /// A fault that waits for a write. If this is dropped, the fault waits for the next write.
 #[derive(Debug)]
 pub struct WaitingFault {
-    /// The fault's effect on the holder.
     pub effect: Effect,
     start: oneshot::Sender<(String, Duration)>,
 }

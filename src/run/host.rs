@@ -199,7 +199,6 @@ impl MonitorTask {
         }
     }
 
-    /// Polls all agents concurrently.
     async fn poll_agents(&mut self) {
         let responses: Vec<_> = self
             .nodes

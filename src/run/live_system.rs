@@ -36,7 +36,6 @@ const STATUS_WITHIN: Duration = Duration::from_secs(1);
 
 type SharedObserver = Arc<tokio::sync::Mutex<Observer>>;
 
-/// A deployed system.
 pub struct LiveSystem {
     /// The parts of the logs in which faults explain fatal errors.
     pub expected_errors: ExpectedErrors,
@@ -66,9 +65,6 @@ struct State {
 
 impl LiveSystem {
     /// Takes over a system that is ready, and starts recording what its servers report.
-    ///
-    /// # Errors
-    /// If a template cannot be rendered.
     pub async fn new(
         cell: &Cell,
         cluster: &Cluster,
@@ -116,7 +112,6 @@ impl LiveSystem {
         self.cell.definition(node)
     }
 
-    /// Stops recording observer events.
     pub fn stop_watching(&self) {
         self.state().watches.abort_all();
     }

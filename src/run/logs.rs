@@ -36,7 +36,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The overlap between chunks, so that a match across their boundary is found.
 const OVERLAP_BYTES: usize = 4 << 10;
 
-/// The patterns to search for.
 pub struct Patterns {
     texts: Vec<String>,
     set: RegexSet,
@@ -44,9 +43,6 @@ pub struct Patterns {
 
 impl Patterns {
     /// The patterns in these parameters of a history's header.
-    ///
-    /// # Errors
-    /// If a pattern is not a valid regular expression.
     fn from_header(header: &Header, params: &[&str]) -> Result<Patterns, StageError> {
         let named = |param| header.params.get(param).and_then(Value::as_array);
         let named = params.iter().copied().filter_map(named).flatten();

@@ -118,7 +118,6 @@ async fn test_system(
     Ok(collect::collect(run, recording, healed, journal).await)
 }
 
-/// Creates the directory of a run.
 pub fn make_dir(dir: &Path) -> Result<(), StageError> {
     std::fs::create_dir_all(dir).map_err(StageError::file(dir))
 }

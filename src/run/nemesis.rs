@@ -32,7 +32,6 @@ use crate::suite::{Cell, VAULT};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The arguments of [`NemesisTask::start`].
 pub struct Setup<'a> {
     pub cell: &'a Cell,
     pub system: Arc<LiveSystem>,
@@ -41,7 +40,6 @@ pub struct Setup<'a> {
     pub clock: Clock,
     /// The seed for choosing among possible targets.
     pub seed: u64,
-    /// The path of the fault ledger.
     pub ledger: &'a Path,
     /// The state that targets and triggers read.
     pub state: RunState,
@@ -55,7 +53,6 @@ pub struct Setup<'a> {
 /// The faults whose healing the system refused, each with the reason.
 type Refusals = Vec<(u64, String)>;
 
-/// A handle to the running nemesis.
 pub struct NemesisTask {
     time_limit: Arc<AtomicU64>,
     /// The nemesis, if the time limit is derived and so waits for it.
@@ -77,9 +74,6 @@ pub struct NemesisReport {
 
 impl NemesisTask {
     /// Builds the plan and starts the nemesis.
-    ///
-    /// # Errors
-    /// If the ledger cannot be created, or the plan is invalid.
     pub fn start(setup: Setup<'_>) -> Result<NemesisTask, StageError> {
         let cell = setup.cell;
         let faults = cell.faults.clone();

@@ -61,9 +61,6 @@ pub struct Observer {
 
 impl Observer {
     /// Starts the client on a node. `port` is the server's client address.
-    ///
-    /// # Errors
-    /// [`ClientError`], if the handshake fails.
     pub async fn start(
         node: &Node,
         spec: ServiceSpec,
@@ -82,9 +79,6 @@ impl Observer {
     }
 
     /// Starts the same client on a spare node, and adds that node to the servers in its handshake.
-    ///
-    /// # Errors
-    /// As [`Observer::start`].
     pub fn start_on(
         &self,
         node: Node,
@@ -103,15 +97,11 @@ impl Observer {
         &self.node
     }
 
-    /// Whether the client supports `status`.
     pub fn supports_status(&self) -> bool {
         self.session.can(STATUS)
     }
 
     /// Performs an operation of the workload.
-    ///
-    /// # Errors
-    /// [`CallError`].
     pub async fn call(
         &mut self,
         request: &Request<'_>,
@@ -121,9 +111,6 @@ impl Observer {
     }
 
     /// Checks that the server is ready for clients.
-    ///
-    /// # Errors
-    /// Why the server does not seem ready.
     pub async fn is_ready(&mut self, within: Duration) -> Result<(), StatusError> {
         if self.supports_status() {
             let status = self.status(true, within).await?;
@@ -141,9 +128,6 @@ impl Observer {
     }
 
     /// Requests the server's view of the leader, and with `ready`, also its readiness.
-    ///
-    /// # Errors
-    /// If the request fails, or its response is malformed.
     pub async fn status(
         &mut self,
         ready: bool,

@@ -16,7 +16,6 @@ use super::state::RunState;
 /// How long an event may stay buffered before it is written, in nanoseconds.
 const FLUSH_EVERY: u64 = 20_000_000;
 
-/// Writes the history of a run.
 pub struct Recorder {
     writer: HistoryWriter<File>,
     /// The live state, which is updated from every event.
@@ -72,9 +71,6 @@ impl Recorder {
     }
 
     /// Appends the end marker, at the time of the last event, and syncs the file.
-    ///
-    /// # Errors
-    /// If the buffered events cannot be written or synced.
     pub fn finish(mut self) -> io::Result<()> {
         // Ignore failure: the event stays buffered, and the sync retries it.
         let _ = self.writer.append(&Event::end(self.last));

@@ -12,11 +12,9 @@ use super::observe::LeaderBoard;
 /// The cluster's state according to the history so far. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct RunState {
-    /// Each server's view of the leader.
     pub leaders: LeaderBoard,
     /// The events that can trigger a fault.
     pub occurrences: Occurrences,
-    /// The holder of each lock.
     pub holders: HolderBoard,
     /// Notified when the invocation of a process outside the driver has been recorded.
     pub named_invocation: Arc<tokio::sync::Notify>,

@@ -53,7 +53,6 @@ impl Cell {
         custom.or_else(|| Some(checkers::find(name)?.name()))
     }
 
-    /// Whether the cell asserts this property.
     pub fn is_asserted(&self, property: &str) -> bool {
         self.asserts.iter().any(|name| name == property)
     }

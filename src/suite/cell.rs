@@ -17,13 +17,11 @@ use crate::attach::target::Attach;
 /// One test case, with every setting resolved.
 #[derive(Clone)]
 pub struct Cell {
-    /// The name of the cell's suite.
     pub suite: String,
     /// An id that is stable across runs.
     pub id: String,
     pub workload: &'static dyn Workload,
     pub workload_params: Params,
-    /// The system under test.
     pub system: Arc<System>,
     pub system_params: Params,
     /// The resource that the workload's locks protect; unused without locks.

@@ -7,7 +7,6 @@ use params::Param;
 
 use super::fields;
 
-/// A key of a spec file.
 enum Key {
     /// A key with a default and bounds.
     Bounded(&'static Param),
@@ -404,7 +403,6 @@ Each table is a dimension, and every combination of one entry per table is a cel
 `[without]` excludes cells by id or id prefix, with a reason that reports show.
 "#;
 
-/// Renders the page as Markdown.
 pub fn markdown() -> String {
     let mut page = format!("{BEGIN}```toml\n{EXAMPLE}```\n{END}");
     for (of, keys) in TABLES {

@@ -25,104 +25,87 @@ const fn int(name: &'static str, [default, least, most]: [u64; 3], about: &'stat
     Param { name, kind, about }
 }
 
-/// The number of cells of a suite that run at once.
 pub const JOBS: Param = int(
     "jobs",
     [1, 1, 1_000],
     "maximum number of cells that run in parallel",
 );
-/// The time limit of a suite run.
 pub const DEADLINE: Param = duration(
     "deadline",
     ["168h", "1s", "8760h"],
     "time limit for the whole suite run; cells that are still running are healed and stopped",
 );
-/// The time for rerunning and shrinking a suite's new violations.
 pub const FOLLOW_UP: Param = duration(
     "follow-up",
     ["0s", "0s", "168h"],
     "time budget, after all cells have finished, for rerunning new violations and shrinking their \
      plans",
 );
-/// The number of servers of a cell.
 pub const NODES: Param = int("nodes", [3, 1, 100], "number of server nodes");
-/// The maximum number of a cell's servers that faults affect at once.
 pub const MAX_HARMED: Param = int(
     "max-harmed",
     [100, 0, 100],
     "maximum number of servers affected by faults at once",
 );
-/// The duration of a cell's workload.
 pub const TIME_LIMIT: Param = duration(
     "time-limit",
     ["20s", "1s", "24h"],
     "how long operations are generated",
 );
-/// The timeout of a cell's operations.
 pub const OP_TIMEOUT: Param = duration(
     "op-timeout",
     ["5s", "1ms", "1h"],
     "how long a client waits for one operation; time in which the client is paused does not count, and a late reply is still recorded",
 );
-/// The time in which a cell's cluster must recover.
 pub const SETTLE: Param = duration(
     "settle",
     ["10s", "100ms", "1h"],
     "how long the cluster may take to recover after all faults are healed",
 );
-/// The time in which a cell's system must start.
 pub const START_WITHIN: Param = duration(
     "start-within",
     ["1m", "1s", "1h"],
     "how long to wait for all nodes to become ready",
 );
-/// The start time of a fault.
 pub const AT: Param = duration(
     "at",
     ["0s", "0s", "24h"],
     "when the fault is injected, from the start of the workload; must be before the time limit",
 );
-/// The duration of a fault.
 pub const FOR: Param = duration(
     "for",
     ["1s", "1us", "24h"],
     "how long a fault lasts, or `end` until the workload stops",
 );
-/// The version of the generator of random faults.
 pub const VERSION: Param = int(
     "version",
     [3, 1, 3],
     "the plan generator; only version 3 varies parameters, and in version 1 a fault may block the next one or remove its target",
 );
-/// The maximum random delay of a cell's faults.
 pub const FAULT_JITTER: Param = duration(
     "fault-jitter",
     ["0s", "0s", "1h"],
     "all `faults` are delayed together by up to this much, drawn from the seed, so that repeated runs vary in timing",
 );
 
-/// The number of a cell's nodes that are not members at first.
 pub const SPARES: Param = int(
     "spares",
     [1, 1, 100],
     "number of further nodes that membership faults may add",
 );
 
-/// The delay between a trigger's event and its fault.
 pub const DELAY: Param = duration(
     "delay",
     ["0s", "0s", "24h"],
     "with `on`: the time from the event to the injection",
 );
 
-/// The number of injections of a triggered fault.
 pub const REPEAT: Param = int(
     "repeat",
     [1, 1, 1_000],
     "with `on`: how many times to inject it, each on the first event after the previous injection",
 );
 
-/// The frequency of random faults.
 pub const RATE: Param = int(
     "rate",
     [10, 1, 300],

@@ -46,11 +46,9 @@ use raw::RawSuite;
 pub use schedule::fresh_seed;
 use usage::Usage;
 
-/// A suite, ready to run.
 #[derive(Debug)]
 pub struct Suite {
     pub name: String,
-    /// The suite's description.
     pub about: String,
     /// How many cells may run at once.
     pub jobs: usize,
@@ -98,9 +96,6 @@ fn read(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
 
 /// Parses a spec from memory. `path` appears in messages, and directories are resolved relative to
 /// it.
-///
-/// # Errors
-/// The error in the text, with its location.
 pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
     resolve_suite(path, source, false)
 }

@@ -45,9 +45,6 @@ pub enum NameError {
 }
 
 /// Validates a suite name.
-///
-/// # Errors
-/// Why the name is invalid.
 pub fn check_suite(name: &str) -> Result<(), NameError> {
     if !report::results::is_suite(name) {
         return Err(NameError::Suite);
@@ -56,9 +53,6 @@ pub fn check_suite(name: &str) -> Result<(), NameError> {
 }
 
 /// Validates a cell id, and checks that it conflicts with none of `others`.
-///
-/// # Errors
-/// Why the id is invalid.
 fn check_cell<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
     if !id.chars().all(fits) {
@@ -97,9 +91,6 @@ pub struct CellIds(BTreeMap<String, String>);
 
 impl CellIds {
     /// Adds an id.
-    ///
-    /// # Errors
-    /// Why the id is invalid, or conflicts with an earlier one.
     pub fn add(&mut self, id: &str) -> Result<(), NameError> {
         if self.0.len() == CELLS_MAX {
             return Err(NameError::TooMany);

@@ -21,7 +21,6 @@ pub const CELLS_MAX: usize = 100_000;
 /// A byte range of the file.
 type Span = Range<usize>;
 
-/// A spec file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawSuite {
@@ -31,18 +30,14 @@ pub struct RawSuite {
     #[serde(default)]
     pub about: String,
     /// How many cells may run at once.
-    #[serde(default)]
     pub jobs: Option<Spanned<u64>>,
     /// The time limit of a suite run.
-    #[serde(default)]
     pub deadline: Option<Spanned<String>>,
     /// The time for rerunning and shrinking new violations.
-    #[serde(default)]
     pub follow_up: Option<Spanned<String>>,
     /// Suites whose cells are included, by paths relative to this file.
     #[serde(default)]
     pub include: Vec<Spanned<String>>,
-    /// The defaults for every cell.
     #[serde(default)]
     pub defaults: RawCell,
     /// The dimensions of the matrix. Each combination of one entry per table is a cell, whose id is
@@ -130,75 +125,51 @@ impl RawSuite {
     }
 }
 
-/// A cell, or the defaults of all cells.
+/// A cell, or the defaults of all cells. `docs.rs` describes each key.
 #[derive(Debug, Default, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawCell {
-    /// An id that is stable across runs, such as `frozen-holder/naive`.
     pub id: Option<Spanned<String>>,
     pub workload: Option<Spanned<String>>,
     #[serde(default)]
     pub workload_params: RawParams,
-    /// The system under test.
     pub system: Option<Spanned<String>>,
     #[serde(default)]
     pub system_params: RawParams,
-    /// The resource that the workload's locks protect; by default the built-in vault.
     pub resource: Option<Spanned<String>>,
     #[serde(default)]
     pub resource_params: RawParams,
-    /// The number of servers.
     pub nodes: Option<Spanned<u64>>,
-    /// The number of further nodes that membership faults may add.
     pub spares: Option<Spanned<u64>>,
     pub backend: Option<Spanned<String>>,
-    /// The container or VM image of all nodes; by default the system's.
     pub image: Option<Spanned<String>>,
-    /// How long the system may take to start.
     pub start_within: Option<Spanned<String>>,
-    /// How long operations are generated.
     pub time_limit: Option<Spanned<String>>,
-    /// How long one operation may take.
     pub op_timeout: Option<Spanned<String>>,
-    /// How long the cluster may take to recover after all faults are healed.
     pub settle: Option<Spanned<String>>,
-    /// The seed of all random choices.
     pub seed: Option<Spanned<u64>>,
     pub faults: Option<Vec<Spanned<RawFault>>>,
-    /// The maximum random delay of the listed faults.
     pub fault_jitter: Option<Spanned<String>>,
-    /// The first version of the system to which `expect` does not apply.
     pub fixed_in: Option<Spanned<String>>,
-    /// A plan of faults drawn from the seed.
     pub random_faults: Option<Spanned<RawRandom>>,
-    /// The maximum number of servers that faults affect at once.
     pub max_harmed: Option<Spanned<u64>>,
-    /// The expected verdict, if it is not that every asserted property holds.
     pub expect: Option<Spanned<String>>,
-    /// One or more known violations, which are reported but do not fail the run until they expire.
     pub known: Option<RawKnowns>,
-    /// The properties that the cell asserts; by default all that the workload can check.
     #[serde(alias = "claims")]
     pub asserts: Option<Spanned<Vec<String>>>,
-    /// The minimum activity for a conclusive verdict.
     pub coverage: Option<RawCoverage>,
-    /// Checker parameters in addition to those that the workload sets.
     #[serde(default)]
     pub checker_params: RawParams,
-    /// Custom checkers by name.
     #[serde(default)]
     pub checkers: RawParams,
 }
 
-/// A known violation.
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawKnown {
     /// The violation's fingerprint from a report, such as `split-brain:two-leaders-at-once`.
     pub fingerprint: Spanned<String>,
-    /// The URL of the tracking issue.
     pub issue: Spanned<String>,
-    /// The person or team responsible.
     pub owner: String,
     /// The last day on which the violation is tolerated, such as `2026-12-31`.
     pub expires: Spanned<toml::Value>,
@@ -234,7 +205,6 @@ impl<'de> Deserialize<'de> for RawKnowns {
     }
 }
 
-/// An entry of `faults`.
 #[derive(Debug, Clone, Deserialize, PartialEq)]
 #[serde(
     deny_unknown_fields,

@@ -67,9 +67,6 @@ impl Cell {
     }
 
     /// The cell with the faults that the run's seed draws, in time order, and nothing left to draw.
-    ///
-    /// # Errors
-    /// If no fault can be drawn.
     pub fn with_drawn_plan(&self, seed: u64) -> Result<Cell, nemeses::Error> {
         let mut cell = self.clone();
         let jitter_ms = std::mem::take(&mut cell.schedule.jitter_ns) / 1_000_000;

@@ -15,7 +15,6 @@ use tokio::net::{UnixListener, UnixStream};
 
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
-/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The node and the command's arguments, as JSON.
@@ -30,7 +29,6 @@ pub enum Kind {
     Error,
 }
 
-/// Writes one frame.
 pub async fn send(
     to: &mut (impl AsyncWrite + Unpin),
     kind: Kind,
@@ -41,7 +39,6 @@ pub async fn send(
         .await
 }
 
-/// Reads one frame.
 pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Kind, Vec<u8>)> {
     let (tag, length) = (from.read_u8().await?, from.read_u32().await?);
     let kinds = [

@@ -17,7 +17,6 @@ pub const SERVICE_PREFIX: &str = "schism-exec-";
 /// The agent writes standard error to a file, which is read at this interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Serves one connection.
 pub async fn serve(mut stream: UnixStream, cluster: &Cluster, secrets: &Secrets) {
     // Ignore failure: the client may have disconnected.
     let _ = match execute(&mut stream, cluster, secrets).await {

@@ -15,7 +15,6 @@ use crate::output;
 use crate::progress::Progress;
 use crate::suite::{Cell, Suite};
 
-/// The search for one bug.
 #[derive(Default)]
 struct Search {
     runs: u64,

@@ -15,34 +15,30 @@ use report::results::{PUBLISHED, is_night, wall_clock};
 use report::site::{self as pages, Entry, Side, Suite};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
-/// The page of a suite run.
 const INDEX: &str = "index.html";
-/// The page of a run.
 const REPORT: &str = "report.html";
 /// The memory limit for reading a history to render its page.
 const HISTORY_BYTES_MAX: u64 = 1 << 30;
 /// The number of runs per suite on the overview page.
 const OVERVIEW_RUNS: usize = 14;
 
-/// The response to a request.
 pub enum Reply {
-    /// A freshly rendered page.
     Page {
         html: String,
         /// Whether the page should refresh, because a suite is still running.
         is_live: bool,
     },
-    /// A file, sent unchanged.
     File {
         file: File,
         bytes: u64,
         /// The media type.
         kind: &'static str,
     },
-    /// A redirect to another path.
     Redirect(String),
-    /// An error page.
-    Refused { status: u16, why: String },
+    Refused {
+        status: u16,
+        why: String,
+    },
 }
 
 impl Reply {
@@ -61,7 +57,6 @@ impl Reply {
     }
 }
 
-/// The site for a results directory.
 pub struct Site {
     root: PathBuf,
 }

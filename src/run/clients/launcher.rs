@@ -47,9 +47,6 @@ impl ClientLauncher {
     }
 
     /// Starts the first process.
-    ///
-    /// # Errors
-    /// If it cannot start, fails the handshake or lacks a function.
     pub async fn start(&mut self, node: &Node) -> Result<ClientLink, ClientError> {
         let (link, stdout) = self.connect(node).await?;
         self.spawn_reader(stdout);
@@ -57,9 +54,6 @@ impl ClientLauncher {
     }
 
     /// Starts a new process. The driver receives its link after all output of the previous one.
-    ///
-    /// # Errors
-    /// As [`ClientLauncher::start`].
     pub async fn restart(&mut self, node: &Node) -> Result<(), ClientError> {
         if let Some(mut reader) = self.reader.take()
             && tokio::time::timeout(OUTPUT_WITHIN, &mut reader)

@@ -44,18 +44,12 @@ pub fn service_names(cell: &Cell, node: &str) -> Vec<String> {
 }
 
 /// The path of the running executable, which also serves as client, agent and conclave.
-///
-/// # Errors
-/// If the operating system does not report the path.
 pub fn own_executable() -> Result<String, StageError> {
     let path = cluster::own_program().map_err(StageError::Executable)?;
     Ok(path.display().to_string())
 }
 
 /// The path of the running executable, as the nodes see it.
-///
-/// # Errors
-/// As [`own_executable`].
 pub fn executable_on(cluster: &Cluster) -> Result<String, StageError> {
     let path = cluster::own_program().map_err(StageError::Executable)?;
     Ok(cluster.seen(&path).display().to_string())
@@ -68,18 +62,12 @@ fn in_directory(dir: &Path, line: &str) -> String {
 }
 
 /// Copies a system's directory for a run. The copy must be shared with the cluster's nodes.
-///
-/// # Errors
-/// If the copy fails.
 pub fn copy_system(system: &System, dir: &Path) -> Result<PathBuf, StageError> {
     system.folder().write_to(dir)?;
     Ok(dir.canonicalize().unwrap_or_default())
 }
 
 /// The script that runs a system's client on a node, in the copy of the system's directory.
-///
-/// # Errors
-/// If the client's template cannot be rendered.
 pub fn client_script(
     system: &System,
     params: &params::Params,

@@ -41,7 +41,6 @@ impl Barrier {
     }
 }
 
-/// Why a barrier opens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Release {
     /// The client is verified to be paused.

@@ -17,7 +17,6 @@ struct FakeClient {
 }
 
 impl FakeClient {
-    /// The id of the next request.
     async fn next_id(&mut self) -> u64 {
         self.request().await.0
     }

@@ -34,9 +34,6 @@ struct Period {
 
 impl ExpectedErrors {
     /// Starts a period with this excuse, or ends it with `None`.
-    ///
-    /// # Errors
-    /// If the node is gone.
     pub async fn set(
         &self,
         node: &Node,

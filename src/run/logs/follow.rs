@@ -19,9 +19,6 @@ const POLL: Duration = Duration::from_millis(5);
 const POLLS_PER_LISTING: u64 = 50;
 
 /// Follows the logs from their current ends. Each poll records at most one line per pattern and log.
-///
-/// # Errors
-/// When the node is gone.
 pub async fn follow(
     node: Node,
     patterns: Vec<Regex>,

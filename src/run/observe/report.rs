@@ -6,7 +6,6 @@ use serde::de::Error as _;
 use serde_json::{Error, Value, json};
 use systems::Status;
 
-/// A server's reply to `status`.
 #[derive(Debug)]
 pub struct StatusReport {
     pub(super) node: Status,

@@ -27,7 +27,6 @@ const SOURCE_DELAY: (Duration, Duration) = (Duration::from_millis(3), Duration::
 struct HolderTiming {
     /// The end of the grant or of the latest renewal.
     renewed_ns: Option<i64>,
-    /// The lease of the grant.
     lease_ns: i64,
     /// The intervals between the latest renewals, newest first.
     gaps_ns: [Option<i64>; 4],

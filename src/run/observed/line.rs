@@ -10,7 +10,6 @@ use systems::hooks::TimeZone;
 
 use super::timestamp;
 
-/// The function of an observed operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Function {
@@ -65,7 +64,6 @@ pub(super) enum Grant {
     Never,
 }
 
-/// An observed operation.
 #[derive(Debug, Clone)]
 pub(super) struct Operation {
     pub f: Function,

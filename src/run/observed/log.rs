@@ -117,7 +117,6 @@ impl ObservedLog {
             .map(|ms| ms.saturating_mul(1_000_000))
     }
 
-    /// Returns when a source has failed.
     pub async fn wait_for_failure(&self) {
         while self.check().is_ok() {
             sleep(5 * POLL).await;

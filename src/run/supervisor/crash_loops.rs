@@ -21,7 +21,6 @@ pub(super) struct ExpectedExit {
     pub(super) service: String,
     pub(super) how: String,
     pub(super) at: Instant,
-    /// How long the process had run.
     pub(super) uptime: Duration,
 }
 
