@@ -24,7 +24,7 @@ use crate::power::{MutationScore, MutationScores};
 use crate::run::{self, RunSpec};
 use crate::suite::{Cell, Suite};
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Options {
     pub results: PathBuf,
     /// Overrides the suite's `jobs`.
@@ -41,6 +41,18 @@ pub struct Options {
     pub deadline: Option<u64>,
     /// Overrides the suite's `follow-up`, in nanoseconds.
     pub follow_up: Option<u64>,
+}
+
+impl Options {
+    /// Runs each cell once as the suite defines it, without following up violations.
+    pub fn without_follow_up(results: PathBuf) -> Options {
+        Options {
+            results,
+            repeat: 1,
+            follow_up: Some(0),
+            ..Options::default()
+        }
+    }
 }
 
 /// Runs the cells of a suite. `interrupt` receives the exit code for a termination signal.

@@ -30,6 +30,7 @@ mod suite;
 mod summary;
 mod up;
 
+use std::convert::identity;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
@@ -60,33 +61,35 @@ fn main() -> ExitCode {
         output::enable_verbose();
     }
     let exit = match cli.command {
-        Command::Run(args) => with_runtime(commands::run::run(*args)),
-        Command::Up(args) => with_runtime(commands::up::up(args)),
+        Command::Run(args) => with_runtime_fallible(commands::run::run(*args)),
+        Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),
         Command::Exec(args) => {
             return block_on(commands::exec::exec(args))
                 .unwrap_or(commands::exec::FAILED)
                 .into();
         }
-        Command::Plan(args) => with_runtime(commands::plan::plan(&args)),
+        Command::Plan(args) => with_runtime_fallible(commands::plan::plan(&args)),
         Command::Merge(args) => commands::merge::merge(&args),
-        Command::Render(args) => commands::render::render(&args),
+        Command::Render(args) => commands::render::render(&args).unwrap_or_else(identity),
         Command::Trends(args) => commands::trends::trends(&args),
         Command::Compare(args) => commands::trends::compare(&args),
         Command::Serve(args) => with_runtime(commands::serve::serve(args)),
         Command::Prune(args) => commands::prune::prune(&args),
         Command::Publish(args) => with_runtime(commands::publish::publish(args)),
         Command::Verify(args) => with_runtime(commands::verify::verify(args)),
-        Command::Power(args) => with_runtime(commands::power::power(args)),
+        Command::Power(args) => with_runtime_fallible(commands::power::power(args)),
         Command::Shrink(args) => with_runtime(commands::shrink::shrink(args)),
         Command::Check(args) => with_runtime(commands::check::check(args)),
-        Command::Doctor(args) => with_runtime(commands::doctor::doctor(args)),
+        Command::Doctor(args) => with_runtime_fallible(commands::doctor::doctor(args)),
         Command::List(args) => commands::list::list(&args),
         Command::Docs(args) => commands::docs::docs(&args),
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
         Command::EnvFile { name, files } => commands::init::env_file(&name, &files),
-        Command::ClientTest(args) => with_runtime(commands::client_test::client_test(args)),
-        Command::Image(args) => with_runtime(commands::image::image(args)),
+        Command::ClientTest(args) => {
+            with_runtime_fallible(commands::client_test::client_test(args))
+        }
+        Command::Image(args) => with_runtime_fallible(commands::image::image(args)),
         Command::Clean(args) => with_runtime(commands::clean::clean(args)),
         Command::Client(args) => commands::client::client(&args),
         Command::Holder(args) => commands::client::holder(args),
@@ -100,6 +103,10 @@ fn main() -> ExitCode {
 
 fn with_runtime(command: impl Future<Output = Exit>) -> Exit {
     block_on(command).unwrap_or(Exit::Harness)
+}
+
+fn with_runtime_fallible(command: impl Future<Output = commands::CommandResult>) -> Exit {
+    with_runtime(async { command.await.unwrap_or_else(identity) })
 }
 
 fn block_on<T>(command: impl Future<Output = T>) -> Option<T> {

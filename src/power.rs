@@ -48,18 +48,9 @@ pub struct DetectionStats {
 /// workloads.
 pub fn with_seeded_bugs(suite: &Suite) -> Suite {
     let cells = suite.cells.iter().filter(|cell| cell.expect.is_none());
-    Suite {
-        identity: Default::default(),
-        origins: Default::default(),
-        name: format!("{}-power", suite.name),
-        about: "the same plans on a system with seeded bugs".to_owned(),
-        jobs: suite.jobs,
-        deadline: suite.deadline,
-        follow_up: 0,
-        cells: cells.flat_map(mutants_of).collect(),
-        without: BTreeMap::new(),
-        warnings: Vec::new(),
-    }
+    let about = "the same plans on a system with seeded bugs";
+    let cells = cells.flat_map(mutants_of).collect();
+    suite.derive(format!("{}-power", suite.name), about, cells)
 }
 
 /// One variant of a cell for each seeded bug that it could detect.

@@ -12,6 +12,7 @@ use report::result::{Exit, Property, RunResult};
 use report::{printable, results, terminal};
 use serde_json::json;
 
+use super::usage_error;
 use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
 use crate::check::{self, Limits, UnknownChecker};
 use crate::cli::CheckArgs;
@@ -152,10 +153,7 @@ async fn check_one(args: &CheckArgs) -> Exit {
         run,
     } = match load_task(args) {
         Ok(task) => task,
-        Err(refused) => {
-            output::error(refused);
-            return Exit::Usage;
-        }
+        Err(refused) => return usage_error(refused),
     };
     let has_none = selected.is_empty() && stored.is_empty() && args.command.is_none();
     if has_none && history.ops().next().is_some() {

@@ -2,6 +2,7 @@
 
 use report::result::Exit;
 
+use super::harness_error;
 use crate::cli::CleanArgs;
 use crate::output;
 
@@ -15,9 +16,6 @@ pub async fn clean(args: CleanArgs) -> Exit {
             output::remark(format_args!("{} containers removed", removed.len()));
             Exit::Passed
         }
-        Err(error) => {
-            output::error(error);
-            Exit::Harness
-        }
+        Err(error) => harness_error(error),
     }
 }

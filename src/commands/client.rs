@@ -5,8 +5,8 @@ use systems::PROGRAMS;
 use systems::driver::{self, Greet};
 use systems::holder::Holders;
 
+use super::{harness_error, usage_error};
 use crate::cli::{ClientArgs, HolderArgs};
-use crate::output;
 
 /// Runs a built-in client on standard input and output.
 pub fn client(args: &ClientArgs) -> Exit {
@@ -17,8 +17,7 @@ pub fn client(args: &ClientArgs) -> Exit {
         .unwrap_or_default();
     let Some(program) = PROGRAMS.iter().find(|program| program.name == name) else {
         let known = PROGRAMS.iter().map(|program| program.name);
-        output::error(params::Error::unknown("client", name, known));
-        return Exit::Usage;
+        return usage_error(params::Error::unknown("client", name, known));
     };
     run(*program)
 }
@@ -34,9 +33,6 @@ pub fn holder(args: HolderArgs) -> Exit {
 fn run(program: &dyn Greet) -> Exit {
     match driver::run(program) {
         Ok(()) => Exit::Passed,
-        Err(error) => {
-            output::error(error);
-            Exit::Harness
-        }
+        Err(error) => harness_error(error),
     }
 }

@@ -19,6 +19,7 @@ use workloads::client_checks::{ClientChecks, Results};
 
 use self::command::ClientCommand;
 use self::session::{Check, Session};
+use super::{CommandResult, harness_error, usage_error};
 use crate::cli::ClientTestArgs;
 use crate::preflight::clients::blocking_functions;
 use crate::run::client_session::ClientSession;
@@ -40,25 +41,13 @@ const RECONNECT_WITHIN: Duration = Duration::from_secs(30);
 const RESOURCE: &str = "resource";
 
 /// Tests the client of a system and prints a table of the checks.
-pub async fn client_test(mut args: ClientTestArgs) -> Exit {
-    let wanted = match find_workloads(&args.workload) {
-        Ok(wanted) => wanted,
-        Err(exit) => return exit,
-    };
-    let command = match ClientCommand::from_args(&args, &wanted) {
-        Ok(command) => command,
-        Err(error) => {
-            output::error(error);
-            return Exit::Usage;
-        }
-    };
+pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
+    let wanted = find_workloads(&args.workload)?;
+    let command = ClientCommand::from_args(&args, &wanted).map_err(usage_error)?;
     if command.is_some() {
         command::REAL_SYSTEM.clone_into(&mut args.system);
     }
-    let cell = match build_cell(&args) {
-        Ok(cell) => cell,
-        Err(exit) => return exit,
-    };
+    let cell = build_cell(&args)?;
     let mut interrupt = interrupt::listen();
     let tested = async {
         if let Some(command) = &command {
@@ -78,14 +67,11 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
     let tested: Result<Vec<Check>, Box<dyn Error>> = tokio::select! {
         tested = tested => tested,
         // Dropping the test destroys its cluster and files.
-        _ = interrupt.changed() => return interrupt.borrow().unwrap_or(Exit::Interrupted),
+        _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
     let checks = match tested {
         Ok(checks) => checks,
-        Err(error) => {
-            output::error(cell.system.secrets().hide(error.to_string()));
-            return Exit::Harness;
-        }
+        Err(error) => return Err(harness_error(cell.system.secrets().hide(error.to_string()))),
     };
     if checks.is_empty() {
         output::error(format_args!(
@@ -95,9 +81,9 @@ pub async fn client_test(mut args: ClientTestArgs) -> Exit {
         output::remark(
             "hint: `schism docs workloads` lists the functions that each workload needs",
         );
-        return Exit::Nothing;
+        return Err(Exit::Nothing);
     }
-    print_checks(&cell, &checks)
+    Ok(print_checks(&cell, &checks))
 }
 
 fn print_checks(cell: &Cell, checks: &[Check]) -> Exit {
@@ -169,10 +155,7 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         Exit::Usage
     })?;
     let mut cell = suite.cells.into_iter().next().expect("it has a cell");
-    cell.backend = select_backend(args, &cell).map_err(|error| {
-        output::error(error);
-        Exit::Usage
-    })?;
+    cell.backend = select_backend(args, &cell).map_err(usage_error)?;
     Ok(cell)
 }
 

@@ -13,6 +13,7 @@ use serde_json::json;
 use systems::look::{LookError, here};
 
 use self::backends::BackendStatus;
+use super::{CommandResult, harness_error};
 use crate::cli::DoctorArgs;
 use crate::run::own_executable;
 use crate::{backend, interrupt, machines, output, suite};
@@ -21,7 +22,7 @@ use crate::{backend, interrupt, machines, output, suite};
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Probes the host and prints a report. Exits with 4 if no backend works.
-pub async fn doctor(args: DoctorArgs) -> Exit {
+pub async fn doctor(args: DoctorArgs) -> CommandResult {
     let interrupt = interrupt::listen();
     if let Some(file) = &args.machines {
         return report_ssh_hosts(file, args.json).await;
@@ -29,19 +30,13 @@ pub async fn doctor(args: DoctorArgs) -> Exit {
     let probed = probe_this_host().await;
     // The probes have cleaned up by now.
     if let Some(exit) = *interrupt.borrow() {
-        return exit;
+        return Err(exit);
     }
     let HostReport {
         capabilities,
         statuses,
         systems,
-    } = match probed {
-        Ok(here) => here,
-        Err(error) => {
-            output::error(error);
-            return Exit::Harness;
-        }
-    };
+    } = probed.map_err(harness_error)?;
     let usable = statuses.iter().find(|status| status.works == Some(true));
     if args.json {
         let systems = systems.iter().map(|(name, version)| match version {
@@ -64,7 +59,7 @@ pub async fn doctor(args: DoctorArgs) -> Exit {
         print_statuses("--backend", &statuses);
         print_systems(&systems);
     }
-    usable.map_or(Exit::Harness, |_| Exit::Passed)
+    usable.map(|_| Exit::Passed).ok_or(Exit::Harness)
 }
 
 /// The capabilities, backends and installed systems of this host.
@@ -94,21 +89,12 @@ async fn probe_this_host() -> Result<HostReport, cluster::Error> {
 
 /// Prints the capabilities of each SSH host, and remedies for missing ones. Exits with 4 if a host
 /// is unusable.
-async fn report_ssh_hosts(file: &Path, as_json: bool) -> Exit {
-    let machines = match machines::load(file) {
-        Ok(machines) => machines,
-        Err(error) => {
-            suite::print_error(&error);
-            return Exit::Usage;
-        }
-    };
-    let probes = match cluster::look(&machines).await {
-        Ok(probes) => probes,
-        Err(error) => {
-            output::error(error);
-            return Exit::Harness;
-        }
-    };
+async fn report_ssh_hosts(file: &Path, as_json: bool) -> CommandResult {
+    let machines = machines::load(file).map_err(|error| {
+        suite::print_error(&error);
+        Exit::Usage
+    })?;
+    let probes = cluster::look(&machines).await.map_err(harness_error)?;
     let mut statuses = Vec::new();
     for (host, look) in machines.iter().zip(&probes) {
         let alone = cluster::Backend::Machines(vec![host.clone()]);
@@ -129,7 +115,7 @@ async fn report_ssh_hosts(file: &Path, as_json: bool) -> Exit {
     } else {
         print_statuses("host", &statuses);
     }
-    if usable { Exit::Passed } else { Exit::Harness }
+    Ok(if usable { Exit::Passed } else { Exit::Harness })
 }
 
 /// Prints a table of backends or hosts, followed by each remedy once, with its command unwrapped.

@@ -11,6 +11,7 @@ use report::result::Exit;
 use systems::System;
 use tokio::process::{Child, Command};
 
+use super::{CommandResult, harness_error, usage_error};
 use crate::backend::{VM, guest_image_of, image_of};
 use crate::cli::{ImageArgs, ImageWhat};
 use crate::output;
@@ -37,7 +38,7 @@ enum ImageError {
     NotRoot,
 }
 
-pub async fn image(args: ImageArgs) -> Exit {
+pub async fn image(args: ImageArgs) -> CommandResult {
     let ImageWhat::Build {
         system,
         backend,
@@ -46,10 +47,9 @@ pub async fn image(args: ImageArgs) -> Exit {
     let is_codename =
         |name: &&String| !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase());
     if let Some(name) = release.as_ref().filter(|name| !is_codename(name)) {
-        output::error(format_args!(
+        return Err(usage_error(format_args!(
             "--release: expected a Debian codename such as bookworm or trixie, found `{name}`"
-        ));
-        return Exit::Usage;
+        )));
     }
     let found = match super::is_system_dir(&system) {
         true => System::load(Path::new(&system)).map_err(|error| suite::render(&error, false)),
@@ -58,13 +58,7 @@ pub async fn image(args: ImageArgs) -> Exit {
             params::Error::unknown("system", &system, known).to_string()
         }),
     };
-    let system = match found {
-        Ok(system) => system,
-        Err(error) => {
-            output::error(error);
-            return Exit::Usage;
-        }
-    };
+    let system = found.map_err(usage_error)?;
     let suffix = |separator: char| {
         release
             .as_ref()
@@ -94,16 +88,9 @@ pub async fn image(args: ImageArgs) -> Exit {
         Some(image) => build_vm_image(image, &release, system.packages()).await,
         None => build_container_image(&name, &release, system.packages(), &backend).await,
     };
-    match built {
-        Ok(()) => {
-            output::line(name);
-            Exit::Passed
-        }
-        Err(error) => {
-            output::error(error);
-            Exit::Harness
-        }
-    }
+    built.map_err(harness_error)?;
+    output::line(name);
+    Ok(Exit::Passed)
 }
 
 /// The kernel package for VMs. The cloud variant has the disk driver built in.

@@ -7,6 +7,7 @@ use report::result::Exit;
 use systems::System;
 use systems::init::{self, Files, LANGUAGES, Language};
 
+use super::usage_error;
 use crate::cli::InitArgs;
 use crate::suite::{self, built_in};
 use crate::{compose, output};
@@ -66,11 +67,6 @@ fn create(args: &InitArgs) -> Result<(), Exit> {
         converted.files,
         &converted.summary,
     )
-}
-
-fn usage_error(message: impl std::fmt::Display) -> Exit {
-    output::error(message);
-    Exit::Usage
 }
 
 fn file_error((path, error): (PathBuf, std::io::Error)) -> Exit {

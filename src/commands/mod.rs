@@ -27,6 +27,7 @@ pub mod trends;
 pub mod up;
 pub mod verify;
 
+use std::fmt::Display;
 use std::path::Path;
 
 use report::result::Exit;
@@ -34,6 +35,27 @@ use report::terminal;
 
 use crate::output;
 use crate::suite::{self, Suite};
+
+/// The exit code of a command; `Err` if it stopped early, after printing the reason.
+pub type CommandResult = Result<Exit, Exit>;
+
+/// Prints an error, and returns the exit code for invalid input.
+fn usage_error(error: impl Display) -> Exit {
+    output::error(error);
+    Exit::Usage
+}
+
+/// Prints an error, and returns the exit code for a harness failure.
+fn harness_error(error: impl Display) -> Exit {
+    output::error(error);
+    Exit::Harness
+}
+
+/// Parses the duration given for a flag into nanoseconds, and prints its error.
+fn duration_flag(flag: &str, text: Option<&str>) -> Result<Option<u64>, Exit> {
+    let parsed = text.map(params::parse_duration).transpose();
+    parsed.map_err(|error| usage_error(format_args!("{flag}: {error}")))
+}
 
 /// Reads a suite file, and prints its error if it is invalid.
 fn read_suite(spec: &Path) -> Result<Suite, Exit> {

@@ -3,32 +3,30 @@
 use report::result::Exit;
 use serde_json::json;
 
+use super::CommandResult;
 use crate::cli::PlanArgs;
 use crate::suite::Cell;
 use crate::{backend, interrupt, output, preflight};
 
 /// Lists the cells with their ids, which depend only on the suite.
-pub async fn plan(args: &PlanArgs) -> Exit {
-    let suite = match super::read_suite(&args.spec) {
-        Ok(suite) => suite,
-        Err(exit) => return exit,
-    };
+pub async fn plan(args: &PlanArgs) -> CommandResult {
+    let suite = super::read_suite(&args.spec)?;
     let mut interrupt = interrupt::listen();
     let review = tokio::select! {
         review = preflight::clients::review(&suite, !args.no_client) => review,
         // Dropping the review kills the client and deletes its directory.
-        _ = interrupt.changed() => return interrupt.borrow().unwrap_or(Exit::Interrupted),
+        _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
     for warning in &review.warnings {
         output::remark(format_args!("warning: {warning}"));
     }
     if !review.errors.is_empty() {
-        return super::prepare::print_spec_errors(review.errors);
+        return Err(super::prepare::print_spec_errors(review.errors));
     }
     if args.json {
         let cells: Vec<serde_json::Value> = suite.cells.iter().map(as_json).collect();
         output::line(json!({ "suite": suite.name, "jobs": suite.jobs, "cells": cells }));
-        return Exit::Passed;
+        return Ok(Exit::Passed);
     }
     let rows = suite.cells.iter().map(|cell| {
         let expect = cell.expect.as_ref().map(ToString::to_string);
@@ -45,7 +43,7 @@ pub async fn plan(args: &PlanArgs) -> Exit {
         ]
     });
     super::print_table(&["cell", "test", "time limit", "faults", "expected"], rows);
-    Exit::Passed
+    Ok(Exit::Passed)
 }
 
 fn as_json(cell: &Cell) -> serde_json::Value {

@@ -8,6 +8,7 @@ use cluster::Backend;
 use report::result::Exit;
 use tokio::sync::watch;
 
+use super::{harness_error, usage_error};
 use crate::batch::{self, Options};
 use crate::cli::BackendArgs;
 use crate::events::{Events, SuiteOutcome};
@@ -73,10 +74,7 @@ pub(super) async fn assign_and_check_backends(
     }
     backend::check_images_exist(&suite.cells)
         .await
-        .map_err(|error| {
-            output::error(error);
-            Exit::Harness
-        })
+        .map_err(harness_error)
 }
 
 /// Like [`load`], for a suite that is already resolved.
@@ -149,10 +147,7 @@ pub(super) async fn run_suite(
     let mut reporters = vec![events.report_to(Summary), events.report_to(progress)];
     reporters.extend(github.map(|github| events.report_to(github)));
     let outcome = batch::run(suite, options, interrupt.clone(), &events).await;
-    let outcome = outcome.map_err(|error| {
-        output::error(error);
-        Exit::Harness
-    })?;
+    let outcome = outcome.map_err(harness_error)?;
     for reporter in reporters {
         // A reporter that panicked does not fail the suite.
         let _ = reporter.await;
@@ -170,10 +165,9 @@ fn refuse_unused_image(spec: &Path, suite: &Suite) -> Result<(), Exit> {
             && !suite.cells.iter().any(runs_it)
         {
             let (spec, id, name) = (spec.display(), &cell.id, backend::name_of(&cell.backend));
-            output::error(format_args!(
+            return Err(usage_error(format_args!(
                 "{spec}: cell `{id}`: the backend {name} cannot run the image {image}: remove `backend` or `image`"
-            ));
-            return Err(Exit::Usage);
+            )));
         }
     }
     Ok(())
@@ -192,16 +186,14 @@ fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), E
             .map(backend::for_image);
         let name = wanted_backend.or(implied).unwrap_or(own);
         if selection.image.is_some() && !backend::uses_image(name) {
-            output::error(format_args!(
+            return Err(usage_error(format_args!(
                 "the backend {name} cannot run `--image`: use `--backend docker`, `podman` or `vm`"
-            ));
-            return Err(Exit::Usage);
+            )));
         }
         if selection.machines.is_some() && name != backend::SSH {
-            output::error(format_args!(
+            return Err(usage_error(format_args!(
                 "`--machines` needs the backend ssh: remove it or `--backend {name}`"
-            ));
-            return Err(Exit::Usage);
+            )));
         }
         let image = selection.image.or(cell.image.as_deref());
         if let Some(image) = image.filter(|_| !backend::uses_image(name)) {
@@ -212,8 +204,7 @@ fn assign_backends(suite: &mut Suite, selection: &Selection<'_>) -> Result<(), E
         }
         let Some(backend) = backend::by_name(name, image, &cell.system) else {
             let known = backend::BACKENDS.iter().copied();
-            output::error(params::Error::unknown("backend", name, known));
-            return Err(Exit::Usage);
+            return Err(usage_error(params::Error::unknown("backend", name, known)));
         };
         cell.backend = backend;
     }
@@ -228,8 +219,9 @@ fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
             continue;
         }
         let Some(file) = file else {
-            output::error("the ssh backend needs hosts: list them with `--machines FILE`");
-            return Err(Exit::Usage);
+            return Err(usage_error(
+                "the ssh backend needs hosts: list them with `--machines FILE`",
+            ));
         };
         if listed.is_none() {
             listed = Some(machines::load(file).map_err(|error| {
@@ -241,10 +233,9 @@ fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
             listed.as_deref().unwrap_or_default(),
             &cell.roster_with_spares(),
         );
-        cell.backend = Backend::Machines(assigned.map_err(|why| {
-            output::error(format_args!("{}: {why}", file.display()));
-            Exit::Usage
-        })?);
+        cell.backend = Backend::Machines(
+            assigned.map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?,
+        );
     }
     Ok(())
 }

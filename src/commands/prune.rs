@@ -5,26 +5,25 @@ use std::fs;
 use report::result::Exit;
 use report::{plural, prune, results};
 
+use super::{harness_error, usage_error};
 use crate::cli::PruneArgs;
 use crate::output;
 
 /// Deletes and lists the prunable suite runs.
 pub fn prune(args: &PruneArgs) -> Exit {
     if !args.results.is_dir() {
-        output::error(format_args!(
+        return usage_error(format_args!(
             "{} is not a directory",
             args.results.display()
         ));
-        return Exit::Usage;
     }
     let keep = usize::try_from(args.keep).unwrap_or(usize::MAX);
     let nights = match prune::prunable(&args.results, keep, results::wall_clock()) {
         Ok(nights) => nights,
         Err(error) => {
-            output::error(format_args!(
+            return harness_error(format_args!(
                 "published reports: {error}; nothing was removed"
             ));
-            return Exit::Harness;
         }
     };
     let mut exit = Exit::Passed;

@@ -4,33 +4,31 @@
 
 use report::result::Exit;
 
+use super::{CommandResult, usage_error};
 use crate::cli::{RenderArgs, Scheduler};
 use crate::output;
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
 
-pub fn render(args: &RenderArgs) -> Exit {
-    let suite = match super::read_suite(&args.spec) {
-        Ok(suite) => suite,
-        Err(exit) => return exit,
-    };
+pub fn render(args: &RenderArgs) -> CommandResult {
+    let suite = super::read_suite(&args.spec)?;
     let cells = suite.cells.len();
     if args.shards == 0 || args.shards > cells {
         let cells = report::plural(cells as u64, "cell");
-        output::error(format_args!(
+        return Err(usage_error(format_args!(
             "{} has {cells}: --shards must be between 1 and the number of cells",
             suite.name
-        ));
-        return Exit::Usage;
+        )));
     }
     let Some(spec) = args
         .spec
         .to_str()
         .filter(|spec| !spec.contains(char::is_control))
     else {
-        output::error("the suite path must be valid UTF-8 without control characters");
-        return Exit::Usage;
+        return Err(usage_error(
+            "the suite path must be valid UTF-8 without control characters",
+        ));
     };
     let plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let job: String = "night-"
@@ -67,5 +65,5 @@ pub fn render(args: &RenderArgs) -> Exit {
         rest = &at[taken..];
     }
     output::print(out + rest);
-    Exit::Passed
+    Ok(Exit::Passed)
 }

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::prepare::{HINT, Selection, load, run_suite, select_runnable};
 use super::shrink::shrink_within;
+use super::{CommandResult, duration_flag};
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::events::SuiteOutcome;
@@ -20,25 +21,15 @@ use crate::{interrupt, output};
 const REPEAT_SMALLEST: usize = 5;
 
 /// Runs a suite and prints the results.
-pub async fn run(args: RunArgs) -> Exit {
-    let durations = [
-        ("--deadline", &args.deadline),
-        ("--follow-up", &args.follow_up),
-    ];
-    let durations = durations.map(|(flag, text)| {
-        let read = text.as_deref().map(params::parse_duration).transpose();
-        read.map_err(|error| output::error(format_args!("{flag}: {error}")))
-    });
-    let [Ok(deadline), Ok(follow_up)] = durations else {
-        return Exit::Usage;
-    };
+pub async fn run(args: RunArgs) -> CommandResult {
+    // Report the errors of both flags.
+    let deadline = duration_flag("--deadline", args.deadline.as_deref());
+    let follow_up = duration_flag("--follow-up", args.follow_up.as_deref());
+    let (deadline, follow_up) = (deadline?, follow_up?);
     let interrupt = interrupt::listen();
-    let mut suite = match suite_of(&args, &interrupt).await {
-        Ok(suite) => suite,
-        Err(exit) => return exit,
-    };
+    let mut suite = suite_of(&args, &interrupt).await?;
     if args.dry_run {
-        return crate::attach::dry_run(&suite, args.seed);
+        return Ok(crate::attach::dry_run(&suite, args.seed));
     }
     suite.identity.run_id = args.run_id;
     let options = Options {
@@ -59,7 +50,7 @@ pub async fn run(args: RunArgs) -> Exit {
             "shard {shard} is empty: {} has {cells}",
             suite.name
         ));
-        return Exit::Nothing;
+        return Err(Exit::Nothing);
     }
     let ran = run_suite(
         &suite,
@@ -80,7 +71,7 @@ pub async fn run(args: RunArgs) -> Exit {
     if exit == Exit::Harness {
         output::remark(HINT);
     }
-    exit
+    Ok(exit)
 }
 
 /// The suite that the arguments name or describe.

@@ -9,6 +9,7 @@ use report::result::Exit;
 use report::results::short_id;
 
 use super::prepare::{Selection, load, run_suite};
+use super::usage_error;
 use crate::batch::{self, Options};
 use crate::cli::ShrinkArgs;
 use crate::events::{Events, SuiteOutcome};
@@ -27,14 +28,10 @@ const SMALLEST: &str = "smallest.toml";
 
 /// Minimizes the plan of a run while it still reproduces the same violation.
 pub async fn shrink(args: ShrinkArgs) -> Exit {
-    let within = match params::parse_duration(&args.within) {
-        Ok(within) => within,
-        Err(error) => {
-            output::error(format_args!("--within: {error}"));
-            return Exit::Usage;
-        }
-    };
-    shrink_within(args, within, &interrupt::listen()).await
+    match params::parse_duration(&args.within) {
+        Ok(within) => shrink_within(args, within, &interrupt::listen()).await,
+        Err(error) => usage_error(format_args!("--within: {error}")),
+    }
 }
 
 /// Like [`shrink`], with a time limit in nanoseconds. Also stores the minimized plan with the run.
@@ -57,10 +54,9 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
     };
     cell.custom_checkers.retain(|name, _| *name == property);
     if !cell.custom_checkers.is_empty() && !args.custom.run_custom_checkers {
-        output::error(format_args!(
+        return usage_error(format_args!(
             "`{property}` is a custom checker: pass --run-custom-checkers to execute it"
         ));
-        return Exit::Usage;
     }
     // Only this violation may stop a run early or fail it.
     let cell = Cell {
@@ -103,14 +99,10 @@ pub(super) async fn shrink_within(args: ShrinkArgs, within: u64, interrupt: &Int
     let left = args.run.join(SMALLEST);
     let written = std::fs::write(&left, smallest.to_toml(smallest.seed.unwrap_or(0), &[]));
     let options = Options {
-        results: args.results,
         jobs: args.jobs,
-        seed: None,
-        keep_data: false,
-        shard: None,
         repeat: args.repeat,
         deadline: Some(within.saturating_sub(trial.clock.now())),
-        follow_up: Some(0),
+        ..Options::without_follow_up(args.results)
     };
     let suite = trial.suite_of(&smallest);
     let ended = match run_suite(&suite, &options, &trial.interrupt, Progress::new(), None).await {
@@ -203,14 +195,8 @@ impl Trial {
     /// Runs a plan once, and returns the time of the violation in nanoseconds if it occurred.
     async fn run(&self, cell: &Cell, left: u64) -> Option<u64> {
         let options = Options {
-            results: self.dir.clone(),
-            jobs: None,
-            seed: None,
-            keep_data: false,
-            shard: None,
-            repeat: 1,
             deadline: Some(left),
-            follow_up: Some(0),
+            ..Options::without_follow_up(self.dir.clone())
         };
         let suite = self.suite_of(cell);
         // No reporters: trial runs show no progress.
@@ -234,17 +220,8 @@ impl Trial {
     }
 
     fn suite_of(&self, cell: &Cell) -> Suite {
-        Suite {
-            identity: Default::default(),
-            origins: Default::default(),
-            name: self.suite.name.clone(),
-            about: "the smallest plan that reproduces a violation".to_owned(),
-            jobs: self.suite.jobs,
-            deadline: self.suite.deadline,
-            follow_up: 0,
-            cells: vec![cell.clone()],
-            without: Default::default(),
-            warnings: Vec::new(),
-        }
+        let about = "the smallest plan that reproduces a violation";
+        self.suite
+            .derive(self.suite.name.clone(), about, vec![cell.clone()])
     }
 }

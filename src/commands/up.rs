@@ -6,6 +6,7 @@ use tokio::sync::watch;
 
 use super::adhoc;
 use super::prepare::{self, HINT, Selection};
+use super::{CommandResult, harness_error, usage_error};
 use crate::cli::UpArgs;
 use crate::events::Events;
 use crate::run::{self, RunSpec};
@@ -14,20 +15,15 @@ use crate::up::Listener;
 use crate::{interrupt, output, preflight};
 
 /// Runs a cluster until a signal stops it.
-pub async fn up(args: UpArgs) -> Exit {
-    keep_running(&args).await.unwrap_or_else(|exit| exit)
-}
-
-async fn keep_running(args: &UpArgs) -> Result<Exit, Exit> {
+pub async fn up(args: &UpArgs) -> CommandResult {
     let mut interrupt = interrupt::listen();
     let suite =
         adhoc::for_up(&args.system, args.nodes, &args.system_param).map_err(super::spec_error)?;
     let listener = Listener::bind(&args.dir).map_err(|error| {
-        output::error(format_args!(
+        usage_error(format_args!(
             "{}: {error}; choose another directory with --dir",
             args.dir.display()
-        ));
-        Exit::Usage
+        ))
     })?;
     let cell = runnable_cell(suite, args).await?;
     let dir = args.dir.join(format!(
@@ -35,10 +31,7 @@ async fn keep_running(args: &UpArgs) -> Result<Exit, Exit> {
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),
         results::short_id()
     ));
-    run::make_dir(&dir).map_err(|error| {
-        output::error(error);
-        Exit::Harness
-    })?;
+    run::make_dir(&dir).map_err(harness_error)?;
     output::remark(format_args!(
         "starting {}; logs: {}",
         cell.system.name(),

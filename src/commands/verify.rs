@@ -11,6 +11,7 @@ use report::{plural, printable, results};
 
 use super::publish::read_toml;
 use super::recheck::{RecheckError, Rechecked, recheck};
+use super::usage_error;
 use crate::check::custom::Permission;
 use crate::cli::VerifyArgs;
 use crate::output;
@@ -30,10 +31,7 @@ pub async fn verify(args: VerifyArgs) -> Exit {
     let dir = args.report.as_path();
     let files = match published::compare_sums(dir) {
         Ok(files) => files,
-        Err(error) => {
-            output::error(printable(&format!("not a published report: {error}")));
-            return Exit::Usage;
-        }
+        Err(error) => return usage_error(printable(&format!("not a published report: {error}"))),
     };
     let mut report = Verification::open(dir);
     for (name, status) in &files {

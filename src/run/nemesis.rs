@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use cluster::Cluster;
@@ -133,7 +133,7 @@ impl NemesisTask {
                         };
                     limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
                 }
-                let mut translator = translator.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut translator = lock(&translator);
                 if let Some(event) = translator.translate(event) {
                     // Ignore failure: the recorder is gone only during teardown.
                     let _ = sink.send(event);
@@ -192,12 +192,7 @@ impl NemesisTask {
             Some(task) => task.await.map_err(|error| error.to_string()),
             None => Err("the nemesis was already stopped".to_owned()),
         };
-        let events = std::mem::take(
-            &mut *self
-                .fault_events
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        let events = std::mem::take(&mut *lock(&self.fault_events));
         match joined {
             Ok((finished, refused)) => healing_report(finished, &refused, events),
             Err(why) => NemesisReport {
@@ -207,6 +202,10 @@ impl NemesisTask {
             },
         }
     }
+}
+
+fn lock(events: &Mutex<FaultEvents>) -> MutexGuard<'_, FaultEvents> {
+    events.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn healing_report(
@@ -302,18 +301,12 @@ impl Targets for LiveTargets {
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {
-        let mut events = self
-            .fault_events
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut events = lock(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
     }
 
     fn annotate(&self, fault: u64, field: &str, value: serde_json::Value) {
-        let mut events = self
-            .fault_events
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut events = lock(&self.fault_events);
         events
             .fields
             .entry(fault)

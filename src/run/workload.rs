@@ -80,13 +80,8 @@ async fn run_workload(
     };
     driver.run_until(generator, &mut cancel, stop).await;
     let asked = json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.time_limit) });
-    driver.record_external(Event::new(
-        0,
-        Process::observer(),
-        Kind::Info,
-        "asked",
-        asked,
-    ));
+    let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
+    driver.record_external(asked);
     driver.record_external(run.cell.obligations().to_event());
     if let Some(window) = nemesis.window {
         driver.record_external(window.to_event());

@@ -2,68 +2,50 @@
 
 use std::path::Path;
 
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("../../suites/", $name, ".toml")))),*]
+    };
+}
+
 /// The name and text of each suite. The name is that of its file in `suites/`.
-pub static SUITES: &[(&str, &str)] = &[
-    ("first", include_str!("../../suites/first.toml")),
-    ("lessons", include_str!("../../suites/lessons.toml")),
-    ("consistency", include_str!("../../suites/consistency.toml")),
-    (
-        "nats-streams",
-        include_str!("../../suites/nats-streams.toml"),
-    ),
-    ("conclave", include_str!("../../suites/conclave.toml")),
-    ("mutants", include_str!("../../suites/mutants.toml")),
-    ("random", include_str!("../../suites/random.toml")),
-    ("watch", include_str!("../../suites/watch.toml")),
-    ("night", include_str!("../../suites/night.toml")),
-    ("durability", include_str!("../../suites/durability.toml")),
-    ("power-loss", include_str!("../../suites/power-loss.toml")),
-    ("etcd", include_str!("../../suites/etcd.toml")),
-    (
-        "kubernetes-lease",
-        include_str!("../../suites/kubernetes-lease.toml"),
-    ),
-    ("job", include_str!("../../suites/job.toml")),
-    ("tablets", include_str!("../../suites/tablets.toml")),
-    ("herd", include_str!("../../suites/herd.toml")),
-    ("locked-job", include_str!("../../suites/locked-job.toml")),
-    ("fenced", include_str!("../../suites/fenced.toml")),
-    ("canary", include_str!("../../suites/canary.toml")),
-    ("systems", include_str!("../../suites/systems.toml")),
-    ("consul", include_str!("../../suites/consul.toml")),
-    (
-        "hashicorp-vault",
-        include_str!("../../suites/hashicorp-vault.toml"),
-    ),
-    ("keepalived", include_str!("../../suites/keepalived.toml")),
-    ("mongodb", include_str!("../../suites/mongodb.toml")),
-    ("nats", include_str!("../../suites/nats.toml")),
-    (
-        "nats-sessions",
-        include_str!("../../suites/nats-sessions.toml"),
-    ),
-    ("postgres", include_str!("../../suites/postgres.toml")),
-    ("patroni", include_str!("../../suites/patroni.toml")),
-    (
-        "postgres-lease",
-        include_str!("../../suites/postgres-lease.toml"),
-    ),
-    (
-        "transactions",
-        include_str!("../../suites/transactions.toml"),
-    ),
-    ("messaging", include_str!("../../suites/messaging.toml")),
-    ("vm", include_str!("../../suites/vm.toml")),
-    ("redis", include_str!("../../suites/redis.toml")),
-    (
-        "redis-cluster",
-        include_str!("../../suites/redis-cluster.toml"),
-    ),
-    (
-        "redis-sentinel",
-        include_str!("../../suites/redis-sentinel.toml"),
-    ),
-    ("zookeeper", include_str!("../../suites/zookeeper.toml")),
+pub static SUITES: &[(&str, &str)] = embed![
+    "first",
+    "lessons",
+    "consistency",
+    "nats-streams",
+    "conclave",
+    "mutants",
+    "random",
+    "watch",
+    "night",
+    "durability",
+    "power-loss",
+    "etcd",
+    "kubernetes-lease",
+    "job",
+    "tablets",
+    "herd",
+    "locked-job",
+    "fenced",
+    "canary",
+    "systems",
+    "consul",
+    "hashicorp-vault",
+    "keepalived",
+    "mongodb",
+    "nats",
+    "nats-sessions",
+    "postgres",
+    "patroni",
+    "postgres-lease",
+    "transactions",
+    "messaging",
+    "vm",
+    "redis",
+    "redis-cluster",
+    "redis-sentinel",
+    "zookeeper"
 ];
 
 /// The text of a suite that is named as `first`, `first.toml` or `suites/first.toml`.

@@ -46,7 +46,7 @@ use raw::RawSuite;
 pub use schedule::fresh_seed;
 use usage::Usage;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Suite {
     pub name: String,
     pub about: String,
@@ -65,6 +65,20 @@ pub struct Suite {
     pub identity: Identity,
     /// The source location of each cell, by id.
     pub origins: BTreeMap<String, Origin>,
+}
+
+impl Suite {
+    /// A suite of other cells, with this suite's `jobs` and `deadline`.
+    pub fn derive(&self, name: String, about: &str, cells: Vec<Cell>) -> Suite {
+        Suite {
+            name,
+            about: about.to_owned(),
+            jobs: self.jobs,
+            deadline: self.deadline,
+            cells,
+            ..Suite::default()
+        }
+    }
 }
 
 /// Reads a spec file.
@@ -112,13 +126,10 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
         jobs: context.count(raw.jobs.as_ref(), &fields::JOBS)?,
         deadline: context.duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
         follow_up: context.duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
-        cells: Vec::new(),
         without: (raw.without.iter())
             .map(|(begin, why)| (begin.get_ref().clone(), why.clone()))
             .collect(),
-        warnings: Vec::new(),
-        identity: Identity::default(),
-        origins: BTreeMap::new(),
+        ..Suite::default()
     };
     for include in &raw.include {
         let here = Path::new(path).parent().unwrap_or(Path::new(""));

@@ -65,7 +65,7 @@ impl Cell {
         put("settle", exact_ns(self.settle).into());
         put("seed", int(seed));
         if !self.asserts_all {
-            put("asserts", list(&self.asserts));
+            put("asserts", self.asserts.clone().into());
         }
         if let Some(expect) = &self.expect {
             put("expect", expect.to_string().into());
@@ -88,15 +88,10 @@ impl Cell {
         }
         let mut coverage = Table::new();
         coverage.insert("min-ok".to_owned(), int(self.min_ok));
-        coverage.insert("required".to_owned(), list(&self.required()));
+        coverage.insert("required".to_owned(), self.required().into());
         put("coverage", coverage.into());
         if !self.checker_params.is_empty() {
-            let table: Table = self
-                .checker_params
-                .iter()
-                .filter_map(|(name, value)| Some((name.clone(), from_json(value)?)))
-                .collect();
-            put("checker-params", table.into());
+            put("checker-params", json_table(&self.checker_params).into());
         }
         if !self.custom_checkers.is_empty() {
             put(
@@ -195,11 +190,7 @@ fn known_table(known: &Known) -> toml::Value {
         ("owner", known.owner.clone()),
         ("expires", known.expires.to_string()),
     ];
-    let table: Table = entries
-        .map(|(name, value)| (name.to_owned(), value.into()))
-        .into_iter()
-        .collect();
-    table.into()
+    Table::from_iter(entries.map(|(name, value)| (name.to_owned(), value.into()))).into()
 }
 
 fn fault_table(planned: &PlannedFault, hit: &str) -> toml::Value {
@@ -216,11 +207,7 @@ fn fault_table(planned: &PlannedFault, hit: &str) -> toml::Value {
     if let Some(lasts) = raw.lasts {
         table.insert("for".to_owned(), lasts.into());
     }
-    let params: Table = raw
-        .params
-        .iter()
-        .filter_map(|(name, value)| Some((name.clone(), from_json(value)?)))
-        .collect();
+    let params = json_table(&raw.params);
     if !params.is_empty() {
         table.insert("params".to_owned(), params.into());
     }
@@ -228,23 +215,19 @@ fn fault_table(planned: &PlannedFault, hit: &str) -> toml::Value {
 }
 
 fn params_table(params: &Params) -> toml::Value {
-    let table: Table = params
-        .iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), from_json(value)?)))
-        .collect();
-    table.into()
+    json_table(params.iter()).into()
+}
+
+/// Converts JSON entries to a TOML table, dropping nulls.
+fn json_table<'a>(entries: impl IntoIterator<Item = (impl ToString, &'a Value)>) -> Table {
+    let entries = entries.into_iter();
+    entries
+        .filter_map(|(name, value)| Some((name.to_string(), from_json(value)?)))
+        .collect()
 }
 
 fn int(number: u64) -> toml::Value {
     toml::Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
-}
-
-fn list(names: &[String]) -> toml::Value {
-    names
-        .iter()
-        .map(|name| toml::Value::from(name.as_str()))
-        .collect::<Vec<_>>()
-        .into()
 }
 
 /// Converts a JSON value to TOML, dropping nulls.
@@ -257,19 +240,7 @@ fn from_json(value: &Value) -> Option<toml::Value> {
             None => number.as_f64()?.into(),
         }),
         Value::String(text) => Some(text.as_str().into()),
-        Value::Array(items) => Some(
-            items
-                .iter()
-                .filter_map(from_json)
-                .collect::<Vec<_>>()
-                .into(),
-        ),
-        Value::Object(map) => {
-            let table: Table = map
-                .iter()
-                .filter_map(|(name, value)| Some((name.clone(), from_json(value)?)))
-                .collect();
-            Some(table.into())
-        }
+        Value::Array(items) => Some(Vec::from_iter(items.iter().filter_map(from_json)).into()),
+        Value::Object(map) => Some(json_table(map).into()),
     }
 }
