@@ -1,4 +1,4 @@
-//! A generated suite, and what follows from its text alone.
+//! A generated suite, and the expectations that follow from its settings alone.
 
 use std::fmt;
 
@@ -10,14 +10,14 @@ use workloads::Workload;
 
 use crate::testbed::{self, Testbed};
 
-/// The file that schism is given.
+/// The suite file that is passed to schism.
 pub const SUITE_FILE: &str = "suite.toml";
 
 /// A suite with exactly one cell.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Case {
     pub seed: u64,
-    /// The cell's settings, as they should be after defaults, matrix and includes are merged.
+    /// The cell's expected settings after defaults, matrix and includes are merged.
     pub cell: Value,
     /// The suite's files, by name.
     pub files: Vec<(&'static str, Value)>,
@@ -43,7 +43,7 @@ impl Case {
         value.map_or(Value::Null, |(_, value)| value.clone())
     }
 
-    /// The seeded bugs that are switched on.
+    /// The enabled seeded bugs.
     pub fn bugs(&self) -> Vec<&'static str> {
         let flags = SWITCHES.iter().map(|switch| switch.flag);
         flags
@@ -56,8 +56,8 @@ impl Case {
         workload.vault(&params).is_some()
     }
 
-    /// Whether every exit 1 is a false positive: no seeded bug, and holders whose writes are checked
-    /// are fenced.
+    /// Whether every exit 1 is a false positive: no bug is seeded, and holders are fenced if stale
+    /// writes are checked.
     pub fn is_correct(&self) -> bool {
         let (workload, params) = self.workload();
         let fenced = workload.vault(&params).is_some_and(|vault| vault.fencing)
@@ -117,7 +117,7 @@ impl fmt::Display for Case {
     }
 }
 
-/// Whether a checker is about a concept that a system may lack.
+/// Whether a checker depends on a concept that a system may lack.
 pub fn is_optional(checker: &str) -> bool {
     checkers::declaration(checker).is_some_and(|declared| declared.optional)
 }

@@ -17,7 +17,7 @@ use crate::summary::Report;
 use crate::testbed::Testbed;
 use crate::{Result, timeline};
 
-/// Ten times what the longest generated suite takes.
+/// Ten times the duration of the longest generated suite.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The start of the range from which schism chooses seeds, so that a suite without a seed gets the
 /// same version of the random plan generator as it does for a user.
@@ -26,7 +26,7 @@ const JOURNAL: &str = "journal.jsonl";
 /// The run directory of the only cell, relative to the directory of the case.
 const RUN: &str = "results/truth/latest/generated/cell";
 
-/// How cases are run. Both paths are absolute.
+/// The settings for running cases. Both paths are absolute.
 pub struct Runner {
     pub schism: PathBuf,
     pub out: PathBuf,
@@ -34,14 +34,14 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Why a real system cannot be used here, if it cannot.
+    /// The error from probing a real system on this host; `None` if it is usable.
     pub async fn probe_error(&self, testbed: &Testbed) -> Option<String> {
         let (system, schism) = (testbed.system(), self.schism.display().to_string());
         let found = system.look(system.defaults(), &schism, TIMEOUT, &systems::look::here);
         found.await.err().map(|error| error.to_string())
     }
 
-    /// Runs and judges a case. An error on the way is a finding too.
+    /// Runs and judges a case. An error in running it becomes a finding.
     pub async fn run(&self, case: Case) -> Report {
         let mut report = Report {
             dir: self.out.join(format!("seed-{}", case.seed)),
@@ -94,7 +94,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the exit code and the output of a subcommand, which is also saved in `dir`.
+    /// Runs a schism subcommand; returns its exit code and output, which is also saved in `dir`.
     async fn run_schism(&self, dir: &Path, args: &[&str]) -> Result<(i32, String)> {
         let path = dir.join(format!("{}.txt", args[0]));
         let output = File::create(&path)?;

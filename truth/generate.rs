@@ -18,7 +18,7 @@ use crate::case::{Case, entries, is_optional, list, millis};
 use crate::testbed::{CONCLAVE, REAL, Testbed};
 use values::{Draw, duration};
 
-/// What is documented but never generated, with the reason. A path covers everything below it.
+/// The documented keys that are never generated, with the reason. A path covers all keys below it.
 const EXCLUDED: &[(&str, &str)] = &[
     ("suite.follow-up", "reruns would share one fault journal"),
     ("cell.image", "the fault journal needs the local backend"),
@@ -45,8 +45,8 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("faults.machine-clock", "it needs a machine per node"),
 ];
 
-/// Parameters besides a workload's `tunable` ones for which a correct system passes with every
-/// value that is drawn here. All others keep their defaults.
+/// Parameters, in addition to a workload's `tunable` ones, for which a correct system passes with
+/// every generated value. All others keep their defaults.
 const VARIED: &[&str] = &[
     "route",
     "keys",
@@ -76,7 +76,7 @@ fn is_excluded(path: &str) -> bool {
     below.any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// The suite of a seed.
+/// Generates the suite for a seed.
 pub fn case(seed: u64) -> Case {
     let dice = |part| Seed::new(seed).dice(part);
     let mut case = Case {
@@ -107,7 +107,7 @@ fn default_params(workload: &dyn Workload) -> Params {
     Params::resolve(workload.params(), []).expect("defaults are valid")
 }
 
-/// The parameters of a workload that suites set.
+/// The workload parameters that generated suites may set.
 fn varied_params(workload: &dyn Workload) -> Vec<Param> {
     let declaration = workload.declaration(&default_params(workload));
     let tunable = declaration.unwrap_or_default().tunable;
@@ -144,11 +144,11 @@ fn draw_workload(dice: &mut Dice) -> Value {
         if given["holder"] != "deadline" {
             given.as_object_mut()?.remove("notice-bound");
         }
-        // With a fixed route only the leader's clients are served, and so few have no rival.
+        // With a fixed route only the leader's clients are served, too few to contend.
         if locks && given["route"] == "fixed" && !(has("keys") && given["clients"].is_null()) {
             return None;
         }
-        // Serializable reads may be stale, and without the others no read is checked.
+        // Serializable reads may be stale, so only linearizable reads can be checked.
         if given["read-kind"] == "serializable"
             || (given["read-kind"] == "both" && given["check-reads"] == "all")
         {
@@ -169,8 +169,8 @@ fn draw_workload(dice: &mut Dice) -> Value {
     cell
 }
 
-/// Chooses the system: conclave, unless it lacks the workload or a fault that is drawn here. Such
-/// a fault is returned.
+/// Chooses the system: conclave, unless it does not support the workload or a fault that is drawn
+/// here. Returns that fault, if any.
 fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
     let (workload, params) = case.workload();
     let has_leases = case.has_resource();
@@ -249,7 +249,7 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
     if let Some(nodes) = case.testbed().nodes {
         case.cell["nodes"] = nodes.into();
     }
-    // A holder survives a request that times out, but a final read that must wait does not.
+    // A holder recovers from a timed-out request, but a final read that must wait does not.
     let (workload, params) = case.workload();
     let declaration = workload.declaration(&params).unwrap_or_default();
     let least_ms = declaration.op_timeout_min_ns / 1_000_000;
@@ -261,7 +261,7 @@ fn draw_settings(dice: &mut Dice, case: &mut Case) {
 fn draw_assertions(dice: &mut Dice, case: &mut Case) {
     let find = |name| checkers::find(name).expect("workloads name registered checkers");
     let mut names = case.asserted();
-    // Naming or configuring a checker that a system cannot decide is inconclusive by design.
+    // Asserting or configuring a checker that cannot decide is inconclusive by design.
     let is_real = case.testbed().is_real();
     names.retain(|name| !(is_real && is_optional(name)));
     if dice.percent(30) {

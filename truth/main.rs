@@ -69,7 +69,7 @@ async fn main() -> ExitCode {
         })
 }
 
-/// The cases to run, and those that are left out because their system is not installed.
+/// The cases to run, and the cases skipped because their system is not installed.
 async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
     let mut missing = Vec::new();
     for testbed in testbed::REAL.iter().filter(|_| !options.dry_run) {

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::case::{Case, entries, is_optional, list, millis};
 use crate::timeline::Timeline;
 
-/// What schism says about a run that exited 0, 1 or 3.
+/// The results that schism reported for a run that exited 0, 1 or 3.
 pub struct Claims {
     pub exit: i32,
     /// The exit code of `schism check` on the run directory.
@@ -29,7 +29,7 @@ pub struct Claims {
     pub notes: Vec<String>,
 }
 
-/// What happened.
+/// The ground truth of a run, recorded outside its history.
 pub struct Truth {
     /// The operations that the protected resource accepted, in its order.
     pub accepted: Vec<VaultEntry>,
@@ -52,7 +52,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether it is a bug however slow the machine is.
+    /// Whether the finding is a bug, rather than a possible effect of a slow host.
     pub fn is_wrong(self) -> bool {
         !matches!(self, Kind::HarnessFailed | Kind::FaultTiming)
     }
@@ -88,7 +88,7 @@ pub fn non_verdict_finding(exit: i32) -> Option<Kind> {
     }
 }
 
-/// Everything that is wrong with a verdict.
+/// Compares a run's reported results with its suite and the ground truth.
 pub fn judge(case: &Case, claims: &Claims, truth: &Truth) -> Vec<Finding> {
     let mut findings = Vec::new();
     if claims.exit == 0 {
@@ -179,7 +179,7 @@ fn false_positive(case: &Case, claims: &Claims, truth: &Truth) -> Option<Finding
     Some((Kind::FalsePositive, format!("{name} on correct {system}")))
 }
 
-/// The upstream report of a real system's crash that a violation shows.
+/// The upstream issue URL, if a violation shows a known crash of a real system.
 pub fn known_crash(case: &Case, claims: &Claims) -> Option<&'static str> {
     let violated = claims.properties.iter().filter(|one| one.is_violated());
     let evidence = serde_json::to_string(&Vec::from_iter(violated)).ok()?;
@@ -187,11 +187,11 @@ pub fn known_crash(case: &Case, claims: &Claims) -> Option<&'static str> {
     crashes.find_map(|&(line, report)| evidence.contains(line).then_some(report))
 }
 
-/// The other invariants take defaults from `plan.toml`, so it must agree with the suite.
+/// Finds the suite's settings that `plan.toml` does not honor. Other invariants rely on that file.
 fn ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding> {
     entries(cell).filter_map(|(key, written)| {
         let honoured = match key.as_str() {
-            // Aliases may be resolved; `not_run` covers the effect.
+            // Aliases may be resolved; `checker_not_run` covers the effect.
             "asserts" => true,
             "random-faults" => list(&plan["faults"]).len() > list(&cell["faults"]).len(),
             _ => matches_written(&plan[&key], &written),
@@ -218,7 +218,7 @@ fn matches_written(planned: &Value, written: &Value) -> bool {
     }
 }
 
-/// A default assertion that a system may be unable to decide must be listed as not checked.
+/// Whether an optional checker is asserted only by default, and the result lists it as not checked.
 fn is_waived(name: &str, case: &Case, claims: &Claims) -> bool {
     let note = format!("blind spot: {name} was not checked");
     let is_listed = claims.notes.iter().any(|other| other.starts_with(&note));

@@ -1,4 +1,4 @@
-//! What is printed about each case and about the campaign, and whether the campaign fails.
+//! The printed reports on each case and on the campaign, and the campaign's failure criteria.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::case::{Case, list, text};
 use crate::oracle::{Finding, Kind};
 
-/// The share of correct-system suites that may be inconclusive on an idle machine.
+/// The share of correct-system suites that may be inconclusive on an idle host.
 const INCONCLUSIVE_PERCENT_MAX: f64 = 5.0;
 
 /// The outcome of one case.
@@ -17,7 +17,7 @@ pub struct Report {
     pub dir: PathBuf,
     /// The exit code, unless schism did not start or timed out.
     pub exit: Option<i32>,
-    /// How schism explains its exit code.
+    /// The one-sentence verdict that schism printed.
     pub sentence: String,
     /// Whether the resource accepted a stale write.
     pub stale_write: bool,
@@ -27,7 +27,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether its directory is worth keeping.
+    /// Whether the case is inconclusive or has a finding, so that its directory is kept.
     pub fn needs_attention(&self) -> bool {
         self.exit == Some(3) || !self.findings.is_empty()
     }
@@ -63,7 +63,7 @@ pub struct Summary {
     pub reports: Vec<Report>,
     /// The cases whose system is not installed.
     pub left_out: Vec<Case>,
-    /// Whether what a slow machine can cause is a failure too.
+    /// Whether findings that a slow host can cause also fail the campaign.
     pub strict: bool,
 }
 
@@ -97,7 +97,7 @@ impl Summary {
         self.reports.iter().filter(is).count()
     }
 
-    /// The inconclusive ones among the correct-system suites.
+    /// The inconclusive correct-system suites.
     fn inconclusive(&self) -> impl Iterator<Item = &Report> {
         self.reports
             .iter()
@@ -178,7 +178,6 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The workloads and the written faults of some cases.
 fn workload_and_fault_names<'a>(cases: impl Iterator<Item = &'a Case>) -> BTreeSet<&'a str> {
     let names = cases.flat_map(|case| {
         let faults = list(&case.cell["faults"]).iter();
@@ -206,7 +205,7 @@ fn write_groups(
     Ok(())
 }
 
-/// A sentence without the numbers and node names in which runs with the same reason differ.
+/// Replaces the numbers and node names in a verdict sentence, so that equal reasons can be grouped.
 fn normalize_reason(sentence: &str) -> String {
     let words = sentence.split_whitespace();
     let words = words.map(|word| {

@@ -1,4 +1,4 @@
-//! The systems that generated suites run on, each in a configuration that keeps its promises.
+//! The systems that generated suites run on, each configured to uphold its guarantees.
 
 use std::sync::Arc;
 
@@ -7,30 +7,30 @@ use params::Params;
 use systems::System;
 use workloads::Workload;
 
-/// A built-in system, and what is known about the versions that Debian ships.
+/// A built-in system, with the known limits of the versions that Debian ships.
 #[derive(Debug, PartialEq)]
 pub struct Testbed {
     pub name: &'static str,
     /// The number of servers, if it is fixed.
     pub nodes: Option<u64>,
-    /// The parameters that it needs to keep its promises.
+    /// The parameters that the system needs to uphold its guarantees.
     pub params: &'static [(&'static str, &'static str)],
-    /// Whether it syncs a write before acknowledging it. Otherwise it gets no disk faults.
+    /// Whether the system syncs a write before acknowledging it. Otherwise it gets no disk faults.
     pub syncs: bool,
-    /// The faults under which it ends live leases. Lock workloads do not get them.
+    /// The faults under which the system revokes live leases, which lock workloads therefore skip.
     pub breaks_leases_under: &'static [&'static str],
-    /// Crashes that no configuration avoids: a text of the fatal log line, and the upstream report.
+    /// Crashes that no configuration avoids: part of the fatal log line, and the upstream issue.
     pub crashes: &'static [(&'static str, &'static str)],
 }
 
-/// The first choice: it needs no installation, and has seeded bugs.
+/// The preferred testbed: it needs no installation, and has seeded bugs.
 pub const CONCLAVE: &Testbed = &Testbed::named("conclave");
 
-/// For the workloads and faults that conclave lacks.
+/// The testbeds for workloads and faults that conclave does not support.
 pub const REAL: &[Testbed] = &[
     Testbed {
         nodes: Some(3),
-        // A stalled leader revokes them: https://github.com/etcd-io/etcd/issues/15247
+        // A stalled leader revokes leases: https://github.com/etcd-io/etcd/issues/15247
         breaks_leases_under: &["freeze", "disk-slow"],
         crashes: &[(
             "failed to find local ID",
@@ -74,14 +74,14 @@ impl Testbed {
         systems::find(self.name).expect("testbeds are built in")
     }
 
-    /// Whether its client has the functions of a workload.
+    /// Whether the system's client has all functions of a workload.
     pub fn supports_workload(&self, workload: &dyn Workload, params: &Params) -> bool {
         let needed = workload.functions(params).into_iter().map(|(f, _)| f);
         let has_resource = workload.vault(params).is_some();
         self.system().supports(needed, has_resource)
     }
 
-    /// Whether a fault can be injected, and the system then still promises what is checked.
+    /// Whether a fault can be injected without voiding the guarantees that are checked.
     pub fn tolerates_fault(&self, fault: &dyn Fault, has_leases: bool) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {

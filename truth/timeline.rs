@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::LinkPolicy;
 use cluster::journal::{Change, Entry, ServiceState};
 
-/// Services of the harness, which it starts and stops on the servers for its own purposes.
+/// Services that the harness itself starts and stops on servers.
 const HELPERS: [&str; 2] = ["observer", "version"];
 
 /// The end of a period that the journal never closes.
 pub const NEVER: u64 = u64::MAX;
 
-/// What is wrong with a node or a link.
+/// The faulty state of a node or link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
     Service(ServiceState),

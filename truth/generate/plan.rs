@@ -11,7 +11,7 @@ use super::values::{self, Draw, duration};
 use crate::case::{Case, entries, list, millis, text};
 use crate::testbed::CONCLAVE;
 
-/// Targets besides those that a fault offers to random plans.
+/// Targets in addition to those that a fault offers to random plans.
 const NODE_TARGETS: &[&str] = &[
     "leader", "follower", "one", "minority", "majority", "all", "clients", "n1", "n1,n3",
 ];
@@ -24,13 +24,13 @@ const LINK_TARGETS: &[&str] = &[
     "flapping n1-n3",
 ];
 
-/// Further faults are added only while an explicit time limit stays within this.
+/// With an explicit time limit, faults are added only while the run stays within this duration.
 const SHORT_RUN_MS: u64 = 14_000;
-/// The same for the plan of a cell without a time limit; it exceeds the least default of 20 s.
+/// The maximum planned duration without a time limit; it exceeds the smallest default limit, 20 s.
 const LONG_RUN_MS: u64 = 26_000;
 const NS_PER_MS: u64 = 1_000_000;
 
-/// What the plan must fit.
+/// The cluster for which faults are planned.
 struct Cluster {
     roster: Roster,
     timing: Timing,
@@ -44,17 +44,17 @@ struct Cluster {
     is_single: bool,
 }
 
-/// Faults, and what the rest of the cell must know about them.
+/// The generated faults, with the properties that other settings depend on.
 #[derive(Default)]
 struct Schedule {
     written: Vec<Value>,
-    /// When the last fault ends; for one that lasts to the end, when it has had time to act.
+    /// The end of the last fault; for a permanent fault, the time by which it has had an effect.
     end_ms: u64,
-    /// Whether a fault forces the lock to change hands.
+    /// Whether a fault forces a lock handover.
     deposes_holder: bool,
 }
 
-/// Adds `faults` or `random-faults`, and usually `time-limit`. With `only`, that is the only fault.
+/// Adds `faults` or `random-faults`, and usually `time-limit`. `only` restricts it to one fault.
 pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
     let mut cluster = Cluster::from_case(case);
     // Raft survives the loss of one follower's data while the other servers are up to date.
@@ -98,8 +98,8 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
             .written
             .last()
             .and_then(|fault| millis(&fault["at"]));
-        // A limit that cuts a fault short must not pass. Such a suite is inconclusive by design,
-        // so it is kept out of those whose inconclusive rate is measured.
+        // A run whose limit cuts a fault short must not pass. That is inconclusive by design, so it
+        // is not generated for correct systems, whose inconclusive rate is measured.
         match last_ms.filter(|_| !case.is_correct() && dice.percent(8)) {
             Some(at_ms) => Some((at_ms + schedule.end_ms).div_ceil(2)),
             None => Some((schedule.end_ms + cluster.recovery_ms()).max(6000)),
@@ -111,7 +111,7 @@ pub fn add(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
     case.cell["time-limit"] = duration(limit_ms);
     let sets_holds = !case.cell["workload-params"]["writes-per-hold"].is_null();
     if sets_holds && !schedule.deposes_holder {
-        // Whoever sets both the time limit and the length of a hold must allow for a handover.
+        // A suite that sets both the time limit and the hold length must leave time for a handover.
         let ms = |name| millis(&case.workload_param(name));
         let write_ms = ms("write-every").unwrap_or(50) + ms("check-to-write-pause").unwrap_or(0);
         let writes = dice.between(500, 1200).div_ceil(write_ms);
@@ -195,7 +195,7 @@ impl Cluster {
             let (mut written, planned) = dice.until_valid(|dice| self.draw_fault(dice, room_ms));
             let for_ms = planned.for_ns.map(|ns| ns / NS_PER_MS);
             let at_ms = match previous {
-                // etcd refuses to change its members during its first five seconds.
+                // etcd refuses membership changes during its first five seconds.
                 None if planned
                     .fault
                     .requirements()
@@ -231,7 +231,7 @@ impl Cluster {
                 last["name"] = format!("until {}", schedule.end_ms).into();
                 written["on"] = json!({"end": last["name"]});
                 written["delay"] = duration(at_ms - schedule.end_ms);
-                // It keeps its place in plan.toml.
+                // `at` keeps the fault's position in plan.toml.
                 written["at"] = last["at"].clone();
             }
             schedule.deposes_holder |= written["target"] == "holder"
@@ -247,7 +247,7 @@ impl Cluster {
         schedule
     }
 
-    /// Whether a fault can begin during another, without waiting for it or for its own target.
+    /// Whether a fault can begin during another, without waiting for that fault or its own target.
     fn can_overlap(&self, active: Effect, next: &PlannedFault) -> bool {
         self.max_harmed.is_none()
             && !next.fault.is_gradual()
@@ -258,7 +258,7 @@ impl Cluster {
             && !next.needs_holder(&self.roster)
     }
 
-    /// A fault and its target; `None` for its default target.
+    /// Draws a fault and its target; `None` stands for the default target.
     fn draw_fault_and_target(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
         if self.is_single {
             let fault = self.faults[0];
@@ -293,7 +293,7 @@ impl Cluster {
         (fault, dice.pick(targets).copied())
     }
 
-    /// One fault as it is written and as it resolves; `None` if the draw is not valid here.
+    /// Draws one fault, as suite text and resolved; `None` if it is invalid for this cluster.
     fn draw_fault(&self, dice: &mut Dice, room_ms: u64) -> Option<(Value, PlannedFault)> {
         let (fault, target) = self.draw_fault_and_target(dice);
         let mut written = json!({"at": "0s", "fault": fault.name()});
@@ -314,7 +314,7 @@ impl Cluster {
                 ("down" | "up", target) if !target.starts_with("flapping") => continue,
                 ("process", "holder" | "clients") => "client".into(),
                 ("process", "vault") => "vault".into(),
-                // One program of a client is only a part of the holder.
+                // Targeting one program of a client would hit only part of the holder.
                 ("command", "holder" | "clients") => continue,
                 _ => value,
             };

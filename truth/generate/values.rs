@@ -11,7 +11,7 @@ use crate::case::{list, millis};
 pub trait Draw {
     fn percent(&mut self, percent: u64) -> bool;
     fn one_of<T: Clone>(&mut self, choices: &[T]) -> T;
-    /// Repeats a draw until it returns something.
+    /// Repeats a draw until it returns `Some`.
     fn until_valid<T>(&mut self, draw: impl FnMut(&mut Self) -> Option<T>) -> T;
 }
 
@@ -30,7 +30,7 @@ impl Draw for Dice {
     }
 }
 
-/// Milliseconds as a user writes them.
+/// Formats milliseconds as a suite duration, such as `2s` or `1500ms`.
 pub fn duration(ms: u64) -> Value {
     match ms % 1000 {
         0 => format!("{}s", ms / 1000).into(),
@@ -53,7 +53,7 @@ pub fn draw_params(dice: &mut Dice, declared: &[Param], percent: u64) -> Value {
     table
 }
 
-/// A value for a parameter with this default: half or twice as much, unless it is listed here.
+/// Draws a value for a parameter: one listed here for its name, or else near its default.
 pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value {
     let choices = match (name, default, millis(default)) {
         ("clients", ..) => json!([1, 2, 4, 5]),
@@ -83,8 +83,8 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
     dice.one_of(list(&choices))
 }
 
-/// A value that correct conclave satisfies, for the checker parameters that suites set. The others
-/// describe imported histories, or are filled in by the harness.
+/// A value that correct conclave satisfies, for the checker parameters that suites set. Other
+/// parameters describe imported histories, or are set by the harness.
 pub fn checker_param(name: &str) -> Option<Value> {
     Some(match name {
         "availability_bound_ms" | "slack_ms" => json!(6000),

@@ -1,4 +1,4 @@
-//! Chooses the victim of a defect from the history so far: always one that has served clients.
+//! Chooses a defect's victim from the history so far. The victim has always served clients before.
 
 use history::{History, Op};
 
@@ -7,7 +7,7 @@ use crate::order::{Order, Request, Victim};
 use crate::pairs::Defect;
 use crate::run::Case;
 
-/// The order for the defect of a case. `target` is what its fault hit, as in the ledger.
+/// Builds the saboteur's order for a case. `target` is the fault's resolved target from the ledger.
 pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Order> {
     let profile = &case.pair.profile;
     let is_target = |node: &str| {
@@ -16,7 +16,7 @@ pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Orde
     };
     let fault = history.faults().first().map(|fault| fault.begin_time());
     let before_fault = |op: &Op<'_>| fault.is_none_or(|fault| op.end() < Some(fault));
-    // The latest come first.
+    // Newest first.
     let served: Vec<Op<'_>> = (history.ops().rev().filter(before_fault))
         .filter(|op| op.is_ok() && profile.functions().any(|(f, _)| f == op.f()))
         .collect();
@@ -44,7 +44,8 @@ pub fn defect_order(case: &Case, history: &History, target: &str) -> Result<Orde
         Defect::SilentWatches => Some(Order::Silence),
         Defect::Outage => Some(Order::Stall),
         Defect::Crash => {
-            // The fault's own target is the one most easily excused, rightly so on damaged data.
+            // The fault's own target is the most likely to be excused, rightly so after data
+            // damage.
             let spares_target = case.pair.fault.damages_data();
             let nodes = &history.header.nodes;
             let node = nodes.iter().find(|node| is_target(node) != spares_target);

@@ -8,37 +8,37 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Holds the [`Setup`], from before the run.
+/// The file that holds the [`Setup`], written before the run.
 pub const SETUP: &str = "saboteur.json";
-/// Holds the [`Order`], and exists only while the defect is active.
+/// The file that holds the [`Order`]; it exists only while the defect is active.
 pub const ORDER: &str = "order.json";
-/// Has one line from each saboteur whose defect had an effect.
+/// The file with one line from each saboteur whose defect had an effect.
 const FIRED: &str = "fired.txt";
 
-/// What a saboteur knows from its start. It is the same in a twin.
+/// A saboteur's configuration, which is the same in the twin run without the defect.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Setup {
     /// The shell command of the wrapped client.
     pub client: String,
     /// The name of the workload.
     pub workload: String,
-    /// Whether it presents the system as two consensus groups.
+    /// Whether the saboteur presents the system as two consensus groups.
     pub is_sharded: bool,
 }
 
-/// A defect with its victim.
+/// An instruction to the saboteurs: the defect to inject, and its victim.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Order {
-    /// Fail the operations of one unit.
+    /// Fail the victim's operations.
     Refuse(Victim),
     /// Acknowledge writes without sending them.
     Drop,
     /// Send each acknowledged write again.
     Duplicate,
-    /// Answer the reads of `server` from its present state, of which `reads` take a snapshot.
+    /// Serve the reads of `server` from a snapshot, which is taken with `reads`.
     Freeze { server: String, reads: Vec<Request> },
-    /// Withhold the notifications of the watches that are open now.
+    /// Withhold the notifications of the currently open watches.
     Silence,
     /// Let every operation time out.
     Stall,
@@ -46,7 +46,7 @@ pub enum Order {
     Crash { node: String, services: Vec<String> },
 }
 
-/// A unit whose operations are refused.
+/// The operation kind, key, group or server whose operations are refused.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Victim {
@@ -66,7 +66,7 @@ pub struct Request {
     pub value: Value,
 }
 
-/// Writes a JSON file in one step.
+/// Writes a JSON file atomically.
 pub fn write(path: &Path, content: &impl Serialize) -> io::Result<()> {
     let partial = path.with_extension("partial");
     fs::write(&partial, serde_json::to_vec(content)?)?;

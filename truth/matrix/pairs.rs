@@ -21,11 +21,11 @@ const USUAL_WORKLOAD: &str = "register";
 /// The sample has one in this many pairs of faults.
 const FAULT_SAMPLE_STEP: usize = 15;
 
-/// The properties that say that a system serves requests.
+/// The properties that require a system to serve requests.
 const LIVENESS: &[&str] = &["availability", "lease-stuck", "job-skipped"];
 
-/// Pairs that no client can observe, where that does not follow from a declaration. A pair that
-/// schism misses does not belong here.
+/// Pairs whose defect no client can observe, for a reason that no declaration implies. A pair that
+/// schism merely misses does not belong here.
 const UNOBSERVABLE: &[(&str, &str)] = &[
     ("set/duplicate-writes", "a set has each element once"),
     ("ids/duplicate-writes", "ids may have gaps"),
@@ -69,12 +69,12 @@ impl Defect {
         ])
     }
 
-    /// Whether it affects the clients of one server while the others are served.
+    /// Whether the defect affects only the clients of one server.
     pub fn hits_one_server(&self) -> bool {
         matches!(self, Defect::RefuseServer | Defect::FrozenServer)
     }
 
-    /// Why a workload cannot observe it, if that follows from the workload's declarations.
+    /// Why a workload cannot observe the defect, if its declarations imply that.
     fn unobservable_in(&self, profile: &Profile, traffic: &Traffic) -> Option<&'static str> {
         let has_watches = (profile.functions()).any(|(f, _)| profile.silent_reply(f).is_some());
         let only_locks = profile.functions().all(|(f, meaning)| {
@@ -160,7 +160,7 @@ impl Pair {
         }
     }
 
-    /// The properties of which the defect must violate one.
+    /// The properties of which the defect must violate at least one.
     pub fn matching_properties(&self) -> Vec<&'static str> {
         let is_own = |name: &&str| {
             let declaration = checkers::find(name).and_then(|checker| checker.declaration());

@@ -1,5 +1,5 @@
-//! What the matrix knows about a workload. All of it is derived from the workload's declarations
-//! and from simulations of its generators.
+//! A workload's operations and traffic, derived from its declarations and from simulations of its
+//! generators.
 
 use std::collections::BTreeSet;
 
@@ -27,11 +27,11 @@ pub struct Profile {
     functions: Vec<(&'static str, Meaning)>,
 }
 
-/// What a workload's operations address.
+/// Whether a workload's operations address keys, servers and groups.
 pub struct Traffic {
     pub has_keys: bool,
     pub has_servers: bool,
-    /// Whether they fall into more than one of the [`GROUPS`].
+    /// Whether the operations fall into more than one of the [`GROUPS`].
     pub is_divisible: bool,
 }
 
@@ -59,7 +59,7 @@ impl Profile {
         self.workload.name()
     }
 
-    /// The `workload-params` of its cells.
+    /// The `workload-params` of the workload's cells.
     pub fn settings(&self) -> &Map<String, Value> {
         &self.settings
     }
@@ -73,7 +73,7 @@ impl Profile {
         self.functions.iter().copied()
     }
 
-    /// Whether one of those functions has this access, alone or in a transaction.
+    /// Whether a client function has this access, alone or in a transaction.
     pub fn has_access(&self, access: Access) -> bool {
         let mut all = self.functions().filter_map(|(f, _)| self.access(f));
         all.any(|other| other == access || other == Access::Transaction)
@@ -128,7 +128,7 @@ impl Profile {
         Some(GROUPS[text.bytes().map(usize::from).sum::<usize>() % GROUPS.len()])
     }
 
-    /// If the function waits for notifications, the client protocol's reply when none arrives.
+    /// The reply of a function that waits for notifications when none arrives; otherwise `None`.
     pub fn silent_reply(&self, f: &str) -> Option<Value> {
         // With the meaning `Read`, `poll` fetches stored messages instead.
         match self.functions().find(|(name, _)| *name == f)? {
@@ -196,8 +196,8 @@ impl Profile {
     }
 }
 
-/// The choice that makes the protected resource check fencing tokens, if it does not by default.
-/// Without it, a correct system can show stale writes.
+/// The workload setting that makes the protected resource check fencing tokens, if it does not by
+/// default. Without it, a correct system can show stale writes.
 fn fencing_settings(workload: &dyn Workload) -> Map<String, Value> {
     let choices = workload.params().iter().flat_map(|param| {
         let choices = match param.kind {

@@ -1,5 +1,5 @@
 //! Runs one case: writes its suite and its wrapped system, starts schism, and activates the defect
-//! when the fault ledger shows that its moment has come.
+//! when the fault ledger reaches the right step.
 
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt as _;
@@ -19,12 +19,12 @@ use crate::pairs::{Defect, Moment, Pair};
 use crate::summary::Report;
 use crate::testbed::Testbed;
 
-/// Several times what the longest run takes.
+/// Several times the duration of the longest run.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const LEDGER_POLL: Duration = Duration::from_millis(50);
-/// From the verification of a fault to a defect during it.
+/// The delay from a fault's verification to a defect that begins during the fault.
 const INTO_FAULT: Duration = Duration::from_millis(500);
-/// From the healing of a fault to a defect after it: longer than a late exit is excused.
+/// The delay from healing to a defect after the fault; longer than a late exit is excused.
 const AFTER_HEALING: Duration = Duration::from_millis(1500);
 const SUITE: &str = "matrix";
 const CELL: &str = "cell";
@@ -48,7 +48,7 @@ impl Case {
         })
     }
 
-    /// The same run without the defect. Its id names everything that it depends on.
+    /// The control run without the defect. Its id names all its inputs, so that pairs can share it.
     pub fn twin(&self) -> Case {
         let (workload, fault) = (self.pair.profile.name(), self.pair.fault.name());
         let sharded = if self.is_sharded() { "sharded-" } else { "" };
@@ -64,7 +64,7 @@ impl Case {
     }
 }
 
-/// How cases are run. All paths are absolute.
+/// The settings for running cases. All paths are absolute.
 pub struct Runner {
     pub schism: PathBuf,
     pub saboteur: PathBuf,
@@ -173,8 +173,8 @@ fn shell_quote(path: &Path) -> String {
     systems::quote(&path.to_string_lossy())
 }
 
-/// Activates the defect at its moment, and ends an outage. It never returns if the fault does not
-/// get that far.
+/// Activates the defect on schedule, and later ends it if it is an outage. Never returns if the
+/// fault does not reach the awaited step.
 async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     let (run, fault) = wait_for_ledger_entry(dir, Step::Verified).await;
     if case.pair.moment() == Moment::DuringFault {
@@ -197,7 +197,8 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A second more than the default bound, which elections can extend by three election timeouts.
+/// How long an outage continues after healing: one second more than the default availability bound,
+/// which elections can extend by three election timeouts.
 fn outage_after_healing(header: &Header) -> Result<Duration> {
     let param = |name| {
         let missing = || format!("the history header has no `{name}`");

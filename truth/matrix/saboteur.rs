@@ -89,7 +89,8 @@ pub async fn serve(dir: &Path) -> Result<ExitCode> {
     Ok(ExitCode::from(u8::from(!client.wait().await?.success())))
 }
 
-/// Tokio's own standard input blocks a thread, which would delay the exit until the input ends.
+/// Opens standard input and output as pipes. Tokio's `stdin` blocks a thread, which would delay the
+/// exit until end of input.
 fn standard_pipes() -> std::io::Result<(pipe::Receiver, pipe::Sender)> {
     use std::os::fd::AsFd as _;
     Ok((
@@ -114,7 +115,8 @@ fn spawn_writer(
     sender
 }
 
-/// A closed queue is ignored: the end of the stream in the other direction ends the saboteur.
+/// Queues a message after a delay. A closed queue is ignored, because the saboteur exits when the
+/// opposite stream ends.
 fn send(queue: &mpsc::UnboundedSender<Value>, message: Value, delay: Duration) {
     if delay.is_zero() {
         let _ = queue.send(message);

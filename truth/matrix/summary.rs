@@ -9,7 +9,7 @@ use crate::pairs::{Exclusion, write_exclusions};
 /// The share of defect runs that must violate a matching property.
 const DETECTED_PERCENT_MIN: usize = 90;
 
-/// What became of one run.
+/// The outcome of one run.
 #[derive(Debug, Default)]
 pub struct Report {
     pub id: String,
@@ -39,7 +39,7 @@ enum Grade {
 }
 
 impl Grade {
-    /// Whether one such run fails the matrix.
+    /// Whether a single run with this grade fails the matrix.
     fn is_failure(self) -> bool {
         use Grade::{FalsePass, NeverFired, NoVerdict, TwinFailed};
         matches!(self, NeverFired | NoVerdict | FalsePass | TwinFailed)
@@ -105,7 +105,7 @@ impl fmt::Display for Report {
 pub struct Summary {
     pub reports: Vec<Report>,
     pub exclusions: Vec<Exclusion>,
-    /// Whether it is the sample, which is too small for a detection rate.
+    /// Whether only the sample ran, which is too small for a detection rate.
     pub is_sample: bool,
 }
 
@@ -115,7 +115,7 @@ impl Summary {
         reports.filter(|report| report.grade() == grade).count()
     }
 
-    /// The defect runs, without those whose defect never fired.
+    /// The number of defect runs, excluding those whose defect never fired.
     fn defect_run_count(&self) -> usize {
         let defects = self.reports.iter().filter(|one| one.expected.is_some());
         defects.count() - self.count(Grade::NeverFired)

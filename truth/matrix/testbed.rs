@@ -15,13 +15,13 @@ pub struct Testbed {
     pub nodes: usize,
     /// Whether several servers serve clients at once, so that losing one is not a total outage.
     pub has_active_replicas: bool,
-    /// The parameters that its generated definition sets.
+    /// The system parameters to set in the generated definition.
     pub params: &'static [(&'static str, &'static str)],
-    /// The `known` violations of its cells that change the membership, as TOML.
+    /// The `known` violations for cells that change the membership, as TOML.
     pub membership_bugs: &'static str,
 }
 
-/// In order of preference.
+/// The testbeds, in order of preference.
 const TESTBEDS: &[Testbed] = &[
     Testbed {
         name: "conclave",
@@ -54,7 +54,7 @@ const TESTBEDS: &[Testbed] = &[
     },
 ];
 
-/// A member may panic when it is removed.
+/// The `known` entries for etcd's panic when a member is removed.
 const ETCD_REMOVAL_PANIC: &str = r#"
 [[cell.known]]
 fingerprint = "log-pattern:forbidden-pattern-panic-fatal-error:panic-failed-to-find-local-id"
@@ -70,7 +70,7 @@ expires = 2036-12-31
 "#;
 
 impl Testbed {
-    /// The first testbed that has what a pair needs.
+    /// The first testbed that meets a pair's requirements.
     pub fn of(pair: &Pair) -> Result<&'static Testbed> {
         let found = TESTBEDS.iter().find(|testbed| testbed.supports_pair(pair));
         let hint = "add one to `TESTBEDS` in truth/matrix/testbed.rs";

@@ -1,8 +1,8 @@
-//! In a pass, every fault lasted as planned.
+//! Checks that every fault of a passing run lasted as planned.
 //!
-//! The result only says where to look: whom a fault hit and when it began, since a fault may wait
-//! for its target. The journal must then show every victim in the fault's condition for the planned
-//! time. An agent writes before it replies, so a slow machine can only lengthen these periods.
+//! The result supplies only each fault's victims and start time, since a fault may wait for its
+//! target. The journal must then show every victim in the fault's condition for the planned time.
+//! An agent writes before it replies, so a slow host can only lengthen these periods.
 
 use cluster::journal::ServiceState;
 use nemeses::{Effect, Requirement};
@@ -16,21 +16,21 @@ use crate::timeline::{Condition, NEVER, Subject, Timeline};
 
 /// The error allowed in aligning the journal with the clock of the run.
 const TOLERANCE_MS: u64 = 200;
-/// How long verifying and healing may prolong a fault on a machine that is not overloaded.
+/// How long verifying and healing may prolong a fault on a host that is not overloaded.
 const OVERRUN_MS: u64 = 3000;
 
-/// What the journal must show for one fault.
+/// The victims and period that the journal must show for one fault.
 struct Expected {
     subjects: Vec<Subject>,
     begin_ms: u64,
     end_ms: u64,
-    /// Whether it has a duration, rather than lasting until the workload stops.
+    /// Whether the fault has a duration, rather than lasting until the workload stops.
     timed: bool,
     /// For a flapping partition or a strobing clock: how long it is on, and then off.
     cycle_ms: Option<(u64, u64)>,
 }
 
-/// At most one finding per planned fault.
+/// Compares the planned faults with the journal, and returns at most one finding per fault.
 pub fn judge(case: &Case, claims: &Claims, timeline: &Timeline) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut faults = Vec::new();

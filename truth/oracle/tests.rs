@@ -1,4 +1,4 @@
-//! Each test starts from a run that rightly passes, and breaks one invariant.
+//! Each test starts from a correct passing run, and breaks one invariant.
 
 use checkers::Reason;
 use cluster::journal::ServiceState;
@@ -14,7 +14,7 @@ struct Run {
 }
 
 impl Run {
-    /// A fenced holder is paused from 2 s to 6 s of 10 s.
+    /// A passing 10 s run in which a fenced holder is paused from 2 s to 6 s.
     fn passing() -> Run {
         let cell = json!({
             "workload": "lock",

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Aborts the first of `services` that runs, if this is `node`, and describes what it did.
+/// If this node is `node`, aborts the first running service and returns a description.
 ///
 /// It uses SIGABRT because the Rust runtime ignores the first SIGSEGV that another process sends.
 pub fn abort(node: &str, services: &[String]) -> Option<String> {
@@ -23,7 +23,7 @@ pub fn abort(node: &str, services: &[String]) -> Option<String> {
     })
 }
 
-/// The topmost process whose standard error is this log. No process outside the service has it.
+/// The topmost process whose standard error is this log, which only the service has open.
 pub(super) fn main_process(log: &Path) -> Option<i32> {
     let parents: BTreeMap<i32, i32> = fs::read_dir("/proc")
         .ok()?

@@ -1,4 +1,4 @@
-//! Forges plausible results from the real ones seen so far, without knowing any function.
+//! Forges plausible results from the real ones seen so far, for any workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub struct Examples {
     latest: BTreeMap<(String, bool), (Value, Value)>,
 }
 
-/// A null argument often means another operation, such as a delete.
+/// Groups requests by function and by null argument, which often means another operation (delete).
 fn example_key(request: &Request) -> (String, bool) {
     (request.f.clone(), request.value.is_null())
 }
@@ -29,8 +29,7 @@ impl Examples {
         self.latest.insert(example_key(request), example);
     }
 
-    /// The result of a system that acknowledges a write without changing its state. `None` if there
-    /// is no example yet, or if the write also reads.
+    /// Forges the result of a dropped write. `None` without an example, or if the write also reads.
     pub fn forge_acknowledgement(&self, request: &Request) -> Option<Value> {
         if self.echoing.contains(&request.f) {
             return (!has_read_placeholders(&request.value)).then(|| request.value.clone());
@@ -65,7 +64,7 @@ fn clear_nested_lists(value: &Value) -> Value {
     }
 }
 
-/// Whether an argument contains nulls, in whose place the result has the values that were read.
+/// Whether an argument contains nulls that the result replaces with the values read.
 fn has_read_placeholders(argument: &Value) -> bool {
     argument.is_array() && scalars(argument).any(Value::is_null)
 }
@@ -78,7 +77,7 @@ fn scalars(value: &Value) -> Box<dyn Iterator<Item = &Value> + '_> {
     }
 }
 
-/// Replaces the scalars in lists. Named fields, such as a revision, are the system's own.
+/// Replaces the scalars in lists. Named fields, such as a revision, are kept.
 fn replace_scalars(value: &Value, replacements: &[(&Value, &Value)]) -> Value {
     let Value::Array(items) = value else {
         return value.clone();

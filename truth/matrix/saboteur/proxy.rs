@@ -1,4 +1,4 @@
-//! What the saboteur does with each message: a state machine without I/O.
+//! The saboteur's message handling: a state machine without I/O.
 //!
 //! Messages stay untyped JSON, so that the fields that a defect does not concern pass unchanged.
 
@@ -13,16 +13,16 @@ use crate::order::{Order, Request, Victim};
 use crate::profile::{GROUPS, Profile};
 
 const NOW: Duration = Duration::ZERO;
-/// The latency of a reply that the saboteur makes up.
+/// The latency of a forged reply.
 const LATENCY: Duration = Duration::from_millis(5);
 /// A withheld notification takes as long as a poll that finds none.
 const SILENT_POLL: Duration = Duration::from_millis(100);
-/// A repetition is late enough for other writes to come in between.
+/// The delay before a duplicate write, long enough for other writes to intervene.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
-/// The ids of the saboteur's own requests start here, above all of the harness.
+/// The first id of the saboteur's own requests, above all ids of the harness.
 const FIRST_OWN_ID: u64 = 1 << 52;
 
-/// Something to do. Messages are sent after the delay.
+/// An action for the I/O loop. Messages are sent after the given delay.
 #[derive(Debug, PartialEq)]
 pub enum Output {
     ToHarness(Value, Duration),
@@ -43,7 +43,7 @@ pub struct Proxy {
     profile: Profile,
     is_sharded: bool,
     order: Option<Order>,
-    /// The invocations that the client has not answered, by id.
+    /// The invocations that await the client's response, by id.
     pending: BTreeMap<u64, (Purpose, Value)>,
     next_own_id: u64,
     examples: Examples,
@@ -160,7 +160,7 @@ impl Proxy {
         addressed.is_some_and(|addressed| addressed == server)
     }
 
-    /// The reply, its delay and the effect, for an operation that must not reach the system.
+    /// The forged reply, its delay and the effect, if the defect blocks this operation.
     fn intercept(&self, invoke: &Value, request: &Request) -> Option<(Value, Duration, String)> {
         let f = &request.f;
         match self.order.as_ref()? {
@@ -269,7 +269,7 @@ impl Proxy {
         outputs
     }
 
-    /// The result of a read in the snapshot. If the snapshot lacks it, it is the `current` one.
+    /// The result of a read in the snapshot. If it is missing, `current` is stored and returned.
     fn snapshot_result(&mut self, read: &Request, current: &Value) -> Value {
         let snapshot = self.snapshot.get_or_insert_default();
         if let Some((_, result)) = snapshot.iter().find(|(other, _)| other == read) {

@@ -10,7 +10,6 @@ fn profile(workload: &str) -> Profile {
     Profile::of(workloads::find(workload).unwrap())
 }
 
-/// What one operation caused.
 #[derive(Debug, Default)]
 struct Exchange {
     sent: Vec<Value>,
@@ -18,7 +17,7 @@ struct Exchange {
     fired: bool,
 }
 
-/// Sends an invocation through the proxy to a client that answers everything with `result`.
+/// Sends an invocation through the proxy to a client that always responds with `result`.
 fn exchange(proxy: &mut Proxy, mut invoke: Value, result: &Value) -> Exchange {
     let fixed = json!({"x": "invoke", "id": 7, "process": 0, "timeout_ms": 900});
     let fields = invoke.as_object_mut().unwrap();
