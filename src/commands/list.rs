@@ -71,7 +71,17 @@ fn details(what: ListWhat, name: &str) -> Option<String> {
         }
         ListWhat::ExitCodes => return None,
     };
-    section(&page, name).map(|text| text.trim().to_owned())
+    let text = section(&page, name)?.trim();
+    // An entry links to the section that it shares with others.
+    let link = text
+        .split_once("](#")
+        .and_then(|(before, _)| before.rsplit_once('['));
+    let shared = link.and_then(|(_, title)| section(&page, title));
+    Some(
+        format!("{text}\n{}", shared.unwrap_or_default())
+            .trim_end()
+            .to_owned(),
+    )
 }
 
 /// The text below a second-level heading, up to the next heading of the same or a higher level.

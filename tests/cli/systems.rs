@@ -262,9 +262,9 @@ fn clients_in_go_and_java_work() {
     }
 }
 
-/// Runs a module of `systems/tests`, which talks to client programs directly.
+/// Runs a module of `drivers/tests`, which talks to client programs directly.
 fn client_tests(module: &str) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("systems/tests");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/tests");
     // The shipped clients use this interpreter, which sees Debian's libraries.
     let python = Some("/usr/bin/python3").filter(|path| Path::new(path).exists());
     let mut command = program(

@@ -18,8 +18,6 @@ use crate::profile::{Profile, Traffic};
 const USUAL_FAULT: &str = "kill";
 /// The workload in the rows of faults.
 const USUAL_WORKLOAD: &str = "register";
-/// The sample has one in this many pairs of faults.
-const FAULT_SAMPLE_STEP: usize = 15;
 
 /// The properties that require a system to serve requests.
 const LIVENESS: &[&str] = &["availability", "lease-stuck", "job-skipped"];
@@ -258,10 +256,10 @@ impl Matrix {
         }
     }
 
-    /// One pair of each workload, spread over all defects, and a few pairs of faults.
+    /// One pair of each workload, spread over all defects.
     pub fn sample(self) -> Matrix {
-        let (mut candidates, of_faults): (Vec<_>, Vec<_>) =
-            self.pairs.into_iter().partition(Pair::is_of_workload);
+        let mut candidates = self.pairs;
+        candidates.retain(Pair::is_of_workload);
         let mut pairs: Vec<Pair> = Vec::new();
         let count = |pairs: &[Pair], defect: Discriminant<Defect>| {
             let all = pairs.iter().map(|pair| discriminant(&pair.defect));
@@ -276,7 +274,6 @@ impl Matrix {
             candidates.retain(|pair| pair.profile.name() != next.profile.name());
             pairs.push(next);
         }
-        pairs.extend(of_faults.into_iter().rev().step_by(FAULT_SAMPLE_STEP));
         Matrix {
             pairs,
             exclusions: Vec::new(),
