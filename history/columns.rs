@@ -118,6 +118,14 @@ pub(crate) struct Sparse {
 }
 
 impl Sparse {
+    pub(crate) fn collect(rows: impl IntoIterator<Item = Option<u32>>) -> Sparse {
+        let mut column = Sparse::default();
+        for (row, id) in rows.into_iter().enumerate() {
+            column.put(row, id);
+        }
+        column
+    }
+
     #[inline]
     pub(crate) fn get(&self, row: usize) -> Option<u32> {
         if row >= self.rows.len() {
@@ -176,10 +184,7 @@ mod tests {
 
         #[test]
         fn sparse_column_round_trips(numbers in prop::collection::vec(prop::option::of(any::<u32>()), 0..50)) {
-            let mut column = Sparse::default();
-            for (row, &number) in numbers.iter().enumerate() {
-                column.put(row, number);
-            }
+            let column = Sparse::collect(numbers.iter().copied());
             let back: Vec<_> = (0..numbers.len()).map(|row| column.get(row)).collect();
             prop_assert_eq!(back, numbers);
         }

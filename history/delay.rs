@@ -72,13 +72,7 @@ impl History {
             order.iter().for_each(|&at| sorted.push(column.get(at)));
             sorted
         };
-        let sparse = |column: &Sparse| {
-            let mut sorted = Sparse::default();
-            for (row, &at) in order.iter().enumerate() {
-                sorted.put(row, column.get(at));
-            }
-            sorted
-        };
+        let sparse = |column: &Sparse| Sparse::collect(order.iter().map(|&at| column.get(at)));
         let partner = |&at: &usize| match self.partners[at] {
             NONE => NONE,
             partner => new_index[partner as usize],

@@ -22,6 +22,18 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// The inverse of [`Kind::name`].
+    #[inline]
+    pub(crate) fn parse(name: &str) -> Option<Kind> {
+        match name {
+            "invoke" => Some(Kind::Invoke),
+            "ok" => Some(Kind::Ok),
+            "fail" => Some(Kind::Fail),
+            "info" => Some(Kind::Info),
+            _ => None,
+        }
+    }
+
     /// The name in the history file.
     pub fn name(self) -> &'static str {
         match self {

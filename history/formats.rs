@@ -185,15 +185,8 @@ mod tests {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
         let mut files: Vec<String> = std::fs::read_dir(directory)
             .unwrap()
-            .map(|entry| {
-                entry
-                    .unwrap()
-                    .path()
-                    .file_stem()
-                    .unwrap()
-                    .display()
-                    .to_string()
-            })
+            .map(|entry| entry.unwrap().path())
+            .map(|path| path.file_stem().unwrap().display().to_string())
             .collect();
         files.sort();
         let mut names: Vec<&str> = formats().map(Format::name).collect();

@@ -288,8 +288,8 @@ impl<'t> Fressian<'t> {
                 Ok(value)
             }
             0xda..=0xe3 => {
-                let text = self.read_string(code)?;
-                Ok(values.pack_str(&text))
+                let bytes = self.read_chunks(code, 0xda, "expected the next chunk of a string")?;
+                Ok(values.pack_str(&decode_utf8(bytes)))
             }
             0xd0..=0xd9 => {
                 let bytes = self.read_bytes(code)?;
@@ -346,34 +346,22 @@ impl<'t> Fressian<'t> {
     }
 
     fn read_bytes(&mut self, code: u8) -> Decoded<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let mut code = code;
-        loop {
-            let length = match code {
-                0xd0..=0xd7 => usize::from(code - 0xd0),
-                0xd8 | 0xd9 => self.read_length()?,
-                _ => return self.fail(self.at - 1, "expected the next chunk of a byte array"),
-            };
-            bytes.extend_from_slice(self.take(length)?);
-            if code != 0xd8 {
-                return Ok(bytes);
-            }
-            code = self.read_byte()?;
-        }
+        self.read_chunks(code, 0xd0, "expected the next chunk of a byte array")
     }
 
-    fn read_string(&mut self, code: u8) -> Decoded<String> {
+    /// Reads chunked bytes. The eight codes from `base` hold short lengths; the next two start a
+    /// non-final and a final chunk with an explicit length.
+    fn read_chunks(&mut self, mut code: u8, base: u8, error: &str) -> Decoded<Vec<u8>> {
         let mut bytes = Vec::new();
-        let mut code = code;
         loop {
-            let length = match code {
-                0xda..=0xe1 => usize::from(code - 0xda),
-                0xe2 | 0xe3 => self.read_length()?,
-                _ => return self.fail(self.at - 1, "expected the next chunk of a string"),
+            let length = match code.wrapping_sub(base) {
+                short @ 0..=7 => usize::from(short),
+                8 | 9 => self.read_length()?,
+                _ => return self.fail(self.at - 1, error),
             };
             bytes.extend_from_slice(self.take(length)?);
-            if code != 0xe2 {
-                return Ok(decode_utf8(bytes));
+            if code != base + 8 {
+                return Ok(bytes);
             }
             code = self.read_byte()?;
         }

@@ -179,14 +179,8 @@ impl History {
     pub fn heap_bytes(&self) -> usize {
         let narrow = [&self.times, &self.fs, &self.processes, &self.packed];
         let sparse = [&self.nodes, &self.keys, &self.errors];
-        narrow
-            .iter()
-            .map(|column| column.heap_bytes())
-            .sum::<usize>()
-            + sparse
-                .iter()
-                .map(|column| column.heap_bytes())
-                .sum::<usize>()
+        narrow.into_iter().map(Narrow::heap_bytes).sum::<usize>()
+            + sparse.into_iter().map(Sparse::heap_bytes).sum::<usize>()
             + self.kinds.capacity()
             + (self.partners.capacity() + self.recorded.capacity()) * size_of::<u32>()
             + self.process_names.capacity() * size_of::<Process>()

@@ -56,13 +56,7 @@ impl LineReader {
             false => None,
         };
         at.literal(b",\"type\":")?;
-        let kind = match at.string()? {
-            "invoke" => Kind::Invoke,
-            "ok" => Kind::Ok,
-            "fail" => Kind::Fail,
-            "info" => Kind::Info,
-            _ => return None,
-        };
+        let kind = Kind::parse(at.string()?)?;
         at.literal(b",\"f\":")?;
         let name = at.string()?;
         let function = self.functions.id(name, |name| builder.function(name));

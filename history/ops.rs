@@ -226,13 +226,7 @@ fn parse_kind(cursor: &mut Cursor<'_>) -> Parsed<Kind> {
     const EXPECTED: &str = "invoke, ok, fail or info";
     cursor.peek(EXPECTED)?;
     let start = cursor.at();
-    match &*cursor.name(EXPECTED)? {
-        "invoke" => Ok(Kind::Invoke),
-        "ok" => Ok(Kind::Ok),
-        "fail" => Ok(Kind::Fail),
-        "info" => Ok(Kind::Info),
-        _ => Err(cursor.syntax_error_at(start, EXPECTED)),
-    }
+    Kind::parse(&cursor.name(EXPECTED)?).ok_or_else(|| cursor.syntax_error_at(start, EXPECTED))
 }
 
 /// Parses the value of an operation, as a transaction if it is one.

@@ -117,15 +117,10 @@ impl Checker for Append {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let txns = match Transactions::of(history) {
+        let txns = match Transactions::non_empty(history) {
             Ok(txns) => txns,
-            Err(malformed) => return Checked::unknown(Reason::Coverage(malformed)),
+            Err(reason) => return Checked::unknown(reason),
         };
-        if txns.len() == 0 {
-            return Checked::unknown(Reason::NotApplicable(
-                "there are no transactions".to_owned(),
-            ));
-        }
         match check(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {

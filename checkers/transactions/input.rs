@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use history::{EventRef, History, Kind, Mop, MopKind, MopValue, Outcome, Word};
 use rustc_hash::FxHashMap;
+use verdict::Reason;
 
 use crate::id::number;
 pub(crate) use verdict::ties::{CLOCK_ERROR, TIES, Ties};
@@ -55,6 +56,13 @@ impl<'h> Transactions<'h> {
         }
         all.assign_key_ids();
         Ok(all)
+    }
+
+    /// Like [`Transactions::of`], but fails with the reason for `unknown`, also if there are none.
+    pub(crate) fn non_empty(history: &'h History) -> Result<Transactions<'h>, Reason> {
+        let txns = Transactions::of(history).map_err(Reason::Coverage)?;
+        let empty = || Reason::NotApplicable("there are no transactions".to_owned());
+        (txns.len() > 0).then_some(txns).ok_or_else(empty)
     }
 
     fn add(&mut self, event: EventRef<'h>, session_of: &mut [u32]) -> Result<(), String> {

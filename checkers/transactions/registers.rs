@@ -250,11 +250,8 @@ impl<'a, 'h> Scan<'a, 'h> {
             reads: Vec::with_capacity(reads),
             write_starts: Vec::with_capacity(count + 1),
             writes: Vec::with_capacity(writes),
-            previous: Vec::new(),
-            cases: BTreeMap::new(),
-            ambiguous: None,
-            read_count: 0,
             key_count: txns.keys.len(),
+            ..Registers::default()
         };
         found.read_starts.push(0);
         found.write_starts.push(0);
@@ -272,11 +269,7 @@ impl<'a, 'h> Scan<'a, 'h> {
     }
 
     fn report(&mut self, base: Base, case: Case) {
-        let cases = self.found.cases.entry(base).or_insert(Cases {
-            count: 0,
-            first: case,
-        });
-        cases.count += 1;
+        case.record(base, &mut self.found.cases);
     }
 
     /// Fills `keys`, `before` and `follows_own_write` for a transaction, and returns its
@@ -359,12 +352,7 @@ impl<'a, 'h> Scan<'a, 'h> {
             return;
         }
         let (mop, key) = (mops[at], self.keys[at]);
-        let case = |other| Case {
-            txn,
-            other,
-            key,
-            element: single_value(mop),
-        };
+        let case = |other| Case::new(txn, other, key, single_value(mop));
         if let Some(before) = mops.get(self.before[at] as usize) {
             let was_read = before.kind() == MopKind::Read;
             let is_uninformative =

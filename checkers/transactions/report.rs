@@ -24,6 +24,23 @@ pub(crate) struct Case {
     pub(crate) element: Option<Word>,
 }
 
+impl Case {
+    pub(crate) fn new(txn: u32, other: Option<u32>, key: u32, element: Option<Word>) -> Case {
+        Case {
+            txn,
+            other,
+            key,
+            element,
+        }
+    }
+
+    /// Counts this instance of `base`, and keeps it if it is the first.
+    pub(crate) fn record(self, base: Base, all: &mut BTreeMap<Base, Cases>) {
+        let (count, first) = (0, self);
+        all.entry(base).or_insert(Cases { count, first }).count += 1;
+    }
+}
+
 /// The number of instances of an anomaly, and the first instance.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cases {

@@ -26,20 +26,21 @@ mod explain;
 mod query;
 mod ready;
 
-pub(crate) use explain::Explainer;
 pub(crate) use query::{Order, Visibility, VisibilityQuery};
 pub(crate) use ready::Ready;
 
 use verdict::{Budget, Exhausted};
 
+use self::explain::Explainer;
 use self::query::{Constraint, Step, StepReason};
 use super::anomalies::Needs;
 use super::cycles;
 use super::dsg::Dsg;
 use super::graph::{Dep, Graph};
 use super::id::number;
-use super::input::NEVER;
+use super::input::{NEVER, Transactions};
 use super::registers::{INIT, Registers};
+use super::report::Report;
 
 /// The outcome of a visibility check.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,40 +54,47 @@ pub(crate) enum Outcome {
     Cyclic,
 }
 
-/// Finds a violation of the level, and the weakest order that it depends on. Returns `None` if
-/// there is none, or if it is reported as G1c.
-///
-/// # Errors
-/// If the budget is exhausted.
-pub(crate) fn find_violation(
+/// Reports a violation of the level, if there is one other than G1c, under the weakest order that
+/// shows it. Fails if the budget is exhausted.
+pub(crate) fn report_violation(
+    txns: &Transactions<'_>,
     query: VisibilityQuery<'_>,
     budget: &Budget,
-) -> Result<Option<(Needs, Vec<Step>)>, Exhausted> {
+    report: &mut Report,
+) -> Result<(), Exhausted> {
     let Outcome::Violated(steps) = check(query, budget)? else {
-        return Ok(None);
+        return Ok(());
     };
-    let weaker = Needs::ALL.into_iter().filter(|&needs| needs < query.needs);
-    for needs in weaker {
-        // If this check runs out of budget, the violation under the requested order still stands.
-        if let Ok(Outcome::Violated(steps)) = check(VisibilityQuery { needs, ..query }, budget) {
-            return Ok(Some((needs, steps)));
-        }
-    }
-    Ok(Some((query.needs, steps)))
+    let mut weaker = Needs::ALL.into_iter().filter(|&needs| needs < query.needs);
+    // If a weaker check runs out of budget, the violation under the requested order still stands.
+    let weakest =
+        weaker.find_map(
+            |needs| match check(VisibilityQuery { needs, ..query }, budget) {
+                Ok(Outcome::Violated(steps)) => Some((needs, steps)),
+                _ => None,
+            },
+        );
+    let (needs, steps) = weakest.unwrap_or((query.needs, steps));
+    let explainer = Explainer {
+        txns,
+        registers: query.registers,
+        after: query.after,
+        order: query.order,
+    };
+    let example = explainer.explain_violation(query.sees, needs, &steps);
+    report.add(query.sees.base().with(needs), 1, example);
+    Ok(())
 }
 
 /// Checks the history under exactly the order `query.needs`.
-///
-/// # Errors
-/// If the budget is exhausted.
 fn check(query: VisibilityQuery<'_>, budget: &Budget) -> Result<Outcome, Exhausted> {
     if (query.sees, query.needs) == (Visibility::Past, Needs::Data) {
         return check_causal_without_sessions(query, budget);
     }
     let in_sessions = query.needs > Needs::Data;
-    let positions = match ready::topological_positions(query.registers, in_sessions, budget)? {
-        Some(positions) => positions,
-        None => return Ok(Outcome::Cyclic),
+    let Some(positions) = ready::topological_positions(query.registers, in_sessions, budget)?
+    else {
+        return Ok(Outcome::Cyclic);
     };
     let found = match query.sees {
         Visibility::Past => causal::derive_constraints(query, budget)?,

@@ -133,15 +133,10 @@ impl Checker for Wr {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Checked {
-        let txns = match Transactions::of(history) {
+        let txns = match Transactions::non_empty(history) {
             Ok(txns) => txns,
-            Err(malformed) => return Checked::unknown(Reason::Coverage(malformed)),
+            Err(reason) => return Checked::unknown(reason),
         };
-        if txns.len() == 0 {
-            return Checked::unknown(Reason::NotApplicable(
-                "there are no transactions".to_owned(),
-            ));
-        }
         match check(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
@@ -328,17 +323,7 @@ impl Check<'_, '_> {
             after: self.after,
             order: None,
         };
-        if let Some((needs, steps)) = weak::find_violation(query, self.budget)? {
-            let explainer = weak::Explainer {
-                txns: self.txns,
-                registers: self.registers,
-                after: self.after,
-                order: None,
-            };
-            let counterexample = explainer.explain_violation(sees, needs, &steps);
-            self.report.add(sees.base().with(needs), 1, counterexample);
-        }
-        Ok(())
+        weak::report_violation(self.txns, query, self.budget, &mut self.report)
     }
 
     /// Searches for a transaction order. Returns the reason if the level remains undecided.

@@ -291,18 +291,9 @@ impl<'t> OpReader<'t, '_, '_> {
         let number = parsed.process.and_then(Packed::as_int);
         let [kind, process, function, error] =
             [parsed.kind, parsed.process, parsed.function, parsed.error].map(text);
-        let kind = match kind.as_deref() {
-            Some("invoke") => Kind::Invoke,
-            Some("ok") => Kind::Ok,
-            Some("fail") => Kind::Fail,
-            Some("info") => Kind::Info,
-            Some(other) => {
-                return Err(format!(
-                    "unknown type `{other}`; expected invoke, ok, fail or info"
-                ));
-            }
-            None => return Err("missing type".to_owned()),
-        };
+        let kind = kind.ok_or("missing type")?;
+        let kind = Kind::parse(&kind)
+            .ok_or_else(|| format!("unknown type `{kind}`; expected invoke, ok, fail or info"))?;
         let process = match (number.map(u64::try_from), process) {
             (Some(Ok(number)), _) => Some(ProcessLabel::Number(number)),
             (_, Some(name)) => Some(self.importer.process_label(&name)),

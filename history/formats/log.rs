@@ -99,12 +99,7 @@ fn parse_draft(
             _ => return Err(cursor.syntax_error_at(0, "a process")),
         },
     };
-    let kind = match &*cursor.name("a type")? {
-        "invoke" => Kind::Invoke,
-        "ok" => Kind::Ok,
-        "fail" => Kind::Fail,
-        _ => Kind::Info,
-    };
+    let kind = Kind::parse(&cursor.name("a type")?).unwrap_or(Kind::Info);
     cursor.peek("a function")?;
     let function = importer.builder().function(&cursor.name("a function")?);
     let mut draft = Draft {

@@ -148,8 +148,8 @@ impl Mapping {
                 )));
             }
         }
-        history.keys = sparse_column(&columns.keys);
-        history.nodes = sparse_column(&columns.nodes);
+        history.keys = Sparse::collect(columns.keys);
+        history.nodes = Sparse::collect(columns.nodes);
         Ok(())
     }
 }
@@ -279,14 +279,6 @@ fn role_entry(role: &'static str, value: &Value) -> Option<(&'static str, Value)
         }
         _ => (!number.is_f64()).then_some((role, Value::Number(number))),
     }
-}
-
-fn sparse_column(rows: &[Option<u32>]) -> Sparse {
-    let mut column = Sparse::default();
-    for (row, &number) in rows.iter().enumerate() {
-        column.put(row, number);
-    }
-    column
 }
 
 /// Turns an operation into standalone events that no checker reads.

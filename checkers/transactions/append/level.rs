@@ -123,17 +123,7 @@ impl Check<'_, '_> {
         };
         let held = self.txns.heap_bytes() + self.lists.heap_bytes();
         self.budget.hold(held + view.heap_bytes())?;
-        if let Some((needs, steps)) = weak::find_violation(query, self.budget)? {
-            let explainer = weak::Explainer {
-                txns: self.txns,
-                registers: &view.registers,
-                after: &after,
-                order,
-            };
-            let counterexample = explainer.explain_violation(sees, needs, &steps);
-            self.report.add(sees.base().with(needs), 1, counterexample);
-        }
-        Ok(())
+        weak::report_violation(self.txns, query, self.budget, &mut self.report)
     }
 
     /// Finds lost updates among unobserved appends. A transaction that read a whole list and

@@ -84,11 +84,7 @@ const SHORT: usize = 16;
 
 impl<'h> Scan<'_, 'h> {
     fn report(&mut self, base: Base, case: Case) {
-        let cases = self.findings.cases.entry(base).or_insert(Cases {
-            count: 0,
-            first: case,
-        });
-        cases.count += 1;
+        case.record(base, &mut self.findings.cases);
     }
 
     fn list_read(&self, mop: Mop) -> &'h [Word] {
@@ -111,21 +107,11 @@ impl<'h> Scan<'_, 'h> {
         for &(key, at) in &self.lists.repeated {
             let element = self.longest(key)[at as usize];
             let txn = self.reader_of_longest(key);
-            let case = Case {
-                txn,
-                other: None,
-                key,
-                element: Some(element),
-            };
+            let case = Case::new(txn, None, key, Some(element));
             self.report(Base::DuplicateElements, case);
         }
         for &(key, (element, txn)) in &self.lists.reordered {
-            let case = Case {
-                txn,
-                other: None,
-                key,
-                element: Some(element),
-            };
+            let case = Case::new(txn, None, key, Some(element));
             self.report(Base::IncompatibleOrder, case);
         }
         for key in (0..).take(self.lists.len()) {
@@ -137,12 +123,12 @@ impl<'h> Scan<'_, 'h> {
                 } else if let (Some(txn), Some((position, dirty))) = (writer.txn(), aborted)
                     && self.txns.outcome[txn as usize] == Outcome::Ok
                 {
-                    let case = Case {
+                    let case = Case::new(
                         txn,
-                        other: dirty.txn(),
+                        dirty.txn(),
                         key,
-                        element: Some(self.longest(key)[position as usize]),
-                    };
+                        Some(self.longest(key)[position as usize]),
+                    );
                     self.report(Base::DirtyUpdate, case);
                     aborted = None;
                 }
@@ -226,12 +212,7 @@ impl<'h> Scan<'_, 'h> {
     fn check_read(&mut self, txn: u32, mops: &[Mop], at: usize, key: u32) {
         self.findings.reads += 1;
         let list = self.list_read(mops[at]);
-        let case = |other, element| Case {
-            txn,
-            other,
-            key,
-            element,
-        };
+        let case = |other, element| Case::new(txn, other, key, element);
         if self.is_internally_inconsistent(mops, at, list) {
             self.report(Base::Internal, case(None, list.last().copied()));
         }
@@ -327,12 +308,7 @@ impl<'h> Scan<'_, 'h> {
                 continue;
             };
             let element = len.checked_sub(1).map(|at| self.longest(key)[at as usize]);
-            let case = Case {
-                txn,
-                other: Some(other),
-                key,
-                element,
-            };
+            let case = Case::new(txn, Some(other), key, element);
             self.report(Base::LostUpdate, case);
         }
     }
@@ -346,12 +322,7 @@ impl<'h> Scan<'_, 'h> {
         let writers = self.writers_of(&reads);
         for read in &mut reads {
             let list = self.list_read(self.txns.mops(read.txn)[read.at as usize]);
-            let case = |other, element| Case {
-                txn: read.txn,
-                other,
-                key: read.key,
-                element,
-            };
+            let case = |other, element| Case::new(read.txn, other, read.key, element);
             let longest = self.reader_of_longest(read.key);
             let differ = self.longest(read.key).iter().zip(list);
             let differing = differ.into_iter().find(|(a, b)| a != b).map(|(_, b)| *b);
